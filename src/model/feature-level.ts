@@ -198,6 +198,8 @@ export const levelOf = {
   itemQueues: 8,
   /** The keys of `once`, and the values of `remember`. */
   workflowMemory: 8,
+  /** A call says that it was authorized by a file that is not replicated yet. */
+  localRules: 8,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -8,12 +8,13 @@
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
-import { refreshRoles, refuseRemoved } from '../features/security/access/current-roles.ts'
+import { refreshRoles } from '../features/security/access/current-roles.ts'
 import { authorizeCalls, authorizeOperations } from '../features/security/access/enforcement.ts'
 import { checkOwnership } from '../features/security/access/ownership.ts'
 import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
 import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
 import { checkTaskOwnership } from '../features/security/access/task-ownership.ts'
+import type { WaitingRights } from '../features/security/access/waiting-rights.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { addConnectLinks } from '../features/security/credentials/personal/connect-links.ts'
 import { attachForwardedHeaders, attachSubjectToken } from '../features/security/identity/stages.ts'
@@ -36,6 +37,7 @@ import { refuseSlowReaders } from '../mcp/calls/transit-limit.ts'
 type StageProviders = {
   readonly audit: AuditRecorder
   readonly limiter: RateLimiter
+  readonly rights: WaitingRights
   readonly keyed: KeyedCalls
   readonly countUsage: Stage<Receive>
   readonly sendReceipts: Stage<Receive>
@@ -138,6 +140,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
       receive: calls.receive,
       clock: parts.clock,
     }),
+    // After approvals, so that no held call keeps the mark.
+    providers.rights.markLocalRules,
     // Last, so that no stage that records or holds a call sees the token.
     attachSubjectToken(servers.policyOf, parts.consensus.sealer),
   ]
@@ -149,8 +153,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Before admission, so that a call keeps its slot while a stateless client fetches input.
     servers.suspended.suspendForInput,
     servers.admission.admit,
-    // After admission, so that it also stops a call that was queued.
-    refuseRemoved(access.policies),
+    // After admission, so that it also stops a call that was queued. The connection checks once more.
+    providers.rights.refuseEnded,
     // Passes on the outcomes of one event loop turn together, which saves CPU.
     batchOutcomes(),
     // After admission, so that a queued call does not count as writing. It frees the slot before the checkpoint.

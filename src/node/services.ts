@@ -50,6 +50,8 @@ import { wireUserData } from './user-data.ts'
 import { wireVolumes } from './volumes.ts'
 import { makePeopleDirectory, wirePeople } from './people.ts'
 import { wirePolicies } from './policies.ts'
+import { WaitingRights } from '../features/security/access/waiting-rights.ts'
+import { runBoundsOf } from './run-bounds.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeListingLoader, makeStoredCredentials } from './stored-credentials.ts'
 import { startHistory } from './history.ts'
@@ -290,7 +292,9 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts, packages, erasures)
   const watchManaged = wireManaged(parts)
+  const rights = new WaitingRights(parts.access, runBoundsOf(parts))
   declarePipelines(parts, {
+    rights,
     audit,
     limiter,
     keyed,
@@ -307,6 +311,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     packages,
     rootsOf: attach?.(parts, http)?.rootsOf,
     ...wireCredentials(parts),
+    checkRights: rights.check,
     pins: wirePinning(parts),
     notifyStream: wireModernMcp(parts),
   }

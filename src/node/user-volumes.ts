@@ -74,6 +74,7 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
     definitionOf,
     principals: () => principalsOf(parts),
     isGone: (owner) => parts.dataOwners.isGone(owner),
+    isPresent: (owner, id) => parts.dataOwners.isPresent(owner, id),
     nodeOf: (server, owner) => bindings.processes.nodeOf(server, owner),
     homeOf: (owner) => programs.homeOf(owner),
     packages,

@@ -42,6 +42,8 @@ export type Call = {
    * gets.
    */
   readonly isMediated?: true
+  /** Level 8. The receiving node has authorized it by rules that are not replicated yet. */
+  readonly hasLocalRules?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true
   /** Set on `call_tool`: the call that it makes takes over its idempotency key. */

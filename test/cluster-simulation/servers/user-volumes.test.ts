@@ -334,19 +334,57 @@ describe("a volume is its user's own", () => {
     }),
   )
 
-  it('is not created again by a queued step of a one-off run', () =>
+  it.each(['/runs', '/workflows/w/runs'])('is not created again by a queued step after POST %s', (path) =>
     scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
       const ada = await hire('ada', { roles: ['admin'] })
       await ada.add('note')
       void ada.call('add', { note: 'slow', ms: 3000 })
       await cluster.time.sleep(200)
       const definition = { name: 'w', steps: { add: { tool: 's__add', arguments: { note: 'late' } } } }
-      for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, 'POST /runs', { definition })
+      await cluster.admin('PUT /workflows/w', definition)
+      const body = path === '/runs' ? { definition } : {}
+      for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, `POST ${path}`, body)
       await cluster.time.sleep(500)
       await cluster.admin('DELETE /keys/ada')
       await cluster.time.sleep(20_000)
       expect(owners()).toEqual([])
-    }))
+    }),
+  )
+
+  it.each([
+    ['operator', 'old hook timer', 'succeeded'],
+    ['admin', 'old', 'denied'],
+  ])("serves an expired operator's triggers only if the successor has no more rights: %s", (role, notes, outcome) =>
+    scenario({}, async ({ cluster, hire, owners }) => {
+      const first = await hire('ci', { roles: ['operator'], expiresInMs: 20_000 })
+      await first.add('old')
+      const add = (note) => ({ tool: 's__add', arguments: { note } })
+      const workflows = {
+        hook: { webhook: { verify: 'token' }, steps: { add: add('hook') } },
+        timer: { schedule: { cron: '* * * * *', paused: true }, steps: { add: add('timer') } },
+        slow: { steps: { nap: { sleepMs: 50_000 }, add: { ...add('slow'), dependsOn: ['nap'] } } },
+      }
+      for (const [name, each] of Object.entries(workflows))
+        await cluster.must(first.key, `PUT /workflows/${name}`, each)
+      const { secret } = await cluster.must(first.key, 'POST /workflows/hook/webhook-secret', {})
+      await cluster.must(first.key, 'POST /workflows/slow/runs', {})
+      await cluster.time.sleep(25_000)
+      const second = await hire('ci', { roles: [...new Set(['operator', role])] })
+      await cluster.admin('POST /people/transfer', { from: 'ci', to: 'ci' })
+
+      async function outcomeOf(workflow) {
+        const finished = async () =>
+          (await cluster.admin(`GET /runs?workflow=${workflow}`)).runs.find((run) => run.finishedAt)
+        const { status, error } = await cluster.waitFor(workflow, finished, 120_000)
+        return error?.code ?? status
+      }
+      await cluster.must(secret, 'POST /hooks/hook', {})
+      expect([await outcomeOf('hook'), await outcomeOf('slow')]).toEqual([outcome, 'denied'])
+      await cluster.admin('POST /workflows/timer/resume', {})
+      expect(await outcomeOf('timer')).toBe(outcome)
+      expect([await second.call('read'), owners()]).toEqual([notes, ['key:ci']])
+    }),
+  )
 
   it('keeps an operator from running other code on it, also under the name of a removed server', () =>
     scenario({}, async ({ cluster, hire }) => {

@@ -1,5 +1,4 @@
-import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import type { Receive } from '../../../mcp/calls/stages.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { PolicyStore } from './policy-store.ts'
 
@@ -18,17 +17,5 @@ export function refreshRoles(policies: Pick<PolicyStore, 'current'>): Stage<Rece
       caller,
       delivery,
     )
-  }
-}
-
-/** A call may come from a node that does not know of a removal yet, or may have waited in a queue since before it. */
-export function refuseRemoved(policies: Pick<PolicyStore, 'current'>): Stage<Execute> {
-  return (next) => (call, listener, cancelled) => {
-    const principal = call.context?.principal
-    if (!policies.current.isRemoved(principal)) return next(call, listener, cancelled)
-    return Promise.resolve({
-      kind: 'rejected',
-      error: new OperatingError('denied', `${principal?.id} has been removed`),
-    })
   }
 }

@@ -4,17 +4,18 @@
  *
  * - The grant: a run that a client's token has started ends with that token's grant.
  * - The key: a one-off run ends with its key, or with a secret that has leaked. The run of a stored workflow belongs to
- *   the key's name (`Policy.refresh`).
+ *   the key's name (`Policy.refresh`), but keeps the credential that it started with.
  * - The person: every run ends with the removal of its principal, and a trigger starts no more of them.
  * - The endpoint: what a token for one group does through a built-in tool stays within that group
  *   (`Authorizer.mayCall`).
  */
-import type { CallGuard } from '../../../mcp/calls/stages.ts'
+import type { Call } from '../../../mcp/calls/call.ts'
 import { scopeOfPath } from '../../../mcp/gateway/shared/scope.ts'
 import { credentialKey, credentialKeyOf } from '../../../model/caller.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
+import { isInRealm } from '../../../model/realm.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { authorizationState } from '../authorization-server/state.ts'
@@ -57,6 +58,21 @@ export class RunBounds {
     return this.#hasGrantEnded(context) ? 'grant' : null
   }
 
+  /** Whether the credential of a request that is no step has ended. The expiry of a token does not count. */
+  hasRequestEnded({ principal, grant }: RequestContext): boolean {
+    const policy = this.#ports.policies.current
+    if (this.hasKeyEnded(principal) || (policy.isLeaked(principal) && !policy.isInOverlap(principal))) return true
+    if (principal?.issuer !== undefined && !isInRealm(principal, policy.jwt)) return true
+    return grant !== undefined && this.#hasGrantEnded({ principal, grant, isOneOff: true })
+  }
+
+  /** The context of a new run of a schedule or a webhook, which was applied in the context `applier`. */
+  contextOfTrigger(applier: RequestContext): RequestContext {
+    const { principal, isOneOff } = applier
+    const successor = principal === null || isOneOff ? undefined : this.#ports.policies.current.successorOf(principal)
+    return successor === undefined ? applier : { ...applier, principal: successor }
+  }
+
   isRemoved(principal: Principal | null): boolean {
     return this.#ports.policies.current.isRemoved(principal)
   }
@@ -77,7 +93,7 @@ export class RunBounds {
   }
 
   /** Following or cancelling a server's task starts nothing new. */
-  readonly refuseEndedSteps: CallGuard = ({ context, method }) => {
+  readonly refuseEndedSteps = ({ context, method }: Call): OperatingError | null => {
     const ended = context?.workflow === undefined || method.startsWith('tasks/') ? null : this.endOf(context)
     if (ended === 'person') return new OperatingError('denied', 'the person who started this run has been removed')
     return ended === null ? null : new OperatingError('denied', `the ${ended} that started this run is no longer valid`)

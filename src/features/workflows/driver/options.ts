@@ -71,6 +71,7 @@ export type RuntimeOptions = {
   readonly bounds: {
     /** What has ended that a run with this context depends on, or null. */
     endOf(context: RunSpec['context']): 'person' | 'key' | 'grant' | null
+    contextOfTrigger(applier: RunSpec['context']): RunSpec['context']
     isRemoved(principal: RunSpec['context']['principal']): boolean
     hasLeaked(principal: string, origin: Origin): boolean
     hasKeyEnded(principal: RunSpec['context']['principal']): boolean

@@ -100,10 +100,11 @@ export class Schedules {
     if (this.#skipsOverlap(name, record)) return null
     try {
       const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {}, 'trigger')
-      options.admitStart?.(name, schedule.inputs ?? {}, record.context)
+      const context = options.bounds.contextOfTrigger(record.context)
+      options.admitStart?.(name, schedule.inputs ?? {}, context)
       const stored = await blobs.put(spec.id, JSON.stringify(inputs), spec.isSealed)
       return {
-        spec: { ...spec, context: record.context, scheduledAt, inputs: stored },
+        spec: { ...spec, context, scheduledAt, inputs: stored },
         owner: liveness.ownerFor(spec.id),
       }
     } catch (error) {

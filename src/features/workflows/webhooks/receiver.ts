@@ -55,7 +55,7 @@ export class WebhookReceiver {
   /** The first stage of the operation. */
   async authenticate(invocation: Invocation, next: Invoke): Promise<unknown> {
     if (invocation.input === null) return next(invocation)
-    const { state, recent, traffic } = this.#ports
+    const { state, recent, traffic, bounds } = this.#ports
     const { name, request } = invocation.input as { name: string; request: RawRequest }
     const { address } = request
     let delivery = await this.#verify(name, request)
@@ -72,7 +72,11 @@ export class WebhookReceiver {
         if ('refusal' in delivery) throw unauthenticated
         this.#verified.set(request, delivery)
         // The run is no part of the trace in which its workflow was applied.
-        const { traceparent: _parent, tracestate: _state, ...applier } = delivery.webhook.context
+        const {
+          traceparent: _parent,
+          tracestate: _state,
+          ...applier
+        } = bounds.contextOfTrigger(delivery.webhook.context)
         try {
           const started = (await next(withContext(invocation, { request: { ...applier, address } }))) as DeliveryAnswer
           const answer = { ...started, [answerForm]: schemeOf(delivery.webhook.verify).answer }

@@ -123,6 +123,13 @@ export class Policy {
     return this.#principalByHash.get(hash) ?? this.#principalByOutgoingHash.get(hash)
   }
 
+  /** Whether the principal has shown the outgoing secret of a rotation, which is still accepted. */
+  isInOverlap(principal: Principal | null): boolean {
+    return [...this.#principalByOutgoingHash.values()].some(
+      ({ keyId, rotations }) => keyId === principal?.keyId && rotations === (principal?.rotations ?? 0),
+    )
+  }
+
   /** The principals of the active API keys, by credential key. */
   get activeKeys(): ReadonlyMap<string, Principal> {
     return (this.#activeKeys ??= new Map([...this.#principalByHash.values()].map((key) => [credentialKey(key), key])))
@@ -218,6 +225,20 @@ export class Policy {
     const own = this.activeKeys.get(credentialKeyOf({ principal }) ?? '')
     const held = own?.roles ?? roles.filter((role) => this.#keyRoles.get(id)?.includes(role))
     return sameValue(held, roles) ? principal : { ...principal, roles: held }
+  }
+
+  /**
+   * The key that has taken over the name of an ended one. It must have exactly the roles that `refresh` leaves the
+   * ended key, so that no stored work gains a right.
+   */
+  successorOf(principal: Principal): Principal | undefined {
+    const { id } = principal
+    if (!this.#keyRoles.has(id) || this.activeKeys.has(credentialKey(principal))) return undefined
+    const held = new Set(this.refresh(principal).roles)
+    if (held.size === 0) return undefined
+    return [...this.activeKeys.values()].find(
+      (key) => key.id === id && new Set(key.roles).size === held.size && key.roles.every((role) => held.has(role)),
+    )
   }
 
   /** With authentication on, a missing principal has no rights. */

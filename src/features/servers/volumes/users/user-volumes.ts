@@ -48,6 +48,8 @@ export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restar
     readonly principals: () => ReadonlyMap<string, string>
     /** Whether the credential has ended and its data is not kept. A key that this node does not know yet counts. */
     readonly isGone: (owner: string) => boolean
+    /** Whether the user can make requests with this credential now. */
+    readonly isPresent: (owner: string, id: string) => boolean
     /** The node of the user's last process. */
     readonly nodeOf: (server: ServerName, owner: string) => string | undefined
   }
@@ -59,8 +61,6 @@ type Entry = {
   holds: number
   removal: Timer | null
   principal: string | undefined
-  /** The last call was a step of a stored workflow, whose run may outlive the key that started it. */
-  servesStep: boolean
   /** Until then, the node that has asked for the volume has the next claim. */
   yieldsUntil: number
 }
@@ -139,14 +139,37 @@ export class UserVolumes {
     call: GatedCall | null,
     run: GatedCall['run'],
   ): Promise<Outcome> {
+    if (context?.workflow !== undefined && this.#isStranded(server, principal)) {
+      const error = await this.#refuseStranded(server, principal)
+      if (error !== null) return { kind: 'rejected', error }
+    }
     const { entry, release } = this.#hold(userVolumeKey(server, credentialKey(principal)))
     entry.principal = principal.id
-    entry.servesStep = context?.workflow !== undefined && context.isOneOff !== true
     try {
       return await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
     } finally {
       release()
     }
+  }
+
+  /** A run can outlive its credential. Once the files are deleted or transferred, it would work on an empty volume. */
+  #isStranded(server: ServerName, principal: Principal): boolean {
+    const { state, isPresent } = this.#options
+    const owner = credentialKey(principal)
+    return !state.tables.volumes.get(userVolumeKey(server, owner))?.entries && !isPresent(owner, principal.id)
+  }
+
+  async #refuseStranded(server: ServerName, principal: Principal): Promise<OperatingError | null> {
+    try {
+      // This node may not know a new key yet.
+      await this.#options.state.barrier()
+    } catch (error) {
+      if (error instanceof OperatingError) return error
+      throw error
+    }
+    if (!this.#isStranded(server, principal)) return null
+    const message = `the credential of this run has ended, and has no files on server ${server}; start the run or apply the workflow again`
+    return new OperatingError('denied', message)
   }
 
   /** Whether another node has made the last claim of the user's volume, as far as this one knows. */
@@ -243,7 +266,6 @@ export class UserVolumes {
       holds: 0,
       removal: null,
       principal: undefined,
-      servesStep: false,
       yieldsUntil: 0,
     }
     this.#entries.set(name, entry)
@@ -256,7 +278,7 @@ export class UserVolumes {
     const yieldsMs = entry.yieldsUntil - clock.monotonic()
     if (yieldsMs > 0) return pause(yieldsMs, { clock }).then(() => null)
     // A call that has waited since before a revocation must not replace the deleted volume with an empty one.
-    if (!state.tables.volumes.has(name) && !entry.servesStep && isGone(owner)) {
+    if (!state.tables.volumes.has(name) && isGone(owner)) {
       await acrossElection(() => state.barrier(), { clock, isIdempotent: true })
       if (isGone(owner)) throw new OperatingError('denied', "the caller's access has been revoked")
     }

@@ -1,0 +1,96 @@
+/**
+ * Refuses a call whose rights have ended since it was authorized. It may have waited for a guard, a replica, a slot, a
+ * volume or a process. So the executing node checks twice: when the call leaves the queue, before anything is started
+ * for it, and when its connection is ready.
+ *
+ * That node may be behind the one that authorized the call, and a new key then looks like a revoked one. It therefore
+ * catches up before it refuses. A call that passes waits for nothing.
+ */
+import type { Call, Outcome } from '../../../mcp/calls/call.ts'
+import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
+import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { Authorizer } from './authorizer.ts'
+import { subjectOf } from './core/catalog-view.ts'
+import type { Policy } from './core/policy.ts'
+import { denial, freeMethods } from './enforcement.ts'
+import type { RunBounds } from './run-bounds.ts'
+
+const catchUpMs = 2000
+
+export class WaitingRights {
+  readonly #access: Authorizer
+  readonly #bounds: RunBounds
+  /** The last rules of this node that were found replicated. */
+  #published: Policy | undefined
+
+  constructor(access: Authorizer, bounds: RunBounds) {
+    this.#access = access
+    this.#bounds = bounds
+  }
+
+  /** A node's file applies before it is replicated, and until then no other node can judge what it has allowed. */
+  readonly markLocalRules: Stage<Receive> = (next) => (call, caller, delivery) => {
+    const { policies } = this.#access
+    const { current, state } = policies
+    if (current !== this.#published && policies.isPublished) this.#published = current
+    const isMarked = current !== this.#published && state.featureLevel >= levelOf.localRules
+    return next(isMarked ? { ...call, hasLocalRules: true } : call, caller, delivery)
+  }
+
+  readonly refuseEnded: Stage<Execute> = (send) => (call, listener, cancelled) => {
+    const checking = this.check(call)
+    if (checking === null) return send(call, listener, cancelled)
+    return checking.then((refusal) => refusal ?? send(call, listener, cancelled))
+  }
+
+  /** Null, at once or later, if the call may be sent. */
+  readonly check = (call: Call): Promise<Outcome | null> | null => {
+    const principal = call.context?.principal
+    if (!principal) return null
+    const { current, state } = this.#access.policies
+    if (current.isRemoved(principal)) {
+      const error = new OperatingError('denied', `${principal.id} has been removed`)
+      return Promise.resolve({ kind: 'rejected', error })
+    }
+    if (call.hasLocalRules || !state.isEnabled || this.#refusalOf(call) === null) return null
+    return this.#confirm(call)
+  }
+
+  async #confirm(call: Call): Promise<Outcome | null> {
+    try {
+      await this.#access.policies.state.barrier(catchUpMs)
+    } catch (cause) {
+      if (this.#refusalOf(call) === null) return null
+      const message = `the node of server ${call.server} cannot reach the leader to confirm the caller's rights; try again`
+      return { kind: 'rejected', error: new OperatingError('no-leader', message, { retry: 'elsewhere', cause }) }
+    }
+    const error = this.#refusalOf(call)
+    return error && { kind: 'rejected', error }
+  }
+
+  #refusalOf(call: Call): OperatingError | null {
+    const { context, method, params } = call
+    if (context === undefined || freeMethods.has(method)) return null
+    if (context.workflow === undefined && this.#bounds.hasRequestEnded(context))
+      return new OperatingError('denied', "the caller's access was revoked or expired before the call could be sent")
+    const ended = this.#bounds.refuseEndedSteps(call)
+    if (ended !== null || this.#hasRole(call)) return ended
+    return denial(context, `use ${describeRequest(method, params)} any more`)
+  }
+
+  /** A matching pattern suffices, because this node's catalog may lack a server that is just starting. */
+  #hasRole(call: Call): boolean {
+    const whole = this.#access.grantsOf(call.context)
+    const grants = whole.within(call.context?.group) ?? whole
+    if (grants.isUnrestricted) return true
+    const subject = subjectOf(call)
+    if (!subject) return !grants.isEmpty
+    const { list, name } = subject
+    const isMatched =
+      list === 'tools' || list === 'prompts' ? grants.allowsName(list, call.server, name, true) : grants.allowsUri(name)
+    return isMatched || this.#access.mayCall(call)
+  }
+}
