@@ -48,7 +48,8 @@ export function startRecentCalls(
   }
   const payloads = new PayloadCapture({
     rpc: peers.rpc,
-    secretsOf: (server, principal) => servers.upstreams.secretsOf(server, principal),
+    secretsOf: (server, principal) =>
+      servers.upstreams.masksOf(server, principal)?.flatMap((mask) => mask.inMessages?.() ?? []) ?? null,
     whyWithheld,
   })
   const recent = new RecentCalls(config.calls, {

@@ -16,6 +16,7 @@ import type { ServerPolicy } from '../model/server-policy.ts'
 import { hasSandboxPerPrincipal } from '../model/step-directory.ts'
 import type { Parts } from './parts.ts'
 import { runBoundsOf } from './run-bounds.ts'
+import { serverSecrets } from './server-secrets.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 import { wireInspector } from './workflow-inspector.ts'
@@ -135,6 +136,7 @@ export function startWorkflowEngine(
     bounds: runBoundsOf(parts),
     endSession: ({ id, context }) => servers.bindings.processes.end(runOwnerKey(context, id)),
     answersAlike: (server, since = Infinity) => answersAlike((name) => policiesSince(name, since), server),
+    serverSecrets: (server, principal) => serverSecrets(parts, server, principal),
     admitStart: (...start) => starts.admit(...start),
     newRunId: () => runIds.generateOrResetCore(Math.floor(clock.now()), 10_000).toString(),
     defer: (work) => void setImmediate(work),

@@ -13,7 +13,7 @@ import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/offer.ts'
 import { deferred } from '../std/deferred.ts'
-import type { KnownSecrets } from '../std/log/known-secrets.ts'
+import type { Mask } from '../process/child/mask.ts'
 import type { Signal } from '../std/signal.ts'
 import { notHere } from './calls.ts'
 import type { Instance } from './instance.ts'
@@ -176,11 +176,10 @@ export class LocalReplicas {
     return this.#current(name)?.traffic.refusals.all ?? []
   }
 
-  /** The secrets that the server's connections hold for that principal. Null if the server does not run here. */
-  secretsOf(name: ServerName, principal: string | null): readonly KnownSecrets[] | null {
+  /** The masks of the server's connections for that principal. Null if the server does not run here. */
+  masksOf(name: ServerName, principal: string | null): readonly Mask[] | null {
     const traffic = this.#traffic(name)
-    const masks = traffic.flatMap(({ table }) => table.masksOf(principal))
-    return traffic.length === 0 ? null : masks.flatMap((mask) => mask.inMessages?.() ?? [])
+    return traffic.length === 0 ? null : traffic.flatMap(({ table }) => table.masksOf(principal))
   }
 
   /** Moves the users of every replica that is leaving to other nodes. Returns whether any still waits for that. */

@@ -24,25 +24,41 @@ export function makeMask(
 ): Mask {
   if (link.kind === 'in-process') return redactText
   const named = Object.entries(link.kind === 'stdio' ? link.env : link.headers)
-  const certain =
+  const declared =
     link.kind === 'stdio'
       ? [...secretArguments(link.args), ...unnamedSecrets(link.args, nodeEnv)]
       : [link.oauth?.clientSecret ?? '', ...[link, ...endpoints].flatMap(({ url }) => urlSecrets(url))]
-  const secretsOf = (entries: typeof named): (() => KnownSecrets) => {
+  const guessed = link.kind === 'stdio' ? link.args.filter((arg) => !isPath(arg)).flatMap(generatedTokens) : []
+  const valuesWhere = (looksSecret: (value: string) => boolean): string[] =>
+    named.flatMap(([name, value]) => (isSecretName(name) || looksSecret(value) ? [value] : embeddedSecrets(value)))
+  const secretsOf = (settings: readonly string[], counts = (_value: string): boolean => true): (() => KnownSecrets) => {
     let cached: { readonly tokens: readonly string[]; readonly secrets: KnownSecrets } | undefined
     return () => {
       const current = tokens()
       if (cached?.tokens !== current) {
-        const values = [...entries.map(([, value]) => value), ...certain, ...credentials, ...current]
-        cached = { tokens: current, secrets: new KnownSecrets(values.flatMap(withParts)) }
+        const values = [...settings, ...declared, ...credentials, ...current]
+        cached = { tokens: current, secrets: new KnownSecrets(values.flatMap(withParts).filter(counts)) }
       }
       return cached.secrets
     }
   }
-  const inLogs = secretsOf(named)
-  const inMessages = secretsOf(named.filter(([name, value]) => isSecretName(name) || !isLocation(value)))
-  const inRefusals = secretsOf(named.filter(([name, value]) => isSecretName(name) || generatedTokens(value).length > 0))
-  return Object.assign((text: string) => redactText(inLogs().mask(text)), { inLogs, inMessages, inRefusals })
+  const hasToken = (value: string): boolean => generatedTokens(value).length > 0
+  const inLogs = secretsOf([...guessed, ...valuesWhere(() => true)])
+  return Object.assign((text: string) => redactText(inLogs().mask(text)), {
+    inLogs,
+    inMessages: secretsOf([...guessed, ...valuesWhere((value) => !isLocation(value))]),
+    inRefusals: secretsOf([...guessed, ...valuesWhere(hasToken)]),
+    inProse: secretsOf([...guessed, ...valuesWhere((value) => hasToken(value) && !isPath(value))]),
+    inNames: secretsOf(
+      valuesWhere(() => false),
+      (value) => !plainWord.test(value),
+    ),
+  })
+}
+
+/** The secrets among the headers that a call forwards. */
+export function secretsInHeaders(headers: Readonly<Record<string, string>>): string[] {
+  return Object.entries(headers).flatMap(([name, value]) => (isSecretName(name) ? withParts(value) : []))
 }
 
 /** The values of a command that are secret by their name or form. `place` names where each is, as in `env.TOKEN`. */
@@ -68,6 +84,13 @@ export const passwordsInCommand: typeof secretsInCommand = (args, env) => {
 
 const noTokens: readonly string[] = []
 
+/** A password such as `postgres` is also part of tools' names and of URIs. */
+const plainWord = /^[A-Za-z][a-z]{0,11}$/
+
+function isPath(value: string): boolean {
+  return /^(?:[.~]{0,2}|[a-z]:)[/\\]/i.test(value)
+}
+
 function isLocation(value: string): boolean {
   return /^(?:[.~]{0,2}|https?:\/)\/[\w./: -]*$/.test(value) && generatedTokens(value).length === 0
 }
@@ -76,15 +99,12 @@ function isLocation(value: string): boolean {
 function withParts(value: string): string[] {
   const lines = value.split('\n').map((line) => line.trim().replace(/^(?:Bearer|Basic|Token) +/i, ''))
   const basic = Buffer.from(/^Basic +(\S+)$/i.exec(value)?.[1] ?? '', 'base64').toString()
+  return [value, ...lines, basic.slice(basic.indexOf(':') + 1), ...embeddedSecrets(value)]
+}
+
+function embeddedSecrets(value: string): string[] {
   const inUrl = value.includes('://') ? urlSecrets(value) : []
-  return [
-    value,
-    ...lines,
-    basic.slice(basic.indexOf(':') + 1),
-    ...inUrl,
-    ...assignedSecrets(value),
-    ...connectionPasswords(value),
-  ]
+  return [...inUrl, ...assignedSecrets(value), ...connectionPasswords(value)]
 }
 
 function urlSecrets(url: string): string[] {
@@ -118,21 +138,16 @@ function secretArguments(args: readonly string[]): string[] {
   })
 }
 
-/** Secrets without a flag to name them: values of the node's secret variables, URL passwords and generated tokens. */
+/** Secrets without a flag to name them: values of the node's secret variables, and passwords. */
 function unnamedSecrets(args: readonly string[], nodeEnv: Environment): string[] {
   const variables = Object.entries(nodeEnv).flatMap(([name, value = '']) =>
     name !== 'PWD' && (isSecretName(name) || name.startsWith(inputPrefix)) ? [value] : [],
   )
-  return args.flatMap((arg) => {
-    const isPath = /^(?:[.~]{0,2}|[a-z]:)[/\\]/i.test(arg)
-    const tokens = isPath ? [] : generatedTokens(arg)
-    return [
-      ...variables.filter((value) => arg.includes(value)),
-      ...(arg.includes('://') ? urlSecrets(arg) : []),
-      ...connectionPasswords(arg),
-      ...tokens,
-    ]
-  })
+  return args.flatMap((arg) => [
+    ...variables.filter((value) => arg.includes(value)),
+    ...(arg.includes('://') ? urlSecrets(arg) : []),
+    ...connectionPasswords(arg),
+  ])
 }
 
 /** Short lower-case words joined by separators are a name, such as that of a package. */

@@ -9,6 +9,10 @@ export type Mask = {
    * What to hide in its messages. Directories and plain URLs stay, because a caller needs them to understand an error.
    */
   readonly inMessages?: () => KnownSecrets
+  /** What to hide in its descriptions and in the errors of runs: whatever looks secret, but no plain setting. */
+  readonly inProse?: () => KnownSecrets
+  /** What to hide in the rest of its listings. Clients send names, URIs and defaults back, so a guess would break calls. */
+  readonly inNames?: () => KnownSecrets
   /** What to hide in a host or path that its sandbox has refused. A host often contains a setting, such as a region. */
   readonly inRefusals?: () => KnownSecrets
 }

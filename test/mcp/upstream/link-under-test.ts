@@ -1,5 +1,6 @@
 import { httpLinks } from '../../../src/mcp/upstream/http/http-links.ts'
 import { defaultLimits, type UpstreamLimits } from '../../../src/mcp/upstream/limits.ts'
+import { makeMask } from '../../../src/mcp/upstream/mask.ts'
 import type { Link, LinkEnd, LinkFailure, LinkSource } from '../../../src/mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../../src/model/configured-server.ts'
 import { Random } from '../../../src/std/random.ts'
@@ -50,6 +51,7 @@ export function openLink(
     server,
     latest: () => server,
     link,
+    mask: makeMask(link),
     log,
     clock: countingClock(timers),
     random: new Random(1),

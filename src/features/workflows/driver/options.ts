@@ -6,6 +6,7 @@ import type { TurnReply, TurnRequest } from '../../../model/model-turn.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
+import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -78,6 +79,8 @@ export type RuntimeOptions = {
   }
   /** Whether a server is known to have no account or process for each user, now or from `since` until now. */
   readonly answersAlike: (server: string, since?: number) => boolean
+  /** What to hide in the errors of a run that has called this server. */
+  readonly serverSecrets: (server: string, principal: RunSpec['context']['principal']) => readonly KnownSecrets[]
   /** Called on the owner. */
   readonly committed: (spec: RunSpec, update: RunUpdate) => void
   readonly clock: Clock

@@ -40,6 +40,7 @@ import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
 import { RunClock } from './run-clock.ts'
 import { prepareRetry } from './retries.ts'
+import { ErrorMask } from './error-mask.ts'
 import type { RunMasks } from './run-masks.ts'
 import { quotaExceeded } from './run-quota.ts'
 import { RunValues } from './run-values.ts'
@@ -131,6 +132,7 @@ export class OwnedRun {
     this.#firstTurn = undefined
     await this.#values.fetchAll()
     if (this.#spec.isSealed) await options.sealer.prepare()
+    const errorMask = new ErrorMask(this.#spec, options)
     for (let run = this.#current(); run !== undefined; run = this.#current()) {
       if (this.#needsMask(run)) {
         this.#maskedRevision = run.recalled?.revision
@@ -155,7 +157,7 @@ export class OwnedRun {
         : this.#turn()
       if (turn === undefined) continue
       const { weight, effects } = turn
-      const update = turn.update && (this.#mask?.update(turn.update) ?? turn.update)
+      const update = turn.update && errorMask.apply(this.#mask?.update(turn.update) ?? turn.update)
       if (isOnProbation) {
         const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
         this.#probationTurns = hasFinishedStep && !this.#wasQuarantined ? 0 : this.#probationTurns - 1

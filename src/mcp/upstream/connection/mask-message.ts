@@ -12,6 +12,8 @@ import type { JsonEdit, JsonText } from '../../../std/json-text.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
+import type { Span } from '../../../std/text-search.ts'
+import type { Mask } from '../mask.ts'
 import type { LinkFailure } from './link.ts'
 import { resultOutline } from '../../protocol/results.ts'
 
@@ -34,6 +36,22 @@ export function maskMessage(message: ServerMessage, secrets: KnownSecrets | unde
   if (masked === null) return { kind: 'rubbish' }
   return masked === params ? message : (readServerMessages(replaceJson(message.text, range, masked))[0] ?? message)
 }
+
+/** The methods whose results describe the server, instead of returning its data. */
+export function isListing(method: string): boolean {
+  return method.endsWith('/list') || method === 'initialize' || method === 'completion/complete'
+}
+
+/** Masks the result of such a method, before it is published, pinned or passed to a client. */
+export function maskListing(json: JsonText, { inProse, inNames }: Mask): JsonText {
+  if (inProse === undefined || inNames === undefined) return json
+  return maskStrings(json, inProse().find(json), (member) => {
+    if (member === '"nextCursor"') return null
+    return proseMember.test(member) ? inProse() : inNames()
+  })
+}
+
+const proseMember = /^"(?:description|title|instructions|statusMessage)"$/
 
 /** An HTTP refusal carries the server's error outside of a message. */
 export function maskFailure(failure: LinkFailure, secrets: KnownSecrets | undefined): LinkFailure {
@@ -81,13 +99,27 @@ export function maskJson(json: JsonText, secrets: KnownSecrets): JsonText | null
   const spans = secrets.find(json)
   if (spans.length === 0) return json
   if (spans.length > spansMax || spans.at(-1)?.end === json.length) return null
+  return maskStrings(json, spans, () => secrets)
+}
+
+/** Masks the strings that overlap a span. `secretsOf` gets the quoted name of the member whose value it is, or ''. */
+function maskStrings(
+  json: JsonText,
+  spans: readonly Span[],
+  secretsOf: (member: string) => KnownSecrets | null,
+): JsonText {
+  if (spans.length === 0) return json
   const edits: JsonEdit[] = []
   let next = 0
+  let previous = { start: 0, end: 0 }
   for (const range of jsonStrings(json)) {
+    const before = previous
+    previous = range
     while ((spans[next]?.end ?? Infinity) <= range.start) next += 1
     if ((spans[next]?.start ?? Infinity) >= range.end) continue
     const quoted = sliceJson(json, range)
-    if (!protocolWord.test(quoted))
+    const secrets = secretsOf(json.slice(before.end, range.start).trim() === ':' ? sliceJson(json, before) : '')
+    if (secrets !== null && !protocolWord.test(quoted))
       edits.push({ ...range, text: JSON.stringify(secrets.mask(JSON.parse(quoted) as string)) })
   }
   return editJson(json, edits)

@@ -20,14 +20,15 @@ import { rpcError, errorText, notificationText, parseObject, resultText } from '
 import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { exceedsDepth, nestingMax } from '../../protocol/json-depth.ts'
 import type { UpstreamLimits } from '../limits.ts'
-import type { Mask } from '../mask.ts'
+import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { secretsInHeaders, type Mask } from '../mask.ts'
 import type { Link, LinkEnd, LinkEvents } from './link.ts'
 import { LogBudget } from '../../../process/child/log-budget.ts'
 import { listingsTooLarge, type ListReply } from '../listings/listings.ts'
 import type { Requester, ServerRequests } from './server-requests.ts'
 import type { CallTime, ConnectionOutcome, Party } from './pending-request.ts'
 import { Requests, type InFlightCall } from './requests.ts'
-import { maskFailure, maskMessage } from './mask-message.ts'
+import { isListing, maskFailure, maskListing, maskMessage } from './mask-message.ts'
 import { TaskOwners } from './task-owners.ts'
 import { errorStatusIn, failedWithStatus, notSent } from './unanswered.ts'
 import { RefusalWatch, type WatchOptions } from './refusal-watch.ts'
@@ -145,7 +146,7 @@ export class McpConnection {
         this.refusal = refusalBy(failure.kind === 'session-lost' ? [] : [failure.status])
         const response = errorStatusIn(failure)
         if (response !== null && asksToWait(response)) this.#onPutOff(response)
-        this.#requests.failed(requestId, maskFailure(failure, options.mask.inMessages?.()))
+        this.#requests.failed(requestId, maskFailure(failure, this.#secretsOf(this.#requests.find(requestId)?.call)))
       },
       putOff: (refusal) => this.#onPutOff(refusal),
       spawned: (pid) => void (this.pid = pid),
@@ -362,9 +363,22 @@ export class McpConnection {
   }
 
   #onText(text: RawMessage, requestId: number | null): void {
-    const secrets = this.#options.mask.inMessages?.()
     for (const message of readServerMessages(text, requestId !== null))
-      this.#onMessage(maskMessage(message, secrets), text, requestId)
+      this.#onMessage(this.#masked(message, requestId), text, requestId)
+  }
+
+  #masked(message: ServerMessage, streamId: number | null): ServerMessage {
+    const request = this.#requests.find(message.kind === 'result' || message.kind === 'error' ? message.id : streamId)
+    if (message.kind === 'result' && request !== undefined && isListing(request.method))
+      return { kind: 'result', id: message.id, result: maskListing(message.result, this.#options.mask) }
+    return maskMessage(message, this.#secretsOf(request?.call))
+  }
+
+  /** A shared connection also carries the headers that each caller forwards. */
+  #secretsOf(call: Call | undefined): KnownSecrets | undefined {
+    const secrets = this.#options.mask.inMessages?.()
+    const forwarded = call?.forwardedHeaders && secretsInHeaders(call.forwardedHeaders)
+    return forwarded?.length ? secrets?.with(forwarded) : secrets
   }
 
   #onMessage(message: ServerMessage, text: RawMessage, requestId: number | null): void {

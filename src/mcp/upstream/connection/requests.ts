@@ -91,6 +91,10 @@ export class Requests {
     return this.#calls
   }
 
+  find(id: number | null): Pick<Pending, 'method' | 'call'> | undefined {
+    return id === null ? undefined : this.#pending.get(id)
+  }
+
   /** Never rejects. */
   start(request: Request): Promise<ConnectionOutcome> {
     if (request.cancelled?.aborted === true) return Promise.resolve({ kind: 'cancelled' })

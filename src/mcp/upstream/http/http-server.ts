@@ -18,7 +18,7 @@ import {
 } from './http-exchange.ts'
 import { errorWithoutId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
-import { makeMask } from '../mask.ts'
+import type { Mask } from '../mask.ts'
 import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
@@ -47,6 +47,7 @@ export type HttpServerOptions = {
   readonly server: FixedDefinition
   readonly latest: () => Pick<ConfiguredServer, 'isolatedMax'>
   readonly link: Extract<ConfiguredServer['link'], { kind: 'http' }>
+  readonly mask: Mask
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
@@ -140,14 +141,13 @@ export class HttpServer {
   /** The failure of a request that was rejected before any work, with the server's JSON-RPC error if it sent one. */
   refusal(response: HttpRefusal, id?: number): LinkFailure {
     const { status, body, isJson, challenge = '' } = response
-    const { server, link, tokens } = this.#options
+    const { server, mask } = this.#options
     const { error, description, scope } = parseChallenge(challenge)
     const lacksScope = error === 'insufficient_scope'
     const reason = [error, description, lacksScope && scope && `it needs the scopes "${scope}"`]
       .filter(Boolean)
       .join(': ')
-    const mask = reason && makeMask(link, process.env, { tokens: () => tokens?.secrets() ?? [] })
-    const quoted = mask && ` (${mask(reason).slice(0, reasonLengthMax)})`
+    const quoted = reason && ` (${mask(reason).slice(0, reasonLengthMax)})`
     // A reverse proxy may finish the handshake, and refuse the certificate in HTTP.
     const isOfCertificate = status === 495 || status === 496 || /\b(?:SSL|TLS|client) certificate/i.test(body)
     const advice = isOfCertificate ? `; ${certificateAdvice(this.#tlsUse)}` : this.#advice(status, lacksScope)

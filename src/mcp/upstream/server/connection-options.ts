@@ -13,7 +13,7 @@ export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksW
   Pick<ConnectionCredentials, 'tokens'>
 
 /** What all connections of one server share. */
-export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
+export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens' | 'mask'> &
   Pick<Program, 'confine' | 'locate'> & {
     readonly programs: Programs
     /** `owner` is set for the process that takes a principal's calls. */
