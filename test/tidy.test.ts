@@ -102,7 +102,7 @@ const featureImports: Record<string, readonly string[]> = {
   workflows: ['observability/tracing'],
   settings: ['security/access', 'security/policies', 'servers/registry', 'clients/groups'],
   'user-data': ['servers', 'security'],
-  observability: ['cluster', 'clients', 'servers', 'workflows/state'],
+  observability: ['cluster', 'clients', 'servers', 'workflows/record', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
   'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
   'state-modules.ts': [

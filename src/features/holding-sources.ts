@@ -107,6 +107,8 @@ export const impersonalTables: readonly string[] = [
   'user-data.tracked',
   'user-data.realms',
   'user-data.erasures',
+  // It describes past runs, and gives nobody a right.
+  'workflows.records',
   // Indexes of other tables.
   'workflows.definitionUses',
   'workflows.slots',

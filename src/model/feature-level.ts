@@ -200,6 +200,8 @@ export const levelOf = {
   workflowMemory: 8,
   /** A call says that it was authorized by a file that is not replicated yet. */
   localRules: 8,
+  /** Each workflow has a record that outlives its runs, and alert rules that read it. */
+  workflowRecords: 8,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

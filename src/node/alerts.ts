@@ -16,7 +16,7 @@ import {
 import type { ResourceObservation } from '../features/observability/alerts/core/rules.ts'
 import { clockSkews } from '../features/observability/alerts/core/clock-skew.ts'
 import { dataAtRisk } from '../features/observability/alerts/core/data-at-risk.ts'
-import { FailedRuns } from '../features/observability/alerts/core/failed-runs.ts'
+import type { WorkflowProblems } from '../features/observability/alerts/core/workflow-problems.ts'
 import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
 import type { Condition } from '../features/observability/alerts/core/tracker.ts'
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
@@ -77,7 +77,7 @@ export function startAlerts(
   watchClientCertificates(parts)
   const shared = new SharedConditions(peers.rpc, clock)
   const stuckRuns = new StuckRuns(cluster.module(workflowState).tables)
-  const failedRuns = new FailedRuns(cluster.module(workflowState).tables)
+  const workflowProblems = lazyWorkflowProblems(parts)
   const waitingSteps = new WaitingApprovals(cluster.module(workflowState).tables)
   const outages = new ServerOutages()
   const views = serverViewParts(parts)
@@ -151,7 +151,7 @@ export function startAlerts(
           rule: 'approval_pending' as const,
           ...each,
         })),
-        ...failedRuns.conditions(clock.now(), rules.run_failed),
+        ...workflowProblems(clock.now(), rules, open),
         ...shared.exchange([...told, ...toldOfDisk], others, intervalMs),
         ...own,
         ...newer,
@@ -164,6 +164,20 @@ export function startAlerts(
 }
 
 const senderKey = 'alerts.webhook'
+
+/** The rules load with the first workflow. */
+function lazyWorkflowProblems({ cluster, log }: Parts<'cluster'>): WorkflowProblems['conditions'] {
+  const { tables } = cluster.module(workflowState)
+  let problems: WorkflowProblems | undefined
+  return (...observed) => {
+    if (problems === undefined && tables.workflows.size > 0)
+      import('../features/observability/alerts/core/workflow-problems.ts').then(
+        (module) => (problems ??= new module.WorkflowProblems(tables)),
+        (error: unknown) => log.error('alert-evaluation-failed', { error }),
+      )
+    return problems?.conditions(...observed) ?? []
+  }
+}
 
 function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | 'missingCopies'>): Condition[] {
   const { node, config, consensus, cluster, peers } = parts

@@ -9,7 +9,7 @@ import { onward, printsJson, type CommandContext, type NodeOptions } from '../co
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { verbsOf, type Invocation } from '../node-command.ts'
 import { allPages } from '../pages.ts'
-import { printJson, printRows, timeText } from '../printers/printers.ts'
+import { printJson, printRows, timeText, type Column } from '../printers/printers.ts'
 import { followStarted, startsRun, type StartingOptions } from './run-start.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import {
@@ -29,6 +29,7 @@ import { confirmLosses, consentOption, type Consent } from './workflow-consent.t
 import { addHistoryVerbs } from './workflow-history.ts'
 import type { TestInvocation } from './workflow-test.ts'
 import { addMemoryVerb } from './workflow-memory.ts'
+import { recordLines } from '../printers/workflow-record.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = StartingOptions & Consent & { readonly once?: boolean }
@@ -40,7 +41,7 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     ...consentOption,
   )
   verb('list', 'list workflows', list)
-  verb('show <name>', 'print the definition of a workflow', show)
+  verb('show <name>', 'print the definition of a workflow, and its record on stderr', show)
   verb('delete <name>', 'delete a workflow with its schedule and webhook; its runs continue', remove)
   const { workflowPause: pause, workflowResume: resume } = operations
   for (const [action, operation] of Object.entries({ pause, resume }))
@@ -93,6 +94,7 @@ async function show({ terminal, client, options }: Invocation, name: string): Pr
   if (options.json === true) return printJson(terminal, shown)
   const { printDefinition } = await import('../../features/workflows/definition/print.ts')
   terminal.stdout.write(harmless(terminal.stdout, printDefinition(shown.definition)))
+  if (shown.record !== undefined) for (const line of recordLines(shown.record)) say(terminal, line)
 }
 
 async function remove({ terminal, client, report }: Invocation, name: string): Promise<void> {
@@ -153,17 +155,26 @@ async function list({ terminal, client, options }: Invocation): Promise<void> {
 }
 
 function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]): void {
+  const isTable = terminal.stdout.isTTY === true
+  const ofRecord: Column<WorkflowView>[] = [
+    { title: 'LAST SUCCESS', text: ({ record }) => timeText(record?.lastSuccess?.at) },
+    { title: 'LAST FAILURE', text: ({ record }) => timeText(record?.lastFailure?.at) },
+  ]
+  function nextRunText({ schedule, webhook }: WorkflowView): string {
+    if ((schedule ?? webhook)?.paused) return 'paused'
+    if (schedule?.deferred) return 'deferred'
+    return isTable && schedule?.blockedBy ? 'after the current run' : timeText(schedule?.nextAt)
+  }
   printRows(terminal, workflows, [
     { title: 'WORKFLOW', text: (row) => row.name, max: 64 },
     { title: 'VERSION', text: (row) => String(row.version) },
     { title: 'STEPS', text: (row) => String(row.steps) },
-    {
-      title: 'NEXT RUN',
-      text: ({ schedule, webhook }) =>
-        (schedule ?? webhook)?.paused ? 'paused' : schedule?.deferred ? 'deferred' : timeText(schedule?.nextAt),
-    },
+    { title: 'NEXT RUN', text: nextRunText },
+    // The columns of a pipe keep their places.
+    ...(isTable && workflows.some(({ record }) => record) ? ofRecord : []),
     { title: 'DESCRIPTION', text: (row) => row.description },
   ])
+  for (const { message } of workflows.flatMap(({ record }) => record?.problems ?? [])) say(terminal, message)
 }
 
 async function plan({ terminal, client, options, report }: Invocation<PlanOptions>, target: string): Promise<void> {

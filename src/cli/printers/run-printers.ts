@@ -3,6 +3,7 @@ import type { ReportView, RunSummary, RunView, StepView } from '../../features/w
 import { stringifyExact } from '../../std/exact-json.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
 import type { Terminal } from './terminal.ts'
+import { toleratedText } from './workflow-record.ts'
 
 export function durationText(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return '-'
@@ -59,6 +60,11 @@ export function leftUndoneLines({ leftUndone = [] }: RunView): string[] {
 }
 
 export function printRuns(terminal: Terminal, runs: readonly RunSummary[]): void {
+  // It goes last, so that the columns of a pipe keep their places.
+  const note = {
+    title: 'NOTE',
+    text: (row: RunSummary) => (row.toleratedFailures ? toleratedText(row.toleratedFailures) : '-'),
+  }
   printRows(terminal, runs, [
     { title: 'RUN', text: (row) => row.id },
     { title: 'WORKFLOW', text: (row) => row.workflow },
@@ -66,6 +72,7 @@ export function printRuns(terminal: Terminal, runs: readonly RunSummary[]): void
     { title: 'STARTED', text: (row) => timeText(row.createdAt) },
     { title: 'DURATION', text: (row) => elapsedText(row.createdAt, row.finishedAt) },
     { title: 'OWNER', text: (row) => row.owner ?? '-' },
+    ...(runs.some((run) => run.toleratedFailures) ? [note] : []),
   ])
 }
 

@@ -60,6 +60,11 @@ const resourceExhaustion = z.strictObject({
   }),
 })
 
+const undoneWork = z.strictObject({
+  ...commonKeys(30_000),
+  windowMs: milliseconds(86_400_000, 'how long a burst counts after its last event', 1000),
+})
+
 const rules = z.strictObject({
   no_quorum: z.strictObject(commonKeys(5000)).prefault({}),
   node_down: z.strictObject(commonKeys(10_000)).prefault({}),
@@ -110,6 +115,23 @@ const rules = z.strictObject({
       windowMs: milliseconds(86_400_000, 'how long a failed run counts', 1000),
     })
     .prefault({}),
+  webhook_run_failed: undoneWork.prefault({}),
+  delivery_lost: undoneWork.prefault({}),
+  schedule_skipped: z
+    .strictObject({
+      ...commonKeys(0),
+      skipsMin: wholeNumber({
+        default: 10,
+        unit: 'times',
+        min: 1,
+        max: 1e9,
+        about: 'fewest overlaps in a row that count',
+      }),
+      thresholdMs: milliseconds(900_000, 'time after which fewer overlaps count too'),
+    })
+    .prefault({}),
+  items_failed: z.strictObject(commonKeys(0)).prefault({}),
+  keys_failed: z.strictObject(commonKeys(0)).prefault({}),
   run_stuck: z
     .strictObject({
       ...commonKeys(0),

@@ -22,6 +22,6 @@ export const workflowsSection = z.strictObject({
     unit: 'steps',
     min: 1,
     max: 10_000_000,
-    about: 'step records above which the oldest finished runs are deleted',
+    about: 'step records above which finished runs are deleted',
   }),
 })

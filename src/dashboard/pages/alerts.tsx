@@ -70,7 +70,12 @@ function subjectLink({ rule, subject }: Alert): string {
     volume_full: link('servers', subject),
     volume_failing: link('servers', subject),
     compensation_failed: link('runs', subject),
-    run_failed: link('runs', undefined, { workflow: subject }),
+    run_failed: link('workflows', subject),
+    webhook_run_failed: link('workflows', subject),
+    delivery_lost: link('workflows', subject),
+    schedule_skipped: link('workflows', subject),
+    items_failed: link('workflows', subject),
+    keys_failed: link('workflows', subject),
     run_stuck: link('runs', subject),
   }[rule]
 }

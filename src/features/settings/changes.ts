@@ -15,6 +15,8 @@ import { localSectionNames } from './local-sections.ts'
 import { affectedKeysMax, type settingsSet } from './operations.ts'
 import type { SettingsPorts } from './ports.ts'
 import type { Content } from './state.ts'
+import { workflowRules } from '../../model/workflow-rules.ts'
+import { isObject } from '../../std/is-object.ts'
 
 export type Outcome = View<typeof settingsSet.output>
 
@@ -59,6 +61,7 @@ export async function changeSettings(
       warnings: [...checked.warnings],
       overridden: await overriddenIn(ports, checked),
     }
+    await requireKnownRules(ports, changed, timeoutMs)
     outcome.warnings.push(...(await tryIssuer(ports, changed, timeoutMs)))
     if (change.dryRun || changed.length === 0) return { revision, ...outcome, unconfirmed: [] }
     const sections: [SettingSection, Content | null][] = []
@@ -68,6 +71,18 @@ export async function changeSettings(
     if (index !== null) return { revision: index, ...outcome, unconfirmed: await ports.confirmEverywhere() }
   }
   throw new OperatingError('conflict', 'other changes of the settings came first, and this one was not made; try again')
+}
+
+/** An older node could not read a section that names a newer alert rule. */
+async function requireKnownRules(
+  { stored }: SettingsPorts,
+  sections: Checked['sections'],
+  timeoutMs: number,
+): Promise<void> {
+  const alerts = sections.find(({ section }) => section === 'alerts')?.written
+  const rules = isObject(alerts) ? alerts['rules'] : undefined
+  const rule = workflowRules.find((name) => isObject(rules) && name in rules)
+  if (rule !== undefined) await stored.state.requireLevel(levelOf.workflowRecords, `alerts.rules.${rule}`, timeoutMs)
 }
 
 function differencesOf(

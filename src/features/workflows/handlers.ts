@@ -56,9 +56,15 @@ export function handleWorkflows(
   operations.register(declared.workflowList, async (input, context) => {
     await catchUp(input, context)
     if (state.tables.workflows.size === 0) return { workflows: [] }
-    const { workflows } = await load()
+    const { workflows, runs } = await load()
     const { items, next } = pageOf(state.tables.workflows.values(), input, { key: ({ name }) => name })
-    return { workflows: items.map((workflow) => workflows.view(workflow)), next }
+    return {
+      workflows: items.map((workflow) => ({
+        ...workflows.view(workflow),
+        record: runs.record(workflow.name, context.request),
+      })),
+      next,
+    }
   })
   operations.register(declared.runList, async (input, context) => {
     await catchUp(input, context)
@@ -98,7 +104,10 @@ export function handleWorkflows(
   handle(declared.workflowValidate, ({ workflows }, { name, definition }, { request }) =>
     workflows.validate(name, definition, request),
   )
-  handle(declared.workflowShow, ({ workflows }, { name, yaml }) => workflows.show(name, { yaml }))
+  handle(declared.workflowShow, ({ workflows, runs }, { name, yaml }, { request }) => ({
+    ...workflows.show(name, { yaml }),
+    record: runs.record(name, request),
+  }))
   handle(declared.workflowPlan, ({ workflows }, { name }, { request }) => workflows.plan(name, request))
   handle(declared.workflowDelete, ({ workflows }, { name }, context) => workflows.delete(name, context))
   handle(declared.workflowPause, ({ workflows }, input, context) => workflows.pause(input, true, context))

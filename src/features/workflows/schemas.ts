@@ -4,6 +4,7 @@ import { timestamp } from '../../operations/fields.ts'
 import type { View } from '../../operations/operation.ts'
 import { runStatuses } from './state/records.ts'
 import { schemeNames } from './state/verification.ts'
+import { workflowRecord } from './record/schema.ts'
 
 export const runStatus = z.enum(runStatuses)
 const stepKind = z.enum(['tool', 'approval', 'sleep', 'workflow', 'signal', 'value', 'block', 'model'])
@@ -30,6 +31,7 @@ export const workflowSummary = z.object({
   expose: z.boolean(),
   waitMs: z.int().optional().describe('Its `expose.waitMs`.'),
   webhook: webhookSummary.optional(),
+  record: workflowRecord.optional().describe('In list and show, for a caller who may read all runs.'),
   schedule: z
     .object({
       paused: z.boolean(),
@@ -42,6 +44,7 @@ export const workflowSummary = z.object({
         .boolean()
         .optional()
         .describe('The tick at nextAt waits because the cluster has too many unfinished runs.'),
+      blockedBy: z.string().optional().describe('Ticks are skipped until this run ends.'),
       nextAt: timestamp.nullable(),
       upcoming: z.array(timestamp).optional().describe('The next three ticks, in the response to an apply.'),
       lastRun: z.string().nullable(),
@@ -143,6 +146,7 @@ export const runSummary = z.object({
   updatedAt: timestamp,
   finishedAt: timestamp.optional(),
   error: failure.optional(),
+  toleratedFailures: z.int().optional().describe('The failed steps and items of a run that has succeeded.'),
   terminated: z.boolean().optional().describe('It was ended without a rollback; see `leftUndone`.'),
   deleted: z.boolean().optional().describe('A repeated start found its run, but retention has deleted its values.'),
 })

@@ -7,6 +7,7 @@ import { Job } from './driver/job.ts'
 import type { RuntimeOptions } from './driver/options.ts'
 import type { WorkflowState } from './state/module.ts'
 import { isOneOff, oneOffPrefix, type WorkflowTables } from './state/records.ts'
+import { registerRecordMetrics } from './record/metrics.ts'
 
 /** Counters grow on the owner of a run, so their sum over the nodes counts each run once. */
 export function workflowMetrics(metrics: Metrics, tables: WorkflowTables, clock: Clock): RuntimeOptions['committed'] {
@@ -29,6 +30,7 @@ export function workflowMetrics(metrics: Metrics, tables: WorkflowTables, clock:
     ...['queued', 'running', 'waiting', 'paused', 'compensating'].map((status): MetricRow => [status, 0]),
     ...tables.unfinished.keys().map((id): MetricRow => [tables.runs.get(id)?.progress.status ?? 'queued', 1]),
   ])
+  registerRecordMetrics(metrics, tables)
   return (spec, { tasks, progress }) => {
     // Callers choose the names of one-off runs, so those share one label.
     const workflow = isOneOff(spec) ? oneOffPrefix : spec.workflow

@@ -1,13 +1,14 @@
 /** The list of runs. */
 import type { VNode } from 'preact'
 import { Card, Page } from '../../components/layout.tsx'
-import { Badge, Empty, Loaded } from '../../components/status.tsx'
+import { Empty, Loaded } from '../../components/status.tsx'
 import { CursorPager, pageSize, SelectFilter, Table } from '../../components/table.tsx'
 import { formatDuration, formatTime, missing } from '../../core/format.ts'
 import { onRunEvents } from '../../client/cluster.ts'
 import type { Input, Run } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, route } from '../../client/router.ts'
+import { RunStatus } from './record.tsx'
 
 const statuses: readonly Run['status'][] = [
   'queued',
@@ -81,7 +82,7 @@ export function RunList({ workflow, filters }: { workflow?: string; filters?: VN
                   {run.workflow}
                 </a>
               ),
-              Status: (run) => <Badge state={run.status} />,
+              Status: (run) => <RunStatus status={run.status} toleratedFailures={run.toleratedFailures} />,
               Run: ({ id }) => <code class="muted">{id}</code>,
               'Started by': ({ startedBy, scheduledAt, fromWebhook }) =>
                 scheduledAt ? 'schedule' : fromWebhook ? 'webhook' : (startedBy ?? missing),

@@ -19,8 +19,12 @@ import { RunList } from './list.tsx'
 import { WebhookCard } from './webhook.tsx'
 import { WorkflowVersions } from './versions.tsx'
 import { ChangePreview } from '../../components/consequences.tsx'
+import { RecordCard, RecordStatus } from './record.tsx'
 
 const onWorkflowEvents = { events: /^workflow-/, everyMs: 15_000 }
+
+/** A record changes without an event. */
+const onRecordChanges = { ...onWorkflowEvents, everyMs: 5000 }
 
 const warningsShown = 5
 
@@ -30,7 +34,7 @@ export function WorkflowsPage(): VNode {
   const query = useQuery(
     'workflow.list',
     { limit: pageSize, after: route.value.parameters.after, consistency: 'stale' },
-    onWorkflowEvents,
+    onRecordChanges,
   )
   const empty = (
     <Empty title="No workflows yet">
@@ -61,6 +65,7 @@ export function WorkflowsPage(): VNode {
               rows={workflows}
               keyOf={({ name }) => name}
               empty={empty}
+              wraps
               numeric={['Steps', 'Version']}
               columns={{
                 Workflow: ({ name }) => (
@@ -68,9 +73,10 @@ export function WorkflowsPage(): VNode {
                     {name}
                   </a>
                 ),
+                Status: ({ record }) => <RecordStatus record={record} />,
                 Description: ({ description }) => <span class="clamp muted">{description}</span>,
-                'Next scheduled run': ({ schedule }) =>
-                  schedule?.paused ? 'paused' : optional(schedule?.nextAt, formatTime),
+                'Next scheduled run': ({ schedule }) => (schedule?.paused ? 'paused' : nextRunText(schedule)),
+                'Last success': ({ record }) => optional(record?.lastSuccess?.at, formatTime),
                 Updated: ({ updatedAt }) => formatTime(updatedAt),
                 Steps: ({ steps }) => steps,
                 Version: ({ version }) => version,
@@ -86,9 +92,12 @@ export function WorkflowsPage(): VNode {
 
 type Workflow = Output<'workflow.show'>
 
+const nextRunText = (schedule: Workflow['schedule']): string =>
+  schedule?.blockedBy ? 'after the current run' : optional(schedule?.nextAt, formatTime)
+
 export function WorkflowPage({ id: name }: { id: string }): VNode {
   // An editor keeps its text if the workflow is deleted meanwhile.
-  const options = { ...onWorkflowEvents, keepIfMissing: isEditing() }
+  const options = { ...onRecordChanges, keepIfMissing: isEditing() }
   const query = useQuery('workflow.show', { name, yaml: true, consistency: 'stale' }, options)
   const { data } = query
   const badges = data && (
@@ -98,7 +107,7 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
       {data.webhook?.paused && <Badge state="webhook paused" tone="warn" />}
       {data.webhook?.hasSecret === false && <Badge state="webhook needs a secret" tone="warn" />}
       {data.schedule?.isOrphaned && <Tags tags={[`${data.schedule.runsAs} was removed; save it again`]} />}
-      {data.schedule?.paused === false && <Tags tags={[`next run ${optional(data.schedule.nextAt, formatTime)}`]} />}
+      {data.schedule?.paused === false && <Tags tags={[`next run ${nextRunText(data.schedule)}`]} />}
     </>
   )
   return (
@@ -115,7 +124,7 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
   )
 }
 
-function WorkflowDetail({ workflow: { name, definition, webhook, yaml = '' } }: { workflow: Workflow }): VNode {
+function WorkflowDetail({ workflow: { name, definition, webhook, record, yaml = '' } }: { workflow: Workflow }): VNode {
   const plan = useQuery('workflow.plan', { name, consistency: 'stale' }, onWorkflowEvents)
   const { step = '' } = route.value.parameters
   const start = async (inputs: unknown): Promise<void> => {
@@ -127,6 +136,7 @@ function WorkflowDetail({ workflow: { name, definition, webhook, yaml = '' } }: 
   const warnings = plan.data?.warnings ?? []
   return (
     <>
+      {record && <RecordCard record={record} />}
       {warnings.length > 0 && (
         <Notice tone="warn">
           {warnings.slice(0, warningsShown).join('\n')}

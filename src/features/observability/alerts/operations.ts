@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
+import { workflowRules } from '../../../model/workflow-rules.ts'
 
 const rule = z.enum([
   'no_quorum',
@@ -22,6 +23,7 @@ const rule = z.enum([
   'node_overloaded',
   'certificate_expiring',
   'disk_slow',
+  ...workflowRules,
 ])
 
 export const alertSchema = z.object({

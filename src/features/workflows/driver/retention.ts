@@ -2,6 +2,7 @@
 import type { WorkflowTables } from '../state/records.ts'
 import { retentionClasses } from '../state/runs.ts'
 import type { RuntimeOptions } from './options.ts'
+import type { DeletionOrder } from './deletion-order.ts'
 
 /** One command deletes little enough not to stall the nodes. */
 export const batch = { runs: 200, tasks: 10_000 }
@@ -9,35 +10,66 @@ export const batch = { runs: 200, tasks: 10_000 }
 const keepAtLeastMs = 2000
 
 /** Returns the time until more runs may be due. */
-export async function deleteExpiredRuns({ state, isLeader, retention, clock }: RuntimeOptions): Promise<number | null> {
-  const { tables } = state
-  if (!isLeader() || tables.finished.size === 0) return null
-  const expired: string[] = []
+export async function deleteExpiredRuns(options: RuntimeOptions, order: DeletionOrder): Promise<number | null> {
+  const { state, isLeader, retention } = options
+  if (!isLeader()) return null
+  // The records must have what the runs say before any run is deleted.
+  if (needsRecords(state)) await state.propose('seedRecords', null)
+  if (state.tables.finished.size === 0) return null
+  const { ids, delayMs } = dueRuns(options, order)
+  if (ids.length > 0)
+    await (state.supports('expire')
+      ? state.propose('expire', { ids, keyTtlMs: retention.idempotencyTtlMs })
+      : state.propose('delete', ids))
+  return ids.length >= batch.runs ? 0 : Math.max(250, delayMs)
+}
+
+export function needsRecords(state: RuntimeOptions['state']): boolean {
+  return state.tables.records.size < state.tables.workflows.size && state.supports('seedRecords')
+}
+
+function dueRuns(
+  { state: { tables }, retention, clock }: RuntimeOptions,
+  order: DeletionOrder,
+): { ids: string[]; delayMs: number } {
+  const due = new Set<string>()
+  const excess = {
+    runs: tables.finished.size - retention.retainedRunsMax,
+    tasks: tables.tasks.size - retention.retainedStepsMax,
+  }
   let tasks = 0
   let delayMs = Infinity
-  let mayTrim = true
-  for (const prefix of Object.values(retentionClasses)) {
-    const oldest = tables.finished.values({ prefix, limit: batch.runs })
-    // Age does not settle a failed rollback.
-    const ageMaxMs = prefix === retentionClasses.last ? Infinity : retention.retentionMs
-    for (const id of oldest) {
-      const isExcess =
-        tables.finished.size - expired.length > retention.retainedRunsMax ||
-        tables.tasks.size - tasks > retention.retainedStepsMax
-      const keepMs = isExcess && mayTrim ? keepAtLeastMs : Math.max(keepAtLeastMs, ageMaxMs)
-      const leftMs = (tables.runs.get(id)?.updatedAt ?? 0) + keepMs - clock.now()
-      delayMs = Math.min(delayMs, leftMs)
-      if (leftMs > 0 || tasks > batch.tasks) break
-      expired.push(id)
-      tasks += countTasks(tables, id)
-    }
-    mayTrim = oldest.length === 0
+  const isFull = (): boolean => due.size >= batch.runs || tasks > batch.tasks
+  const wantsMore = (): boolean => !isFull() && (excess.runs > 0 || excess.tasks > 0)
+
+  function isOlderThan(id: string, ageMs: number): boolean {
+    const leftMs = (tables.runs.get(id)?.updatedAt ?? 0) + ageMs - clock.now()
+    delayMs = Math.min(delayMs, leftMs)
+    return leftMs <= 0
   }
-  if (expired.length > 0)
-    await (state.supports('expire')
-      ? state.propose('expire', { ids: expired, keyTtlMs: retention.idempotencyTtlMs })
-      : state.propose('delete', expired))
-  return expired.length >= batch.runs ? 0 : Math.max(250, delayMs)
+
+  /** A run that is too young goes in a later pass. It counts already, so that no other run goes in its place. */
+  function choose(id: string): void {
+    const count = countTasks(tables, id)
+    excess.runs -= 1
+    excess.tasks -= count
+    if (!isOlderThan(id, keepAtLeastMs)) return
+    due.add(id)
+    tasks += count
+  }
+
+  // Age does not settle a failed rollback, and the limits take one only when no other run is left.
+  const oldest = tables.finished.values({ prefix: retentionClasses.normal, limit: batch.runs })
+  for (const id of oldest) {
+    if (isFull() || !isOlderThan(id, Math.max(keepAtLeastMs, retention.retentionMs))) break
+    choose(id)
+  }
+  if (wantsMore())
+    for (const id of oldest.length > 0 ? order.ids() : tables.finished.values({ limit: batch.runs })) {
+      if (!due.has(id)) choose(id)
+      if (!wantsMore()) break
+    }
+  return { ids: [...due], delayMs }
 }
 
 export function countTasks(tables: WorkflowTables, id: string): number {

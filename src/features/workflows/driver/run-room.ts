@@ -17,6 +17,7 @@ import { isOneOff, type RunSpec } from '../state/records.ts'
 import { retentionClasses } from '../state/runs.ts'
 import type { RuntimeOptions } from './options.ts'
 import { batch, countTasks } from './retention.ts'
+import { DeletionOrder } from './deletion-order.ts'
 
 type Charge = { readonly holder: string; readonly bytes: number; readonly unfinished: 0 | 1 }
 
@@ -121,7 +122,9 @@ export class RunRoom {
     const nowMs = clock.monotonic()
     for (const [each, at] of this.#nextSearch) if (at <= nowMs) this.#nextSearch.delete(each)
     if (this.#nextSearch.has(holder) || !state.supports('expire')) return undefined
-    const ids = this.#dispensable(holder, this.#bytes.used + bytes - 0.85 * limit)
+    const bytesAbove = (part: number): number => this.#bytes.used + bytes - part * limit
+    // A budget admits anybody up to nine tenths of its limit.
+    const ids = this.#dispensable(holder, { wantedBytes: bytesAbove(0.85), neededBytes: bytesAbove(0.89) })
     if (ids.length === 0) return void this.#nextSearch.set(holder, nowMs + searchEveryMs)
     return (this.#deleting = state
       .propose('expire', { ids, keyTtlMs: retention.idempotencyTtlMs })
@@ -133,20 +136,27 @@ export class RunRoom {
   }
 
   /**
-   * The oldest finished runs of the largest holder, or else the caller's own. One whose rollback failed needs an
+   * Finished runs of the largest holder, or else the caller's own. One whose rollback failed needs an
    * operator, and stays.
    */
-  #dispensable(holder: string, wantedBytes: number): string[] {
+  #dispensable(holder: string, { wantedBytes, neededBytes }: { wantedBytes: number; neededBytes: number }): string[] {
     const { state, clock } = this.#options
     const { tables } = state
-    const finished = tables.finished.values({ prefix: retentionClasses.normal, limit: searchedRunsMax })
+    const finished = tables.finished.entries({ prefix: retentionClasses.normal, limit: searchedRunsMax })
     for (const giver of new Set([this.#bytes.largest(1)[0]?.holder, holder])) {
       const ids: string[] = []
-      let [bytes, tasks] = [0, 0]
-      for (const id of finished) {
-        if (bytes >= wantedBytes || ids.length >= batch.runs || tasks > batch.tasks) break
-        if ((tables.runs.get(id)?.updatedAt ?? 0) + keepAtLeastMs > clock.now()) break
-        if (this.#charges.get(id)?.holder !== giver) continue
+      let bytes = 0
+      let tasks = 0
+      let goalBytes = wantedBytes
+      const keys = finished.filter(([, id]) => this.#charges.get(id)?.holder === giver).map(([key]) => key)
+      for (const id of new DeletionOrder(tables, keys).ids()) {
+        if (bytes >= goalBytes || ids.length >= batch.runs || tasks > batch.tasks) break
+        const isYoung = (tables.runs.get(id)?.updatedAt ?? 0) + keepAtLeastMs > clock.now()
+        // A later run goes in place of a young one only if the caller would otherwise be refused.
+        if (isYoung) {
+          goalBytes = neededBytes
+          continue
+        }
         ids.push(id)
         bytes += this.#bytesWithChildren(id)
         tasks += countTasks(tables, id)

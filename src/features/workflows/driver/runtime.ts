@@ -18,7 +18,7 @@ import { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
 import { OwnedRun, type RunServices } from './owned-run.ts'
 import { Probation } from './probation.ts'
-import { deleteExpiredRuns } from './retention.ts'
+import { deleteExpiredRuns, needsRecords } from './retention.ts'
 import { RevokedRuns } from './revoked-runs.ts'
 import { RunMasks } from './run-masks.ts'
 import { RunRoom } from './run-room.ts'
@@ -27,6 +27,7 @@ import { Schedules } from './schedules.ts'
 import { TurnPacer } from './turn-pacer.ts'
 import { ValueCache } from './value-cache.ts'
 import { WaitingApprovals } from '../views/waiting-approvals.ts'
+import { DeletionOrder } from './deletion-order.ts'
 
 const tickMs = 250
 const reloadMs = 1000
@@ -75,21 +76,27 @@ export class WorkflowRuntime implements RunServices {
     this.executor = new Executor(options, this.blobs)
     this.#assignments = new Assignments(options, this.liveness)
     const revoked = new RevokedRuns(options)
+    const deletionOrder = new DeletionOrder(state.tables)
     this.#jobs = {
       tick: new Job('tick', options, () => this.#tick()),
       assignments: new Job('assignments', options, () => this.#assignments.reassign()),
       schedules: new Job('schedules', options, () => this.schedules.fireDue()),
-      retention: new Job('retention', options, () => deleteExpiredRuns(options)),
+      retention: new Job('retention', options, () => deleteExpiredRuns(options, deletionOrder)),
       revocations: new Job('revocations', options, () => revoked.cancel()),
     }
+    let lacksRecords = needsRecords(state)
     this.#unwatch = state.watch(({ keys, restored }) => {
       if (restored) this.executor.stateReplaced()
       this.executor.tasksChanged(keys.tasks)
       for (const id of keys.runs) this.room.runChanged(id)
       for (const id of keys.runs) this.#runChanged(id, !restored && keys.unfinished.has(id))
       if (keys.unfinished.size > 0) this.#jobs.tick.runWithin(tickMs)
-      if (keys.schedules.size > 0) this.#jobs.schedules.runWithin(0)
-      if (keys.finished.size > 0) this.#jobs.retention.runWithin(tickMs)
+      // A schedule that was orphaned before the upgrade has no timer, and its new record must say so.
+      const wasSeeded = lacksRecords && !needsRecords(state)
+      lacksRecords = needsRecords(state)
+      if (keys.schedules.size > 0 || wasSeeded) this.#jobs.schedules.runWithin(0)
+      if (keys.finished.size > 0) deletionOrder.update(keys.finished)
+      if (keys.finished.size > 0 || lacksRecords) this.#jobs.retention.runWithin(lacksRecords ? 0 : tickMs)
     })
     for (const id of this.tables.unfinished.keys()) this.#runChanged(id)
     this.leadershipChanged()

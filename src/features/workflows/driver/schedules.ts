@@ -6,11 +6,15 @@ import type { Schedule } from '../definition/schema.ts'
 import type { NewRun, ScheduleState } from '../state/records.ts'
 import type { RunServices } from './owned-run.ts'
 import { holderOf } from '../../../model/caller.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import type { FiringReport } from '../record/state/triggers.ts'
 
 /** How often a firing that is still due is tried again. */
 const recheckMs = 1000
 /** Timers do not notice that the clock was corrected. */
 const sleepMaxMs = 10_000
+/** An outage may span millions of ticks, and each must be computed to be counted. */
+const missedCountedMax = 100
 
 export class Schedules {
   readonly #services: RunServices
@@ -50,7 +54,7 @@ export class Schedules {
   isDeferred(name: string, record: ScheduleState): boolean {
     const { room, options } = this.#services
     const isFull = room.refusalOfStart(holderOf(record.context)) !== null
-    return isFull && this.nextAt(name, record) <= options.clock.now() && !this.#skipsOverlap(name, record)
+    return isFull && this.nextAt(name, record) <= options.clock.now() && this.blockerOf(name, record) === undefined
   }
 
   /** Returns the time until the next firing. */
@@ -62,30 +66,44 @@ export class Schedules {
       const at = this.nextAt(name, record)
       const now = clock.now()
       earliest = Math.min(earliest, at > now ? at : now + recheckMs)
+      if (!record.isPaused && this.isOrphaned(record)) return this.#recordStall(name, record, 'orphaned')
       if (at > now) return
       await this.#services.room.makeRoom(holderOf(record.context))
       if (this.isDeferred(name, record)) return this.#reportDeferral(name, record)
       const latest = latestFiring(this.#scheduleOf(name), at, now)
-      const run = await this.#prepare(name, record, latest)
+      const missed = missedFirings(this.#scheduleOf(name), at, latest)
+      const { run, skip } = await this.#prepare(name, record, latest)
+      const report = state.featureLevel >= levelOf.workflowRecords ? { skip, missed } : undefined
       // The state accepts only a time after `firedUntil`. It still refuses a second proposal that is based on the same
       // record.
-      await state.propose('fire', { name, at: Math.max(latest, record.firedUntil + 1), run })
+      await state.propose('fire', { name, at: Math.max(latest, record.firedUntil + 1), run, report })
     })
     await Promise.all(firings)
     return earliest === Infinity ? null : Math.min(earliest - clock.now(), sleepMaxMs)
   }
 
-  #reportDeferral(workflow: string, record: ScheduleState): void {
-    if (this.#reportedDeferrals.has(record)) return
-    this.#reportedDeferrals.add(record)
+  async #reportDeferral(workflow: string, record: ScheduleState): Promise<void> {
     const reason = this.#services.room.refusalOfStart(holderOf(record.context))?.message
-    this.#services.options.log.warn('schedule-deferred', { workflow, reason })
+    if (!this.#reportedDeferrals.has(record)) this.#services.options.log.warn('schedule-deferred', { workflow, reason })
+    this.#reportedDeferrals.add(record)
+    await this.#recordStall(workflow, record, 'no-room')
   }
 
-  #skipsOverlap(name: string, { lastRun }: ScheduleState): boolean {
-    return (
-      lastRun !== null && this.#services.tables.unfinished.has(lastRun) && this.#scheduleOf(name).overlap === 'skip'
-    )
+  async #recordStall(
+    name: string,
+    { firedUntil, context }: ScheduleState,
+    reason: 'no-room' | 'orphaned',
+  ): Promise<void> {
+    const { state } = this.#services.options
+    const record = state.tables.records.get(name)
+    if (record !== undefined && record.stall?.reason !== reason)
+      await state.propose('recordStall', { name, reason, firedUntil, principal: context.principal })
+  }
+
+  /** The unfinished run because of which a firing would be skipped now. */
+  blockerOf(name: string, { lastRun }: ScheduleState): string | undefined {
+    const isRunning = lastRun !== null && this.#services.tables.unfinished.has(lastRun)
+    return isRunning && this.#scheduleOf(name).overlap === 'skip' ? lastRun : undefined
   }
 
   #scheduleOf(name: string): Schedule {
@@ -93,24 +111,41 @@ export class Schedules {
     return scheduleOf(definitions.compiled(definitions.find(name)).definition) as Schedule
   }
 
-  /** Null skips the firing. */
-  async #prepare(name: string, record: ScheduleState, scheduledAt: number): Promise<NewRun | null> {
+  async #prepare(
+    name: string,
+    record: ScheduleState,
+    scheduledAt: number,
+  ): Promise<{ run: NewRun | null; skip?: FiringReport['skip'] }> {
     const { definitions, blobs, liveness, options } = this.#services
     const schedule = this.#scheduleOf(name)
-    if (this.#skipsOverlap(name, record)) return null
+    const blocker = this.blockerOf(name, record)
+    if (blocker !== undefined) {
+      options.log.info('schedule-overlapped', { workflow: name, run: blocker })
+      return { run: null, skip: { reason: 'overlap', run: blocker } }
+    }
     try {
       const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {}, 'trigger')
       const context = options.bounds.contextOfTrigger(record.context)
       options.admitStart?.(name, schedule.inputs ?? {}, context)
       const stored = await blobs.put(spec.id, JSON.stringify(inputs), spec.isSealed)
-      return {
+      const run = {
         spec: { ...spec, context, scheduledAt, inputs: stored },
         owner: liveness.ownerFor(spec.id),
       }
+      return { run }
     } catch (error) {
       if (!(error instanceof OperatingError) || !['bad-request', 'denied'].includes(error.code)) throw error
       options.log.warn('schedule-skipped', { workflow: name, error })
-      return null
+      return { run: null, skip: { reason: error.code === 'denied' ? 'denied' : 'invalid' } }
     }
   }
+}
+
+/** The firings from `firstAt` on that come before `latest`. */
+function missedFirings(schedule: Schedule, firstAt: number, latest: number): FiringReport['missed'] {
+  if (firstAt >= latest) return undefined
+  let count = 0
+  let at = firstAt
+  for (; at < latest && count < missedCountedMax; count++) at = nextFiring(schedule, at) ?? Infinity
+  return { count, isAtLeast: at < latest || undefined, firstAt, lastAt: latestFiring(schedule, firstAt, latest - 1) }
 }

@@ -26,6 +26,9 @@ import { isPrivateFrom, withholding } from './private-values.ts'
 import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
 import type { PreparedRun } from '../driver/definitions.ts'
+import type { RecordView } from '../record/schema.ts'
+import { recordView } from '../record/view.ts'
+import { toleratedFailuresOf } from '../state/tolerated.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
@@ -54,6 +57,8 @@ const canonicalValuesMax = 200_000
 export class RunService {
   readonly #runtime: WorkflowRuntime
   readonly #access: RunAccess
+  /** Lists are polled, and a run can have 50,000 tasks. */
+  readonly #toleratedCounts = new WeakMap<Run, number>()
 
   constructor(runtime: WorkflowRuntime, access: RunAccess) {
     this.#runtime = runtime
@@ -284,9 +289,26 @@ export class RunService {
   }
 
   summary(id: string, reader?: RequestContext): RunSummary {
-    const summary = summaryOf(this.find(id))
+    const found = this.find(id)
+    const summary = { ...summaryOf(found), toleratedFailures: this.#toleratedFailures(found) }
     const isWithheld = summary.error !== undefined && this.withholdsValues(id, reader)
     return isWithheld ? { ...summary, error: withholding.failure(summary.error) } : summary
+  }
+
+  #toleratedFailures({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): number | undefined {
+    if (run.progress.status !== 'succeeded') return undefined
+    const count = this.#toleratedCounts.get(run) ?? toleratedFailuresOf(this.#runtime.tables, spec.id).length
+    this.#toleratedCounts.set(run, count)
+    return count || undefined
+  }
+
+  /** The record of a workflow tells of everybody's runs. */
+  record(name: string, { principal }: RequestContext): RecordView | undefined {
+    const { tables, options } = this.#runtime
+    const may = (permission: 'read' | 'admin'): boolean => principal === null || this.#access(principal, permission)
+    const record = tables.records.get(name)
+    if (record === undefined || !may('read')) return undefined
+    return recordView({ tables, name, record, now: options.clock.now() }, { isAdmin: may('admin') })
   }
 
   list(
@@ -311,7 +333,8 @@ export class RunService {
 
   async show(id: string, { values, reader }: { values: boolean; reader?: RequestContext }): Promise<RunView> {
     const { snapshot, mask } = await this.#prepareView(this.snapshot(id), reader)
-    const view = runView(snapshot, values ? await loadValues(this.#runtime.blobs, id, payloadsOf(snapshot)) : undefined)
+    const read = values ? await loadValues(this.#runtime.blobs, id, payloadsOf(snapshot)) : undefined
+    const view = { ...runView(snapshot, read), toleratedFailures: this.#toleratedFailures(snapshot) }
     return mask === null ? view : maskedRun(view, snapshot.workflow.definition, mask)
   }
 

@@ -33,6 +33,7 @@ import { losesSecret, triggerKinds, triggersOf, type TriggerKind } from '../stat
 import { lostSecretWarning, webhookView } from '../webhooks/secrets.ts'
 import { planHistory } from '../authoring/history.ts'
 import { memoryUseOf, orphanWarnings, storedMemoryOf } from '../memory/core/orphans.ts'
+import type { Define } from '../state/module.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
@@ -80,10 +81,11 @@ export class WorkflowService {
     const losses = this.#lossWarnings(definition, request)
     await this.#skipMissedFirings(name, timeoutMs)
     const { history, historyWarnings } = planHistory(this.#runtime.options, { ...workflow, isPaused }, request)
-    const input = {
+    const input: Define = {
       workflow,
       text,
       history,
+      hasRecord: state.supports('seedRecords') || undefined,
       scheduledBy: schedule === undefined ? null : request,
       webhook: webhook && { verify: webhook.verify, context: request },
     }
@@ -203,6 +205,7 @@ export class WorkflowService {
         isOrphaned: schedules.isOrphaned(record) || undefined,
         runsAs: nameOf(record.context) ?? undefined,
         deferred: schedules.isDeferred(workflow.name, record) || undefined,
+        blockedBy: schedules.blockerOf(workflow.name, record),
         nextAt: at === Infinity ? null : at,
         lastRun: record.lastRun,
       },

@@ -28,6 +28,9 @@ import { collidingWorkflow } from './result-tools.ts'
 import { defineWebhook, endWebhookSecret, pauseWebhook, setWebhookSecret } from './triggers.ts'
 import type { DeclaredWebhook, TriggerKind } from './triggers.ts'
 import { recordDeclaredPause, recordVersion, type HistoryChange } from './versions.ts'
+import { seedRecords } from '../record/state/endings.ts'
+import { updateRecord } from '../record/state/record.ts'
+import { recordFiring, recordLosses, recordStall, withoutStall, type FiringReport } from '../record/state/triggers.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -58,6 +61,9 @@ export const workflowState = defineModule({
     forgetMemory,
     forgetKeys,
     acceptKeys,
+    seedRecords,
+    recordStall,
+    recordLosses,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
   commandLevels: {
@@ -72,6 +78,9 @@ export const workflowState = defineModule({
     forgetMemory: levelOf.workflowMemory,
     forgetKeys: levelOf.workflowMemory,
     acceptKeys: levelOf.workflowMemory,
+    seedRecords: levelOf.workflowRecords,
+    recordStall: levelOf.workflowRecords,
+    recordLosses: levelOf.workflowRecords,
     pauseTriggers: levelOf.webhooks,
     setWebhookSecret: levelOf.webhooks,
     endWebhookSecret: levelOf.webhooks,
@@ -82,7 +91,7 @@ export const workflowState = defineModule({
 
 export type WorkflowState = ModuleHandle<typeof workflowState>
 
-type Define = {
+export type Define = {
   readonly workflow: Omit<Workflow, 'version' | 'updatedAt'>
   readonly text: string
   /** Level 7. */
@@ -91,16 +100,24 @@ type Define = {
   readonly scheduledBy: RequestContext | null
   /** Level 7. */
   readonly webhook?: DeclaredWebhook | undefined
+  /** Level 8. */
+  readonly hasRecord?: true | undefined
 }
 
 /** Returns null if there are too many workflows or, from level 7, if another workflow has one of its tools. */
-function define(context: Context, { workflow, text, scheduledBy, webhook, history }: Define): Workflow | null {
+function define(
+  context: Context,
+  { workflow, text, scheduledBy, webhook, history, hasRecord }: Define,
+): Workflow | null {
   const { tables, time } = context
   const { name, digest } = workflow
   const before = tables.workflows.get(name)
   if (before === undefined && tables.workflows.size >= limits.workflows) return null
   if (collidingWorkflow(tables, workflow) !== undefined) return null
   defineWebhook(context, name, webhook)
+  if (hasRecord && before === undefined) tables.records.set(name, {})
+  if (scheduledBy === null || tables.records.get(name)?.stall?.reason === 'orphaned')
+    updateRecord(context, name, withoutStall)
   const schedule = tables.schedules.get(name) ?? { firedUntil: time, isPaused: false, lastRun: null }
   const firedUntil = before?.digest === digest ? schedule.firedUntil : Math.max(time, schedule.firedUntil)
   if (scheduledBy === null) tables.schedules.delete(name)
@@ -144,16 +161,19 @@ function undefine(context: Context, name: string): boolean {
   context.tables.workflows.delete(name)
   context.tables.schedules.delete(name)
   context.tables.webhooks.delete(name)
+  context.tables.records.delete(name)
   forgetMemory(context, name)
   countDefinitionUse(context, workflow.digest, -1)
   return true
 }
 
-function pauseSchedule({ tables, time }: Context, { name, isPaused }: { name: string; isPaused: boolean }): boolean {
+function pauseSchedule(context: Context, { name, isPaused }: { name: string; isPaused: boolean }): boolean {
+  const { tables, time } = context
   const schedule = tables.schedules.get(name)
   if (schedule === undefined) return false
-  if (schedule.isPaused !== isPaused)
-    tables.schedules.set(name, { ...schedule, isPaused, firedUntil: Math.max(time, schedule.firedUntil) })
+  if (schedule.isPaused === isPaused) return true
+  updateRecord(context, name, withoutStall)
+  tables.schedules.set(name, { ...schedule, isPaused, firedUntil: Math.max(time, schedule.firedUntil) })
   return true
 }
 
@@ -165,8 +185,16 @@ function pauseTriggers(
   return input.kinds.map((kind) => (kind === 'schedule' ? pauseSchedule : pauseWebhook)(context, input)).includes(true)
 }
 
+type Firing = {
+  readonly name: string
+  readonly at: number
+  readonly run: NewRun | null
+  /** Level 8. */
+  readonly report?: FiringReport | undefined
+}
+
 /** Two leaders may propose the same firing, and only the first counts. Firings that were missed collapse into one. */
-function fire(context: Context, { name, at, run }: { name: string; at: number; run: NewRun | null }): void {
+function fire(context: Context, { name, at, run, report }: Firing): void {
   const { tables, time } = context
   const schedule = tables.schedules.get(name)
   if (schedule === undefined || schedule.isPaused || at <= schedule.firedUntil) return
@@ -175,6 +203,7 @@ function fire(context: Context, { name, at, run }: { name: string; at: number; r
   if (started !== null && 'refused' in started) return
   const lastRun = started !== null && 'id' in started ? started.id : schedule.lastRun
   tables.schedules.set(name, { ...schedule, firedUntil: Math.max(at, time), lastRun })
+  if (report !== undefined) recordFiring(context, name, at, report)
 }
 
 /** An epoch has a single writer, so an update with a known sequence number is a repeat of one that was applied. */

@@ -7,6 +7,7 @@ import { knownItemsIn } from '../memory/state/known-items.ts'
 import { memoryTables, type KeyChange, type Memory, type RememberedValues } from '../memory/state/tables.ts'
 import { taskKey } from './task-key.ts'
 import type { Verification } from './verification.ts'
+import type { WorkflowRecord } from '../record/state/record.ts'
 
 /** The records of a run are charged to it, and `RunRoom` charges each run to its principal. */
 const ofRun = { holderOf: (key: string): string => (key.includes('/') ? key.slice(0, key.indexOf('/')) : key) }
@@ -48,6 +49,8 @@ export const tables = {
   expiredRuns: table<ExpiredRun>({ expiresAt: ({ until }) => until, holderOf: (_, { holder = '' }) => holder }),
   /** Level 4. Ids of the runs that count against a quota, by `QUOTA/RUN`. */
   quotaRuns: table<string>(),
+  /** Level 8. By workflow. */
+  records: table<WorkflowRecord>(),
   ...memoryTables,
 }
 
@@ -215,6 +218,8 @@ export type Run = {
   readonly recalled?: Memory | undefined
   /** Level 8. Its `remembered` values became those of the workflow. */
   readonly hasStored?: true | undefined
+  /** Level 8. When its workflow's record counted it as undone work. */
+  readonly undoneAt?: number | undefined
   /** Level 3. It holds a place in its concurrency group. */
   readonly isAdmitted?: true | undefined
   /** Level 3. Its latest retry asked for the latest definition, so the retries of its children do too. */

@@ -14,6 +14,8 @@ import {
   type RunSpec,
   type Task,
 } from './records.ts'
+import { recordEnding } from '../record/state/endings.ts'
+import { settleLoss } from '../record/state/triggers.ts'
 
 export type StartResult =
   | { readonly id: string }
@@ -40,6 +42,7 @@ export function startRun(context: Context, { spec, owner }: NewRun): StartResult
   if (parent !== undefined) tables.children.set(`${parent.run}/${id}`, id)
   countDefinitionUse(context, spec.digest, 1)
   retainBlob(context, id, spec.inputs)
+  if (spec.isFromWebhook && idempotency !== undefined) settleLoss(context, spec.workflow, idempotency.key)
   const progress = { status: 'queued', phase: 'steps' } as const
   saveRun(
     context,
@@ -55,7 +58,8 @@ export function saveRun(context: Context, spec: RunSpec, given: Run, isReady: bo
   const { id, workflow, concurrency } = spec
   const endsMemory = spec.memory !== undefined && isFinished(given)
   if (endsMemory) settleKeys(context, spec)
-  const run = updateGroup(context, spec, endsMemory ? storeValues(context, spec, given) : given, isReady)
+  const recorded = isFinished(given) ? recordEnding(context, spec, given) : given
+  const run = updateGroup(context, spec, endsMemory ? storeValues(context, spec, recorded) : recorded, isReady)
   const wantsSlot = isReady && !awaitsAdmission(spec, run)
   const releasesSlot = run.hasSlot && !wantsSlot
   tables.runs.set(id, releasesSlot ? { ...run, hasSlot: false } : run)

@@ -5,7 +5,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
-import type { Random } from '../../../std/random.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import type { WebhookState } from '../state/records.ts'
 import { isSamePrincipal } from '../state/triggers.ts'
@@ -17,7 +16,6 @@ type WebhookPorts = ReceiverPorts & {
   readonly rpc: Rpc
   readonly members: () => readonly NodeId[]
   readonly isAdmin: (request: RequestContext) => boolean
-  readonly random: Random
 }
 
 const readDeliveries: RpcMethod<string, DeliveryView[]> = { name: 'webhooks.deliveries' }

@@ -26,11 +26,12 @@ import type { WorkflowServices } from '../service/index.ts'
 import type { WebhookState } from '../state/records.ts'
 import { answerForm, statusOfAnswer, type DeliveryAnswer } from './operations.ts'
 import type { DeliveryOutcome, RecentDeliveries } from './recent-deliveries.ts'
-import { isCertificateCheck, schemeOf } from './schemes.ts'
+import { deliveryKey, isCertificateCheck, schemeOf } from './schemes.ts'
 import { hasSecretEnded, openSecret, rotateAdvice } from './secrets.ts'
 import type { VerifiedDelivery } from './start.ts'
+import { LostDeliveries } from '../record/lost-deliveries.ts'
 
-export type ReceiverPorts = Pick<RuntimeOptions, 'state' | 'sealer' | 'bounds' | 'clock' | 'traffic'> & {
+export type ReceiverPorts = Pick<RuntimeOptions, 'state' | 'sealer' | 'bounds' | 'clock' | 'random' | 'traffic'> & {
   readonly recent: RecentDeliveries
   readonly hasRole: (context: RequestContext) => boolean
   readonly loadServices: () => Promise<WorkflowServices>
@@ -46,10 +47,12 @@ const triesMax = 3
 export class WebhookReceiver {
   readonly #ports: ReceiverPorts
   readonly #verified = new WeakMap<RawRequest, VerifiedDelivery>()
+  readonly #lost: LostDeliveries
   #nextSharedRead: Promise<void> | undefined
 
   constructor(ports: ReceiverPorts) {
     this.#ports = ports
+    this.#lost = new LostDeliveries(ports)
   }
 
   /** The first stage of the operation. */
@@ -71,6 +74,7 @@ export class WebhookReceiver {
         if (this.#isOutdated(name, delivery)) delivery = await this.#verify(name, request)
         if ('refusal' in delivery) throw unauthenticated
         this.#verified.set(request, delivery)
+        const keyOfScheme = deliveryKey(name, delivery.identity)
         // The run is no part of the trace in which its workflow was applied.
         const {
           traceparent: _parent,
@@ -81,6 +85,7 @@ export class WebhookReceiver {
           const started = (await next(withContext(invocation, { request: { ...applier, address } }))) as DeliveryAnswer
           const answer = { ...started, [answerForm]: schemeOf(delivery.webhook.verify).answer }
           recent.add(name, { address, id: delivery.id, ...outcomeOfAnswer(delivery, answer) })
+          if (keyOfScheme !== undefined) this.#lost.accepted(name, keyOfScheme)
           return answer
         } catch (error) {
           if ((error as OperatingError).code !== 'change-under-way' || tries === triesMax) throw error
@@ -90,6 +95,12 @@ export class WebhookReceiver {
       const details =
         'refusal' in delivery ? ({ outcome: 'unverified', reason: delivery.refusal } as const) : { id: delivery.id }
       recent.add(name, { address, ...outcomeOfError(error), ...details })
+      if (!('refusal' in delivery) && !delivery.webhook.isPaused && delivery.test === undefined)
+        this.#lost.add(
+          name,
+          deliveryKey(name, delivery.identity),
+          error instanceof OperatingError ? error.code : 'internal',
+        )
       throw error
     } finally {
       if (holdsDrain) traffic.end()

@@ -4,17 +4,27 @@ import type { Alert } from '../operations.ts'
 export type Condition = Pick<Alert, 'rule' | 'subject' | 'message'> & {
   /** Its observer has already waited, so it fires without the rule's `forMs`. */
   readonly isUrgent?: true
+  /** When its latest burst of events began. A later burst makes a firing alert fire anew. */
+  readonly burstAt?: number
 }
 
 export const alertKey = ({ rule, subject }: Pick<Alert, 'rule' | 'subject'>): string => `${rule}/${subject}`
 
 export type Delays = { readonly forMs: (rule: Alert['rule']) => number; readonly resolveAfterMs: number }
 
+type OpenAlert = {
+  alert: Alert
+  /** Since when it has waited to fire. Null once it has. */
+  firstMs: number | null
+  lastMs: number
+  burstAt: number
+}
+
 /**
  * Turns conditions into alerts. One fires after its condition has held for `forMs`, and resolves after a quiet period.
  */
 export class AlertTracker {
-  readonly #open = new Map<string, { alert: Alert; readonly firstMs: number; lastMs: number }>()
+  readonly #open = new Map<string, OpenAlert>()
   readonly #resolved: Alert[] = []
 
   /** Pending and firing alerts, critical ones first. */
@@ -38,9 +48,17 @@ export class AlertTracker {
     const changes: Alert[] = []
     const holding = new Map(Array.from(conditions, (condition) => [alertKey(condition), condition]))
     for (const [key, condition] of holding) {
-      const entry = this.#open.get(key) ?? { alert: pending(condition, now), firstMs: monotonicMs, lastMs: 0 }
+      const { burstAt = 0 } = condition
+      const entry = this.#open.get(key) ?? { alert: pending(condition, now), firstMs: monotonicMs, lastMs: 0, burstAt }
+      if (burstAt > entry.burstAt) entry.firstMs ??= monotonicMs
+      // The new burst was made up for before it fired.
+      if (burstAt < entry.burstAt && entry.alert.state === 'firing') entry.firstMs = null
+      entry.burstAt = burstAt
       const forMs = condition.isUrgent ? 0 : delays.forMs(condition.rule)
-      const fires = entry.alert.state === 'pending' && monotonicMs - entry.firstMs >= forMs
+      const fires = entry.firstMs !== null && monotonicMs - entry.firstMs >= forMs
+      // The outbox announces an alert again when its start changes.
+      if (fires && entry.alert.state === 'firing') entry.alert = pending(condition, now)
+      if (fires) entry.firstMs = null
       entry.alert = { ...entry.alert, message: condition.message, state: fires ? 'firing' : entry.alert.state }
       entry.lastMs = monotonicMs
       this.#open.set(key, entry)

@@ -6,6 +6,7 @@ import { evaluate } from '../../core/evaluate.ts'
 import { limits } from '../../limits.ts'
 import { isGroup, sizeOf, type Progress } from '../../state/records.ts'
 import { parseTaskKey } from '../../state/task-key.ts'
+import { isFailedWork } from '../../state/tolerated.ts'
 
 /** What the run stores if it succeeds. Throws ValueError. */
 export function evaluateRemembered(draft: Draft): Progress['remembered'] {
@@ -22,10 +23,7 @@ export function evaluateRemembered(draft: Draft): Progress['remembered'] {
   return draft.ports.memory.remembered(values)
 }
 
-/**
- * The tasks whose work was not done, also within a child run that has succeeded. A rejection is a person's answer, and
- * the error of a model's call is part of its conversation.
- */
+/** The tasks whose work was not done, also within a child run that has succeeded. */
 export function failedTasksOf(
   draft: Pick<Draft, 'tasks'> & { readonly ports: Pick<Draft['ports'], 'memory'> },
 ): string[] {
@@ -33,7 +31,7 @@ export function failedTasksOf(
   const failed = [...tasks].filter(([key, task]) => {
     if (task.status === 'succeeded' && task.child !== undefined && !parseTaskKey(key).isCompensation)
       return failedTasksOf({ tasks: ports.memory.tasksOfChild(task.child), ports }).length > 0
-    return task.status === 'failed' && task.tool === undefined && task.error?.code !== 'rejected'
+    return isFailedWork(task)
   })
   // The first one is shown, and a single call says more than its group.
   return failed.sort(([, a], [, b]) => Number(isGroup(a)) - Number(isGroup(b))).map(([key]) => key)

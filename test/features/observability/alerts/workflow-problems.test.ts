@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
-import { FailedRuns } from '../../../../src/features/observability/alerts/core/failed-runs.ts'
-import { finishedKey } from '../../../../src/features/workflows/state/runs.ts'
+import { alertsSection } from '../../../../src/config/sections/alerts.ts'
+import { WorkflowProblems } from '../../../../src/features/observability/alerts/core/workflow-problems.ts'
+import { Budget } from '../../../../src/std/budget.ts'
 
 const progressOf = {
   s: { status: 'succeeded' },
@@ -15,12 +16,16 @@ function messages(history, rule = {}, workflows = ['w']) {
   const runs = new Map(
     history.split('').map((mark, at) => [`r${at}`, { progress: progressOf[mark], updatedAt: at * 1000 }]),
   )
-  const finished = {
-    values: ({ after }) => [...runs].filter(([id, run]) => finishedKey(id, run) > after).map(([id]) => id),
+  const tables = {
+    runs,
+    finished: new Set(runs.keys()),
+    specs: { get: (id) => ({ id, workflow: 'w' }) },
+    workflows: new Set(workflows),
+    records: new Map(),
+    failedKeys: { usage: { records: new Budget() } },
   }
-  const tables = { runs, finished, specs: { get: () => ({ workflow: 'w' }) }, workflows: new Set(workflows) }
-  return new FailedRuns(tables)
-    .conditions(10_000, { enabled: true, windowMs: 60_000, failuresMin: 1, ...rule })
+  return new WorkflowProblems(tables)
+    .conditions(10_000, alertsSection.parse({ rules: { run_failed: rule } }).rules, [])
     .map(({ message }) => message)
 }
 
@@ -35,6 +40,13 @@ it.each([
   ['ff', { windowMs: 8000 }, 0],
 ])('the runs %s with %j raise %d alerts', (history, rule, count) => {
   expect(messages(history, rule)).toHaveLength(count)
+})
+
+it.each([33, 100, 1000])('fires from exactly %d failures on', (failuresMin) => {
+  const counts = [failuresMin - 1, failuresMin, 3000].map(
+    (count) => messages('f'.repeat(count), { failuresMin }).length,
+  )
+  expect(counts).toEqual([0, 1, 1])
 })
 
 it('names the latest run and its step, but not its data', () => {

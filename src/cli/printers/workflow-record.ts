@@ -1,0 +1,31 @@
+/** Describes the record of a workflow. */
+import type { RecordView } from '../../features/workflows/record/schema.ts'
+import { timeText } from './printers.ts'
+
+export function recordLines({ lastSuccess, lastFailure, undone, problems }: RecordView): string[] {
+  return [
+    ...(lastSuccess ? [`last success: ${endingText(lastSuccess)}`] : []),
+    ...(lastFailure ? [`last failure: ${endingText(lastFailure)}`] : []),
+    ...undone.map(undoneText),
+    ...problems.map(({ message }) => message),
+  ]
+}
+
+export const toleratedText = (count: number): string => `${count} tolerated failure${count === 1 ? '' : 's'}`
+
+function endingText(ending: NonNullable<RecordView['lastSuccess']>): string {
+  const { at, step, code, toleratedFailures } = ending
+  const cause = toleratedFailures === undefined ? [step && `step ${step}`, code] : [toleratedText(toleratedFailures)]
+  return [timeText(at), runText(ending), ...cause].filter(Boolean).join(', ')
+}
+
+function undoneText(burst: RecordView['undone'][number]): string {
+  const { count, isAtLeast, settled, description, firstAt, lastAt } = burst
+  const when = firstAt === lastAt ? timeText(lastAt) : `${timeText(firstAt)} to ${timeText(lastAt)}`
+  const what = `${count}${isAtLeast ? '+' : ''} x ${description}`
+  return `${when}: ${[what, runText(burst), settled && `${settled} done since`].filter(Boolean).join(', ')}`
+}
+
+function runText({ run, runDeleted }: Pick<RecordView['undone'][number], 'run' | 'runDeleted'>): string | undefined {
+  return run && `run ${run}${runDeleted ? ' (deleted)' : ''}`
+}

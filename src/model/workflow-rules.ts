@@ -1,0 +1,8 @@
+/** The alert rules that need the records of workflows, and so feature level 8. */
+export const workflowRules = [
+  'webhook_run_failed',
+  'delivery_lost',
+  'schedule_skipped',
+  'items_failed',
+  'keys_failed',
+] as const
