@@ -74,7 +74,7 @@ export function WorkflowsPage(): VNode {
                   </a>
                 ),
                 Status: ({ record }) => <RecordStatus record={record} />,
-                Description: ({ description }) => <span class="clamp muted">{description}</span>,
+                Description: ({ description }) => description && <span class="clamp muted">{description}</span>,
                 'Next scheduled run': ({ schedule }) => (schedule?.paused ? 'paused' : nextRunText(schedule)),
                 'Last success': ({ record }) => optional(record?.lastSuccess?.at, formatTime),
                 Updated: ({ updatedAt }) => formatTime(updatedAt),
