@@ -39,6 +39,7 @@ import type { NodeId } from '../model/ids.ts'
 import { memberIds } from './history.ts'
 import { memberCertificates, watchClientCertificates } from './https.ts'
 import type { Parts } from './parts.ts'
+import { dashboardUrlOf } from './public-url.ts'
 import { unappliedFiles } from './reload.ts'
 import { serverViewParts, storedVolumes } from './servers.ts'
 import { slowDisk } from '../features/observability/alerts/core/slow-disk.ts'
@@ -147,7 +148,7 @@ export function startAlerts(
         })),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
-        ...pendingApprovals(parts.policies.approvals.all, waitingSteps.all()).map((each) => ({
+        ...pendingApprovals(parts.policies.approvals.all, waitingSteps.all(), dashboardUrlOf(parts)).map((each) => ({
           rule: 'approval_pending' as const,
           ...each,
         })),

@@ -1,9 +1,10 @@
 /**
  * Shows the approval steps of workflows in the inbox. A principal whose role a step names sees its message and decides
  * it here, without any right to the run. Everybody else has the rights of `run show`, `run approve` and `run reject`.
+ * A step that has ended stays in the inbox for as long as its run keeps the task.
  */
 import type { InboxEntry, StepApprovals } from '../features/security/approvals/inbox.ts'
-import { runApprove, runReject } from '../features/workflows/operations.ts'
+import { runApprove, runReject, runShow } from '../features/workflows/operations.ts'
 import { isRestrictedRun, isRunOf } from '../features/workflows/run-owner.ts'
 import { whyNotApprover } from '../features/workflows/service/approvers.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
@@ -24,7 +25,7 @@ export function stepApprovals(
   const approvals = new WaitingApprovals(tables)
 
   function entriesOf(approval: WaitingApproval, request: RequestContext): InboxEntry[] {
-    const { id, run, step, createdAt } = approval
+    const { id, run, status, createdAt } = approval
     const spec = tables.specs.get(run) as RunSpec
     if (isRestrictedRun(spec) && !access.allows(request, 'admin')) return []
     const isNamed = namesRoleOf(approval, request)
@@ -33,34 +34,34 @@ export function stepApprovals(
     const mayDecide = isNamed || (isInReach && access.mayInvoke(request, runApprove))
     if (!isOwn && !mayDecide && !access.allows(request, 'read')) return []
 
-    async function messageOf({ runs, runtime }: WorkflowServices): Promise<string | undefined> {
-      if (!isNamed || isInReach) return (await runs.step(run, step, request)).message
-      // The message is written for this reader, even if the run's other values are private.
-      const { message } = await runs.step(run, step)
-      const mask = await runtime.masks.of(spec, { hidesSignalUrls: true })
-      return message && (mask?.text(message) ?? message)
-    }
+    const mayShowRun = access.mayInvoke(request, runShow) && (isOwn || access.allows(request, 'read'))
+    const reader = { request, isNamed, isInReach, mayDecide, mayShowRun }
+    const isPending = status === 'pending'
     const view: InboxEntry['view'] = async () => ({
       ...approval,
       kind: 'step',
-      status: 'pending',
       policy: null,
       tool: null,
       arguments: new RawJson(toJsonText(null)),
-      isCallerWaiting: true,
+      isCallerWaiting: isPending || null,
       isOwn,
-      message: await messageOf(await load()),
+      ...(await (await load()).approvalValues.of(approval, reader)),
       requirements: [],
-      decisions: [],
-      finishedAt: null,
-      mayApprove: mayDecide && whyNotApprover(approval, spec, request.principal) === null,
-      mayReject: isNamed || (isInReach && access.mayInvoke(request, runReject)),
+      mayApprove: isPending && mayDecide && whyNotApprover(approval, spec, request.principal) === null,
+      mayReject: isPending && (isNamed || (isInReach && access.mayInvoke(request, runReject))),
     })
-    return [{ id, createdAt, view }]
+    return [{ id, status, createdAt, view }]
   }
 
   return {
-    waiting: async (request) => approvals.all().flatMap((each) => entriesOf(each, request)),
+    list(request, { isPendingOnly }) {
+      const asked = isPendingOnly ? approvals.all() : tables.runs.keys().flatMap((run) => approvals.askedIn(run))
+      return asked.flatMap((each) => entriesOf(each, request))
+    },
+    find(id, request) {
+      const approval = approvals.askedIn(id.slice(0, id.indexOf(':'))).find((each) => each.id === id)
+      return approval && entriesOf(approval, request)[0]
+    },
     async decide(verdict, { id, comment, data }, context) {
       const target = { id: id.slice(0, id.indexOf(':')), step: id.slice(id.indexOf(':') + 1), comment }
       const { controls } = await load()

@@ -25,6 +25,7 @@ import type { Invocation, Invoke } from '../operations/registry.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { Stage } from '../std/stage.ts'
 import type { NodeBase, Parts } from './parts.ts'
+import { publicUrlOf } from './public-url.ts'
 
 export type StoredCredentials = {
   readonly named: NamedCredentials
@@ -118,13 +119,12 @@ const cleanupEveryMs = 3_600_000
 export function connectLinkPorts(
   parts: Parts<'storedCredentials' | 'servers' | 'sessions' | 'peers'>,
 ): ConnectLinkPorts {
-  const { config, storedCredentials, servers, sessions, peers } = parts
-  const ownUrl = `${config.tls.certFile === null ? 'http' : 'https'}://${peers.addresses.http}`
+  const { storedCredentials, servers, sessions } = parts
   return {
     policyOf: servers.policyOf,
     owners: storedCredentials.personal.owners,
     capabilitiesOf: (session) => sessions.find(session)?.capabilities,
-    publicUrl: () => config.http.publicUrl?.replace(/\/+$/, '') ?? ownUrl,
+    publicUrl: () => publicUrlOf(parts),
   }
 }
 

@@ -22,10 +22,13 @@ import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 import { wireInspector } from './workflow-inspector.ts'
 import type { Trust } from '../features/security/trust/trust.ts'
 import { workflowApply } from '../features/workflows/operations.ts'
+import { publicUrlOf } from './public-url.ts'
+import { startableWorkflows, type ListStartable } from '../features/workflows/service/startable.ts'
 
 export type WorkflowEngine = {
   readonly services: WorkflowServices
   readonly starts: RunStarts
+  readonly listStartable: ListStartable
   readonly stop: () => void
 }
 
@@ -82,7 +85,6 @@ export function startWorkflowEngine(
     clock,
   })
   const access: RunAccess = (principal, permission) => parts.access.allows({ principal }, permission)
-  const ownUrl = `${config.tls.certFile === null ? 'http' : 'https'}://${peers.addresses.http}`
   const spans = new RunSpans(parts)
   const starts = new RunStarts({
     declared: parts.policies.declared,
@@ -115,7 +117,7 @@ export function startWorkflowEngine(
     rpc: peers.rpc,
     blobs: parts.blobs,
     sealer: consensus.sealer,
-    publicUrl: () => config.http.publicUrl?.replace(/\/+$/, '') ?? ownUrl,
+    publicUrl: () => publicUrlOf(parts),
     stepDirectories: new StepDirectories(parts.disk.files, config.node.dataDir, (name, caller) => {
       const server = servers.upstreams.definition(name as ServerName)
       return server !== undefined && hasSandboxPerPrincipal(server) ? callerKeys.stepFiles(caller) : null
@@ -156,6 +158,10 @@ export function startWorkflowEngine(
   return {
     services,
     starts,
+    listStartable: startableWorkflows(services, {
+      isToolForbidden: (tool, caller) => parts.access.isForbiddenName(caller, 'tools', tool),
+      isAlwaysDenied: (workflow, caller) => starts.isAlwaysDenied(workflow, caller),
+    }),
     stop() {
       exposed.stop()
       services.runtime.stop()

@@ -5,6 +5,7 @@ import { serveWorkflowRpc } from '../features/workflows/driver/messages.ts'
 import { registerFileBlobs } from '../features/workflows/files/file-blobs.ts'
 import { handleWorkflowFiles } from '../features/workflows/files/handlers.ts'
 import { handleWorkflows } from '../features/workflows/handlers.ts'
+import { workflowRun, workflowStartable } from '../features/workflows/operations.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import { publishWorkflowEvents, workflowMetrics } from '../features/workflows/telemetry.ts'
@@ -66,6 +67,11 @@ export function wireWorkflows(
   }
 
   handleWorkflows(operations, state, load, async () => (await loadEngine()).starts)
+  operations.register(workflowStartable, async (input, { request, timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    return state.tables.workflows.size === 0 ? { workflows: [] } : (await loadEngine()).listStartable(input, request)
+  })
+  parts.access.openToEveryRole(workflowStartable, (request) => parts.access.mayInvoke(request, workflowRun))
   parts.policies.startRunsWith(async (call) => (await loadEngine()).starts.serve(call))
   handleAuthoring(operations, state, load)
   handleWorkflowFiles({ operations, rpc: peers.rpc }, state, load)

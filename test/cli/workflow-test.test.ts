@@ -65,6 +65,11 @@ describe('workflow test', () => {
       'results: {a: {output: {m: 2}}}, expect: {outputs: {n: 1, m: 2}}',
     ],
     [
+      'an approval whose prefill is not submitted',
+      `steps: {a: {approval: {schema: {properties: {n: {}, m: {}}}, data: {n: '\${{ 1 + 1 }}'}}}}, outputs: steps.a.output.data`,
+      'results: {a: {approved: true, data: {m: 3}}}, expect: {outputs: {m: 3}, calls: {a: [{data: {n: 2}}]}}',
+    ],
+    [
       'a late approval',
       'steps: {a: {approval: {}, timeoutMs: 1h}}',
       'results: {a: {approved: true, afterMs: 2h}}, expect: {error: {code: timeout, step: a}}',

@@ -109,6 +109,11 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
       fields.flatMap(([name, value]) => (typeof value === 'string' ? [[name, value] as const] : [])),
     )
     if (approval.arguments !== null) terminal.stdout.write(`arguments:\n${argumentsText(approval, 2)}\n`)
+    if (approval.prefill !== undefined) {
+      terminal.stdout.write(`prefill:\n${visible(stringifyExact(approval.prefill, 2))}\n`)
+      say(terminal, 'only submitted values count; to accept the prefill, pass it to "approval approve" with --data')
+    }
+    if (approval.data !== undefined) terminal.stdout.write(`submitted:\n${visible(stringifyExact(approval.data, 2))}\n`)
     if (approval.otherParams !== undefined)
       terminal.stdout.write(`other params:\n${visible(stringifyExact(approval.otherParams, 2))}\n`)
   })

@@ -147,7 +147,27 @@ async function apply(
   return applied
 }
 
-async function list({ terminal, client, options }: Invocation): Promise<void> {
+/** Someone who may not read workflows gets those that they may start. */
+async function list(invocation: Invocation): Promise<void> {
+  const { terminal, client, report } = invocation
+  try {
+    await listDefinitions(invocation)
+  } catch (error) {
+    if (!(error instanceof OperatingError) || error.code !== 'denied') throw error
+    const { workflows } = await allPages('workflows', (page) => client.call(operations.workflowStartable, page)).catch(
+      () => Promise.reject(error),
+    )
+    report({ workflows }, () => {
+      if (workflows.length === 0) return say(terminal, 'there is no workflow that you may start')
+      printRows(terminal, workflows, [
+        { title: 'WORKFLOW', text: (row) => row.name, max: 64 },
+        { title: 'DESCRIPTION', text: (row) => row.description },
+      ])
+    })
+  }
+}
+
+async function listDefinitions({ terminal, client, options }: Invocation): Promise<void> {
   const { workflows } = await allPages('workflows', (page) => client.call(operations.workflowList, page))
   if (options.json === true) printJson(terminal, { workflows })
   else if (workflows.length > 0) printWorkflows(terminal, workflows)

@@ -62,6 +62,23 @@ export const workflowList = defineOperation({
   tool: { name: 'list_workflows', tier: 'read', isPlanning: true },
 })
 
+export const workflowStartable = defineOperation({
+  name: 'workflow.startable',
+  summary: 'List the workflows that the caller may start',
+  method: 'GET',
+  path: '/v1/startable-workflows',
+  input: z.strictObject({
+    name: name.optional().describe('Only this one, with the schema of its `inputs`.'),
+    ...pageInput,
+  }),
+  output: z.object({
+    workflows: z.array(z.object({ name: z.string(), description: z.string(), inputs: z.unknown().optional() })),
+    ...pageOutput,
+  }),
+  permission: 'use',
+  mutates: false,
+})
+
 export const workflowShow = defineOperation({
   name: 'workflow.show',
   summary: 'Show a workflow and its definition',

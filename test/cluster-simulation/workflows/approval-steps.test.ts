@@ -58,3 +58,107 @@ it('needs a second person only where the step says so, and lists a client her ow
     const misspelt = { steps: { a: { approval: { roles: ['finanse'] } } } }
     expect((await must('ana', 'POST /workflows/w/validate', misspelt)).warnings.join()).toContain('"finance"')
   }))
+
+const text = { type: 'string' }
+const secret = { type: 'string', writeOnly: true }
+
+it.each([1, 1000])('prefills a draft of %i lines without secrets, and counts only what is submitted', (lines) =>
+  withTeam({ server: { isolation: 'principal' } }, async ({ must, send, reach }) => {
+    const reply = 'Dear [redacted]\n'.repeat(lines)
+    const schema = { required: ['reply'], properties: { reply: text, code: secret, url: text, more: {} } }
+    const more = { hint: 'use ${{ inputs.pin }}', list: ['${{ inputs.pin }}'], size: 0 }
+    const data = { reply: '${{ steps.draft.output }}', code: 'abc', url: '${{ signalUrl("paid") }}', more }
+    const steps = {
+      a: note('private'),
+      draft: { value: reply, dependsOn: 'a' },
+      review: { approval: { message: 'Send?', roles: ['finance'], schema, data } },
+      paid: { signal: {} },
+    }
+    await must('ana', 'PUT /workflows/w', { inputs: { properties: { pin: secret } }, steps })
+    const { id } = await must('cy', 'POST /workflows/w/runs?wait=true', { inputs: { pin: 'very-secret-pin' } })
+    const route = `/approvals/${id}:review`
+    expect((await must('fay', `GET ${route}`)).prefill).toEqual({ reply, more: { size: 0 } })
+    expect((await send('vi', `GET ${route}`)).text).not.toMatch(/Dear|steps\.draft/)
+    expect((await send('fay', 'GET /approvals')).text).not.toMatch(/Dear|steps\.draft/)
+    expect((await must('cy', `GET /runs/${id}?values=false`)).steps.review.message).toBe('Send?')
+
+    expect((await send('fay', `POST ${route}/approve`)).status).toBe(400)
+    await must('fay', `POST ${route}/approve`, { data: { reply: 'Hello', code: 'xyz' }, comment: 'very-secret-pin?' })
+    await must('cy', `POST /runs/${id}/signal`, {})
+    expect((await reach(id, 'succeeded')).steps.review.output.data).toEqual({ reply: 'Hello', code: 'xyz' })
+    expect((await must('fay', `GET ${route}`)).data).toEqual({ reply: 'Hello', code: '[redacted]' })
+    // A mask would tell her that she has guessed right.
+    expect((await must('fay', `GET ${route}`)).decisions[0].comment).toBe('very-secret-pin?')
+    expect((await must('ana', `GET ${route}`)).decisions[0].comment).toBe('[redacted]?')
+  }),
+)
+
+it('keeps decisions, and shows their values only to the decider and the readers of the run', () =>
+  withTeam({ server: { isolation: 'principal' } }, async ({ cluster, must, send, reach }) => {
+    const ask = { approval: { roles: ['finance'] }, dependsOn: 'a', continueOnError: true }
+    const steps = {
+      a: note('private'),
+      each: { ...ask, forEach: [1, 2] },
+      late: { ...ask, timeoutMs: 1 },
+      never: { ...ask, when: 'false' },
+      open: ask,
+    }
+    await must('ana', 'PUT /workflows/w', { steps })
+    const { id } = await must('cy', 'POST /workflows/w/runs?wait=true')
+    const [first, second] = [0, 1].map((item) => `/approvals/${id}:each%5B${item}%5D`)
+    await must('fay', `POST ${first}/approve`, { comment: 'planted', data: 'planted' })
+    await must('fay', `POST ${second}/reject`, { comment: 'planted: no' })
+    await cluster.waitFor('the timeout', async () => (await must('fay', 'GET /approvals?status=expired')).approvals[0])
+    await must('cy', `POST /runs/${id}/cancel`)
+    await reach(id, 'cancelled')
+
+    const { approvals } = await must('fay', 'GET /approvals')
+    expect(Object.fromEntries(approvals.map(({ step, status }) => [step, status]))).toEqual({
+      'each[0]': 'approved',
+      'each[1]': 'rejected',
+      late: 'expired',
+      open: 'cancelled',
+    })
+    expect(approvals.filter(({ mayApprove, mayReject }) => mayApprove || mayReject)).toEqual([])
+    expect((await must('fay', 'GET /approvals?status=pending')).approvals).toEqual([])
+    expect((await send('fay', `POST ${first}/reject`)).text).toContain('its status is approved')
+    for (const who of ['fay', 'cy', 'ana']) {
+      expect((await must(who, `GET ${first}`)).data).toBe('planted')
+      expect((await must(who, `GET ${second}`)).decisions).toMatchObject([
+        { verdict: 'reject', by: 'key:fay', comment: 'planted: no' },
+      ])
+    }
+    const { key } = await cluster.admin('POST /keys', { name: 'flo', roles: ['finance'] })
+    for (const route of [first, second, '/approvals']) {
+      const ofColleague = (await cluster.send(key, `GET ${route}`)).text
+      expect(ofColleague).toContain('key:fay')
+      expect(ofColleague).not.toContain('planted')
+      for (const who of ['vi', 'ned']) expect((await send(who, `GET ${route}`)).text).not.toMatch(/planted|key:fay/)
+    }
+  }))
+
+it('lists no waiting step of a terminated run', () =>
+  withTeam({}, async ({ must }) => {
+    await must('ana', 'PUT /workflows/w', { steps: { a: { approval: {} } } })
+    const { id } = await must('ana', 'POST /workflows/w/runs?wait=true')
+    await must('ana', `POST /runs/${id}/terminate`)
+    expect((await must('ana', 'GET /approvals')).approvals).toMatchObject([{ status: 'cancelled', mayApprove: false }])
+  }))
+
+it('finds mistakes in a prefill', () =>
+  withTeam({}, async ({ must }) => {
+    const schema = { type: 'object', required: ['reply', 'code'], properties: { reply: text, code: secret } }
+    const findings = async (approval) => {
+      const definition = { inputs: { properties: { pin: secret } }, steps: { a: { approval } } }
+      const { problems, warnings } = await must('ana', 'POST /workflows/w/validate', definition)
+      return [...problems.map(({ message }) => message), ...warnings].join()
+    }
+    expect(await findings({ schema, data: { reply: 'Hi' } })).toBe('')
+    expect(await findings({ schema, data: '${{ {"reply": "Hi"} }}' })).toBe('')
+    expect(await findings({ data: { reply: 'Hi' } })).toContain('add a "schema"')
+    expect(await findings({ schema, data: { replay: 'Hi' } })).toContain('unknown key "replay"')
+    expect(await findings({ schema, data: 'inputs.pin' })).toContain('plain text')
+    expect(await findings({ schema, data: { reply: '${{ steps.b.output }}' } })).toContain('unknown step')
+    for (const data of [{ code: 'a' }, { reply: '${{ inputs.pin }}' }])
+      expect(await findings({ schema, data })).toContain('stays empty')
+  }))

@@ -49,3 +49,8 @@ it('adds no function to a released level', () => {
   const lines = released.map(({ level, signature }) => `${level} ${signature}`).sort()
   expect(createHash('sha256').update(lines.join()).digest('hex').slice(0, 16)).toBe('4cb24a5574988094')
 })
+
+it('needs level 8 for the prefill of an approval', () => {
+  const steps = { a: { approval: { schema: {}, data: {} } } }
+  expect(needOf({}, { steps })).toEqual({ level: 8, use: 'the key "approval.data"' })
+})

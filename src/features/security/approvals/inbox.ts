@@ -21,12 +21,15 @@ import { approversText, isApproverFor, uncertainRequesterReason } from '../../..
 export type Verdict = { readonly id: string; readonly comment?: string | undefined; readonly data?: unknown }
 
 /** An entry of the inbox. Its view is built only if it is on the page. */
-export type InboxEntry = Pick<ApprovalView, 'id' | 'createdAt'> & { view(): ApprovalView | Promise<ApprovalView> }
+export type InboxEntry = Pick<ApprovalView, 'id' | 'status' | 'createdAt'> & {
+  view(): ApprovalView | Promise<ApprovalView>
+}
 
 /** The approval steps of workflows. */
 export type StepApprovals = {
   /** Those that the caller may see. */
-  waiting(request: RequestContext): Promise<InboxEntry[]>
+  list(request: RequestContext, filter: { readonly isPendingOnly: boolean }): InboxEntry[]
+  find(id: string, request: RequestContext): InboxEntry | undefined
   decide(verdict: 'approve' | 'reject', input: Verdict, context: OperationContext): Promise<void>
 }
 
@@ -59,7 +62,7 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     const stored = approvals.get(id)
     const approval = stored && withCurrentApprovers(options, stored)
     if (approval !== undefined && rightsOf(options, approval, request).maySee) return approval
-    const step = (await steps.waiting(request)).find((each) => each.id === id)
+    const step = steps.find(id, request)
     if (step !== undefined) return step.view()
     const error = new OperatingError('not-found', `approval ${quoted(id)} not found; see "approval list"`)
     throw approval === undefined ? error : concealed(error)
@@ -75,9 +78,11 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     const by = nameOf(request)
     const found = await find(id, context)
     if ('kind' in found) {
+      if (found.status !== 'pending')
+        throw new OperatingError('not-found', `approval ${quoted(id)} no longer waits; its status is ${found.status}`)
       await steps.decide(verdict, input, context)
       const status = verdict === 'approve' ? 'approved' : 'rejected'
-      return { ...found, status, isCallerWaiting: null, mayApprove: false, mayReject: false }
+      return { ...found, status, prefill: undefined, isCallerWaiting: null, mayApprove: false, mayReject: false }
     }
     if (input.data !== undefined) throw new OperatingError('bad-request', 'only a workflow step takes data')
     const rights = rightsOf(options, found, request)
@@ -103,10 +108,15 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
       .map((each) => withCurrentApprovers(options, each))
       .filter((each) => (status === 'all' || each.status === status) && rightsOf(options, each, request).maySee)
       .map((each): InboxEntry => ({ ...each, view: () => viewOf(options, each, viewing) }))
-    const waiting = status === 'all' || status === 'pending' ? await steps.waiting(request) : []
+    const asked = steps
+      .list(request, { isPendingOnly: status === 'pending' })
+      .filter((each) => status === 'all' || each.status === status)
     const key = ({ createdAt, id }: InboxEntry): string => `${String(createdAt).padStart(15, '0')}-${id}`
-    const { items, next } = pageOf([...calls, ...waiting], page, { key, descending: true })
-    return { approvals: await Promise.all(items.map(async (item) => item.view())), next }
+    const { items, next } = pageOf([...calls, ...asked], page, { key, descending: true })
+    // One at a time, because the values of a step can be large.
+    const views: ApprovalView[] = []
+    for (const item of items) views.push({ ...(await item.view()), prefill: undefined, data: undefined })
+    return { approvals: views, next }
   })
   operations.register(approvalShow, async ({ id }, context) => {
     const found = await find(id, context)

@@ -36,6 +36,8 @@ const approval = z.object({
   roles: z.array(z.string()).optional().describe('Who may approve a step. Absent: an operator.'),
   allowSelf: z.boolean().optional().describe("False if the run's own principal may not approve the step."),
   schema: z.record(z.string(), z.unknown()).optional().describe('The JSON Schema for the data that a step asks for.'),
+  prefill: z.unknown().optional().describe("A waiting step's `approval.data`, without secrets. Absent in a list."),
+  data: z.unknown().optional().describe('What the approver of a step has submitted. Absent in a list.'),
   requirements: z.array(z.object({ policy: z.string(), roles: z.array(z.string()), met: z.boolean() })),
   decisions: z.array(
     z.object({
@@ -55,13 +57,16 @@ export type ApprovalView = View<typeof approval>
 
 export const approvalList = defineOperation({
   name: 'approval.list',
-  summary: 'List held calls and waiting workflow steps, newest first',
+  summary: 'List held calls and approval steps, newest first',
   description: 'Without the `read` permission, a principal sees its own and those that it may decide.',
   method: 'GET',
   path: '/v1/approvals',
   input: z.strictObject({ status: z.enum([...approvalStatuses, 'all']).default('all'), ...pageInput }),
   output: z.object({ approvals: z.array(approval), ...namesOutput, ...pageOutput }),
-  principals: { shownIn: ({ approvals }) => approvals.map(({ principal }) => principal) },
+  principals: {
+    shownIn: ({ approvals }) =>
+      approvals.flatMap(({ principal, decisions }) => [principal, ...decisions.map(({ by }) => by)]),
+  },
   permission: 'discover',
   mutates: false,
   exactNumbers: true,

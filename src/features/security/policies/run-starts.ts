@@ -98,6 +98,15 @@ export class RunStarts {
     this.#admit(toolOf(workflow), inputs, context)
   }
 
+  /** Whether a policy denies the operation to this caller, whatever the inputs are. It records no decision. */
+  isAlwaysDenied(workflow: string, { principal }: RequestContext): boolean {
+    const all = this.#rulesOf(toolOf(workflow), { canWait: true })
+    const rules = all.rules.filter(
+      ({ condition }) => condition instanceof Error || !condition?.variables.has('arguments'),
+    )
+    return denialAmong(judge({ ...all, rules }, toJsonText({ name: workflow }), principal)) !== undefined
+  }
+
   /** Whether the start needs no stand-in call. Below `level`, an older node could not serve an approved one. */
   #passesAtOnce(tool: Tool, given: unknown, request: RequestContext, level: number): boolean {
     const { declared, hasUncollected } = this.#options
@@ -158,10 +167,10 @@ export class RunStarts {
     return this.#options.declared.current.length > 0 && !isGuardCall(context) && this.#rulesOf(tool).rules.length > 0
   }
 
-  #rulesOf({ server, own }: Tool): ToolRules {
+  #rulesOf({ server, own }: Tool, { canWait = false } = {}): ToolRules {
     const { declared, catalog } = this.#options
     const listing = catalog().servers.get(server)?.tools
-    return PolicySet.of(declared.current).forStart(own, listing, { canWait: false, server })
+    return PolicySet.of(declared.current).forStart(own, listing, { canWait, server })
   }
 
   #callOf({ server, own }: Tool, inputs: unknown, context: RequestContext, key: string | null): Call {

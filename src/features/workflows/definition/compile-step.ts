@@ -123,7 +123,8 @@ export function compileStep(
 
   function inputAction(kind: InputAction['kind']): InputAction {
     const message = source[kind]?.message
-    const request = message === undefined ? {} : { message }
+    const data = source.approval?.data
+    const request = { ...(message !== undefined && { message }), ...(data !== undefined && { data }) }
     return { kind, checkData: schemaCheck(kind, 'data'), ...common(source, template(request, [kind])) }
   }
 

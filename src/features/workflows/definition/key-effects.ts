@@ -42,7 +42,7 @@ const callKeys: Classes<NonNullable<StepDefinition['compensate']>> = {
 const stepKeys: Classes<StepDefinition> = {
   ...callKeys,
   description: 'handling',
-  approval: { message: 'effect', schema: 'effect', roles: 'effect', allowSelf: 'effect' },
+  approval: { message: 'effect', schema: 'effect', data: 'effect', roles: 'effect', allowSelf: 'effect' },
   signal: { message: 'effect', schema: 'effect' },
   value: 'effect',
   sleepMs: 'effect',

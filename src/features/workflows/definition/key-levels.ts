@@ -64,6 +64,7 @@ const stepKeys: Record<keyof StepDefinition | `${string}.${string}`, SyntaxLevel
   outputs: 7,
   'approval.roles': 7,
   'approval.allowSelf': 7,
+  'approval.data': 8,
 }
 
 export function needsOfKeys(definition: Definition): LevelNeeds {

@@ -72,12 +72,18 @@ export function* lint(definition: Definition, sourceLine: SourceLine): Generator
 function* lintStep(step: StepDefinition, base: Path): Generator<Problem> {
   for (const kind of ['signal', 'approval', 'model'] as const)
     yield* lintSchema(step[kind]?.schema, [...base, kind, 'schema'])
-  if (
-    typeof step.value === 'string' &&
-    /^(?:inputs\.\w|steps\.[\w-]+\.)/.test(step.value) &&
-    !step.value.includes('${{')
-  )
-    yield { path: [...base, 'value'], message: 'this is plain text; put an expression inside "${{ }}"' }
+  if (step.approval?.data !== undefined && step.approval.schema === undefined)
+    yield {
+      path: [...base, 'approval', 'data'],
+      message: 'there is no form to prefill; add a "schema" with its fields',
+    }
+  const mayBeText: [Path, unknown][] = [
+    [['value'], step.value],
+    [['approval', 'data'], step.approval?.data],
+  ]
+  for (const [field, value] of mayBeText)
+    if (typeof value === 'string' && /^(?:inputs\.\w|steps\.[\w-]+\.)/.test(value) && !value.includes('${{'))
+      yield { path: [...base, ...field], message: 'this is plain text; put an expression inside "${{ }}"' }
   const neverText: [Path, unknown][] = [
     [['when'], step.when],
     [['retry', 'when'], step.retry?.when],

@@ -88,6 +88,10 @@ const model = z.strictObject({
 const approval = z.strictObject({
   message: z.string().optional(),
   schema: dataSchema,
+  data: z
+    .union([z.record(z.string(), z.unknown()), z.string()], 'expected a map of fields, or an expression')
+    .optional()
+    .describe("Values that prefill the approver's form. Only submitted values count."),
   roles: z
     .array(
       z.string().refine((role) => accessNamePattern.test(role), 'expected the name of a role, without an expression'),

@@ -19,6 +19,7 @@ import { checkedData } from './signals.ts'
 import { repeatWarning } from '../views/repeats.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
+import { rejectionText } from '../core/rejection.ts'
 
 type Target = { readonly id: string; readonly step?: string | undefined }
 type Retry = {
@@ -120,7 +121,7 @@ export class RunControls {
       const result = await this.#runtime.blobs.put(id, stringifyJson(output))
       return this.request(id, { kind, task, result }, context)
     }
-    const message = `rejected${by === null ? '' : ` by ${by}`}${comment === null ? '' : `: ${comment}`}`
+    const message = rejectionText({ by, comment })
     return this.request(id, { kind, task, message }, context)
   }
 

@@ -7,6 +7,7 @@ import { RunService, type RunAccess } from './runs.ts'
 import { RunSignals } from './signals.ts'
 import { WorkflowService } from './workflows.ts'
 import type { Inspector } from './inspector.ts'
+import { ApprovalValues } from './approval-values.ts'
 
 export type WorkflowServices = {
   readonly runtime: WorkflowRuntime
@@ -16,6 +17,7 @@ export type WorkflowServices = {
   readonly planner: Planner
   readonly controls: RunControls
   readonly signals: RunSignals
+  readonly approvalValues: ApprovalValues
 }
 
 export function startServices(options: RuntimeOptions, access: RunAccess, inspector: Inspector): WorkflowServices {
@@ -29,6 +31,7 @@ export function startServices(options: RuntimeOptions, access: RunAccess, inspec
     inspector,
     planner: new Planner({ runtime, workflows, runs, inspector }),
     controls: new RunControls(runtime, runs),
+    approvalValues: new ApprovalValues(runtime, runs),
     signals: new RunSignals(runtime, runs),
   }
 }

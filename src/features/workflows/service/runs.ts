@@ -21,7 +21,16 @@ import { stepNameOf } from '../state/task-key.ts'
 import { needsAttention } from '../views/attention.ts'
 import { reportOf, type ResourcesOf } from '../views/report.ts'
 import { maskedRun, maskedTask, type ViewMask } from '../views/masked.ts'
-import { loadValues, openOrOmit, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
+import {
+  loadValues,
+  openOrOmit,
+  payloadsOf,
+  prefilledRequests,
+  runView,
+  summaryOf,
+  taskView,
+  type RunSnapshot,
+} from '../views/run.ts'
 import { isPrivateFrom, withholding } from './private-values.ts'
 import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
@@ -333,8 +342,14 @@ export class RunService {
 
   async show(id: string, { values, reader }: { values: boolean; reader?: RequestContext }): Promise<RunView> {
     const { snapshot, mask } = await this.#prepareView(this.snapshot(id), reader)
-    const read = values ? await loadValues(this.#runtime.blobs, id, payloadsOf(snapshot)) : undefined
-    const view = { ...runView(snapshot, read), toleratedFailures: this.#toleratedFailures(snapshot) }
+    const { blobs } = this.#runtime
+    const read = values ? await loadValues(blobs, id, payloadsOf(snapshot)) : undefined
+    // A view without values also confirms a change, so an unavailable message must not fail it.
+    const readRequest = read ?? (await loadValues(blobs, id, prefilledRequests(snapshot)).catch(() => undefined))
+    const view = {
+      ...runView({ ...snapshot, readRequest }, read),
+      toleratedFailures: this.#toleratedFailures(snapshot),
+    }
     return mask === null ? view : maskedRun(view, snapshot.workflow.definition, mask)
   }
 

@@ -12,6 +12,7 @@ import type { InputAction } from '../definition/step.ts'
 import { failure, notSent } from '../driver/outcomes.ts'
 import { runStatuses, type Control, type Failure } from '../state/records.ts'
 import type { GivenResult } from './format.ts'
+import { rejectionText } from '../core/rejection.ts'
 
 type Values = Pick<EnginePorts, 'store' | 'read'>
 
@@ -99,7 +100,7 @@ export function decisionOf(
   const { approved, by = null, comment = null } = given
   if (approved)
     return { kind: 'approve', task, result: values.store({ approved, by, comment, data: checked(given.data) }) }
-  const rejection = `rejected${by === null ? '' : ` by ${by}`}${comment === null ? '' : `: ${comment}`}`
+  const rejection = rejectionText({ by, comment })
   return { kind: 'reject', task, message: failureOf(given, 'rejected')?.message ?? rejection }
 }
 

@@ -32,6 +32,8 @@ export type RunSnapshot = {
   readonly progress?: ReadonlyMap<string, ToolProgress>
   /** The JSON text of an inline payload, which may be sealed. */
   readonly open?: (stored: string) => string | undefined
+  /** Reads the payloads of `prefilledRequests` in a view without values. */
+  readonly readRequest?: ReadValue | undefined
 }
 
 /** Undefined: there is no such value, or it was not loaded. With `output`, the payload is a tool result. */
@@ -120,6 +122,19 @@ function unlessTooLarge(read: () => unknown): unknown {
 export function payloadsOf({ spec, run, tasks }: RunSnapshot): (Payload | undefined)[] {
   const all = [...tasks.values()]
   return [run.progress.outputs, ...all.map(({ result }) => result), spec.inputs, ...all.map(({ input }) => input)]
+}
+
+const prefilledRequestsMax = 20
+
+/** The message of a waiting approval is stored with its prefill, which can make it too large to be inline. */
+export function prefilledRequests({ tasks, workflow }: RunSnapshot): Payload[] {
+  const isPrefilled = (key: string): boolean =>
+    sourceOf(workflow.definition, stepNameOf(key))?.approval?.data !== undefined
+  return [...tasks]
+    .flatMap(([key, { status, input }]) =>
+      status === 'waiting' && typeof input === 'object' && isPrefilled(key) ? input : [],
+    )
+    .slice(0, prefilledRequestsMax)
 }
 
 /** Without `read`, inputs and outputs are left out. */
@@ -244,7 +259,7 @@ export function taskView(snapshot: RunSnapshot, step: Step, key: string, read: R
       ? null
       : typeof task.input === 'string'
         ? parseExact(snapshot.open?.(task.input) ?? 'null')
-        : input
+        : (input ?? snapshot.readRequest?.(task.input))
   const { message } = (request ?? {}) as { message?: unknown }
   return {
     key,

@@ -1,11 +1,11 @@
-/** Finds the approval steps that wait, for the inbox, the alerts and the decisions. It does not load the engine. */
+/** Finds the approval steps that wait or have waited, for the inbox, the alerts and the decisions. It does not load the engine. */
 import { nameOf } from '../../../model/caller.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'
-import { tasksOf, type Run, type RunSpec, type WorkflowTables } from '../state/records.ts'
-import { stepNameOf } from '../state/task-key.ts'
+import { tasksOf, type Run, type RunSpec, type Task, type WorkflowTables } from '../state/records.ts'
+import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
 
-type Terms = Omit<NonNullable<StepDefinition['approval']>, 'message'>
+type Terms = Omit<NonNullable<StepDefinition['approval']>, 'message' | 'data'>
 
 export type WaitingApproval = Terms & {
   /** `RUN:STEP` */
@@ -17,6 +17,8 @@ export type WaitingApproval = Terms & {
   readonly principal: string | null
   readonly createdAt: number
   readonly expiresAt: number | null
+  readonly finishedAt: number | null
+  readonly status: 'pending' | 'approved' | 'rejected' | 'expired' | 'cancelled'
 }
 
 const cachedDefinitionsMax = 256
@@ -36,20 +38,28 @@ export class WaitingApprovals {
   }
 
   of(id: string): readonly WaitingApproval[] {
+    return this.askedIn(id).filter(({ status }) => status === 'pending')
+  }
+
+  /** Includes those that have ended. */
+  askedIn(id: string): readonly WaitingApproval[] {
     const [spec, run] = [this.#tables.specs.get(id), this.#tables.runs.get(id)]
     if (spec === undefined || run === undefined) return []
-    const waiting = this.#byRun.get(run) ?? this.#find(spec)
-    this.#byRun.set(run, waiting)
-    return waiting
+    const asked = this.#byRun.get(run) ?? this.#find(spec)
+    this.#byRun.set(run, asked)
+    return asked
   }
 
   #find({ id: run, digest, workflow, context, createdAt }: RunSpec): WaitingApproval[] {
     const termsByStep = this.#termsOf(digest)
     if (termsByStep.size === 0) return []
     const ofRun = { run, workflow, principal: nameOf(context) }
-    return [...tasksOf(this.#tables, run)].flatMap(([step, { status, startedAt = createdAt, wakeAt = null }]) => {
-      const terms = status === 'waiting' ? termsByStep.get(stepNameOf(step)) : undefined
-      return terms ? { id: `${run}:${step}`, ...ofRun, step, ...terms, createdAt: startedAt, expiresAt: wakeAt } : []
+    return [...tasksOf(this.#tables, run)].flatMap(([step, task]) => {
+      const terms = termsByStep.get(stepNameOf(step))
+      const status = terms === undefined || parseTaskKey(step).isCompensation ? null : statusOf(task)
+      if (status === null) return []
+      const { startedAt = createdAt, wakeAt: expiresAt = null, finishedAt = null } = task
+      return { id: `${run}:${step}`, ...ofRun, step, ...terms, status, createdAt: startedAt, expiresAt, finishedAt }
     })
   }
 
@@ -60,11 +70,21 @@ export class WaitingApprovals {
     const termsByStep = new Map<string, Terms>()
     for (const { path, call } of stepsOf(JSON.parse(this.#tables.definitions.get(digest) ?? '{}') as Definition)) {
       if (call.approval === undefined) continue
-      const { message: _message, ...terms } = call.approval
+      const { message: _message, data: _data, ...terms } = call.approval
       termsByStep.set(path.filter((_, index) => index % 2 === 1).join('.'), terms)
     }
     if (this.#termsByDigest.size >= cachedDefinitionsMax) this.#termsByDigest.clear()
     this.#termsByDigest.set(digest, termsByStep)
     return termsByStep
   }
+}
+
+/** Null if the task has asked nobody: it was skipped, has not started, or only stands for its items. */
+function statusOf({ status, error, items, startedAt }: Task): WaitingApproval['status'] | null {
+  if (status === 'waiting') return 'pending'
+  if (items !== undefined || startedAt === undefined) return null
+  if (status === 'succeeded') return 'approved'
+  if (status === 'cancelled') return 'cancelled'
+  if (error?.code === 'rejected') return 'rejected'
+  return error?.code === 'timeout' ? 'expired' : null
 }

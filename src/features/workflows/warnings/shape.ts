@@ -13,6 +13,8 @@ export type ShapeContext = {
   readonly schemaOfExpression: (text: string) => Schema | undefined
   /** Receives each place where the schema asks for a number. */
   readonly expectsNumber: (path: Path) => void
+  /** A person completes the value, so required members may be missing. */
+  readonly isPartial?: boolean
 }
 
 const combinators = ['$ref', '$dynamicRef', 'allOf', 'anyOf', 'oneOf', 'if', 'patternProperties', 'dependentSchemas']
@@ -93,7 +95,7 @@ export function* checkShape(value: unknown, schema: Schema, path: Path, context:
 
 function* checkMembers(value: Schema, schema: Schema, path: Path, context: ShapeContext): Generator<Problem> {
   const known = declaredKeys(schema)
-  for (const key of requiredKeys(schema))
+  for (const key of context.isPartial ? [] : requiredKeys(schema))
     if (!Object.hasOwn(value, key) && propertyOf(schema, key)?.default === undefined)
       yield { path, message: `"${key}" is required` }
   for (const [key, member] of Object.entries(value)) {

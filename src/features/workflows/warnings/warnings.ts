@@ -19,6 +19,7 @@ import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
 import { checkUnexpanded } from './unexpanded.ts'
 import { checkApprovers, checkExposure } from './waits.ts'
 import { checkWebhookKey } from './webhook-key.ts'
+import { checkPrefill } from './prefill.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
 export type Surroundings = {
@@ -79,6 +80,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   const context = contextAt()
   for (const use of stepsOf(definition)) {
     yield* checkReferences({ ...use.call, steps: null }, use.path, sourcesAt(use))
+    yield* checkPrefill(use, contextAt(use))
     if (use.call.model !== undefined && surroundings?.hasModel === false)
       yield { path: [...use.path, 'model'], message: 'no model is configured; set llm.baseUrl and llm.model' }
   }
@@ -94,6 +96,12 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   yield* checkWebhookKey(definition)
   yield* checkMemory(workflow, surroundings?.isReadOnly ?? (() => false))
   if (surroundings?.roles !== undefined) yield* checkApprovers(definition, surroundings.roles)
+  if (definition.expose && workflow.memory !== null && surroundings?.roles)
+    yield {
+      path: ['expose'],
+      message:
+        'only those who may edit a workflow with "once" or "remember" can start it; others see its tool, and their calls are denied',
+    }
   const cron = scheduleOf(definition)
   const misreading = cron && scheduleWarning(cron)
   if (misreading !== null) yield { path: ['schedule'], message: misreading }

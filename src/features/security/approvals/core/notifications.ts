@@ -15,7 +15,11 @@ type Notification = { readonly subject: string; readonly message: string }
 const notificationsMax = 100
 
 /** The oldest pending approvals. Later ones follow as these are decided. */
-export function pendingApprovals(open: readonly Approval[], steps: readonly PendingStep[] = []): Notification[] {
+export function pendingApprovals(
+  open: readonly Approval[],
+  steps: readonly PendingStep[],
+  dashboardUrl: string,
+): Notification[] {
   const calls = open.filter(({ status }) => status === 'pending')
   return [
     ...oldest(
@@ -26,7 +30,10 @@ export function pendingApprovals(open: readonly Approval[], steps: readonly Pend
       steps,
       ({ workflow, step, roles = [] }) => `of step ${step} of workflow ${workflow} by ${approversText(roles)}`,
     ),
-  ]
+  ].map(({ subject, message }) => ({
+    subject,
+    message: `${message}, or decide at ${dashboardUrl}#/approvals/${encodeURIComponent(subject)}`,
+  }))
 }
 
 function oldest<Each extends Pending>(pending: readonly Each[], purposeOf: (each: Each) => string): Notification[] {
