@@ -5,7 +5,7 @@ import { ConnectionBanner, connectionOf } from './components/connection.tsx'
 import { Toast } from './components/forms.tsx'
 import { Icon } from './components/icon.tsx'
 import { Page } from './components/layout.tsx'
-import { Navigation, type Section } from './components/navigation.tsx'
+import { mayOpen, Navigation, type Section } from './components/navigation.tsx'
 import { Badge, Empty, ErrorNotice } from './components/status.tsx'
 import { ClusterContext, onClusterEvents } from './client/cluster.ts'
 import { followEvents, isVisible } from './client/live.ts'
@@ -15,6 +15,7 @@ import { apiKey, identity, may } from './client/session.ts'
 import { endSession } from './client/sign-in.ts'
 import { theme, toggleTheme } from './client/theme.ts'
 import { sectionGroups } from './pages/sections.ts'
+import { AwaitedDecisions } from './pages/approvals.tsx'
 
 const sections = sectionGroups.flatMap((group) => group.sections)
 
@@ -74,6 +75,7 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
         </header>
         <main ref={main} tabIndex={-1} class={heartbeat.error ? 'stack stale' : 'stack'}>
           <ConnectionBanner heartbeat={heartbeat} status={status.data} />
+          {path === '' && section?.path !== 'overview' && <AwaitedDecisions />}
           <Content key={link(path, id)} section={section} id={id} />
           <Toast />
         </main>
@@ -85,7 +87,7 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
 /** Someone who may only use the cluster comes here to connect a client or an account. */
 function startSection(): Section | undefined {
   const isUser = identity.value?.authentication && may('client.setup') && !may('cluster.status') && !may('server.list')
-  return sections.find(({ path, needs }) => (isUser ? path === 'setup' : may(needs))) ?? sections[0]
+  return sections.find((section) => (isUser ? section.path === 'setup' : mayOpen(section))) ?? sections[0]
 }
 
 function Content({ section, id }: { section?: Section; id: string }): VNode {

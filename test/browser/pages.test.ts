@@ -79,9 +79,7 @@ describe('access', () => {
     expect(await client.locator('nav a').allTextContents()).toEqual(
       expect.arrayContaining(['Tools', 'Runs', 'Resources']),
     )
-    expect(await client.locator('nav').textContent()).not.toMatch(
-      /Overview|Nodes|Servers|Workflows|Sessions|keys|tokens/,
-    )
+    expect(await client.locator('nav').textContent()).not.toMatch(/Overview|Nodes|Servers|Sessions|keys|tokens/)
   })
 
   it('tells a rate limit from a lost connection', async () => {

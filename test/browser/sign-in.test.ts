@@ -34,8 +34,8 @@ afterAll(async () => {
   issuer.stop()
 })
 
-async function signInAs(user, choice = 'Continue') {
-  const page = await open(`${url}/#/nodes`, undefined, [issuer.url])
+async function signInAs(user, choice = 'Continue', address = `${url}/#/nodes`) {
+  const page = await open(address, undefined, [issuer.url])
   await button(page, `Sign in with ${new URL(issuer.url).host}`).click()
   await page.getByLabel('User').fill(user)
   await button(page, choice).click()
@@ -81,4 +81,17 @@ it('asks for a new sign-in when the issuer has ended the old one', async () => {
 
 it('still accepts a key', async () => {
   await expectText((await open(`${url}/`, key)).locator('.account'), 'key:root')
+})
+
+it('leads from the notice of an approval through the sign-in to that approval', async () => {
+  issuer.tokenSeconds = 600
+  const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
+  const steps = { review: { forEach: [1], approval: { message: 'Ship it?' } } }
+  await fetch(`${url}/v1/workflows/ship`, { method: 'PUT', headers, body: JSON.stringify({ steps }) })
+  await fetch(`${url}/v1/workflows/ship/runs`, { method: 'POST', headers, body: '{}' })
+  let address
+  const alerts = async () => (await fetch(`${url}/v1/alerts`, { headers })).text()
+  await expect.poll(async () => (address = /decide at ([^"]+)/.exec(await alerts())?.[1])).toContain(`${url}/#/`)
+  const page = await signInAs('ada', 'Continue', address)
+  await expectText(page.locator('main'), /ship \/ review\[0\].*Ship it\?/)
 })

@@ -29,7 +29,7 @@ it('sets the secret of a webhook, shows its deliveries, and lets an approver dec
   await link(approver, 'ship / review').click()
   await expectText(card(approver, 'Request'), 'Ship it?')
   await act(approver, 'Approve')
-  await expectText(approver.locator('main'), 'Nothing waits for approval')
+  await expectText(card(approver, 'Decisions'), 'approve key:client')
   await link(approver, 'Runs').click()
   await expectText(approver.locator('main'), 'No runs')
 })

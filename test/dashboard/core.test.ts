@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { boxSize, layOut, stagesOf } from '../../src/dashboard/core/graph-layout.ts'
 import { quorumOf, serverState } from '../../src/dashboard/core/health.ts'
 import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
-import { fieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
+import { entriesOf, fieldsOf, plainFieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
 import { trendOf, weightedMean } from '../../src/dashboard/core/series.ts'
 import { decisionOf, tasksOf } from '../../src/dashboard/core/tasks.ts'
 import { nameIn, stepIn } from '../../src/dashboard/core/workflow-text.ts'
@@ -141,5 +141,39 @@ describe('editing', () => {
   it('cuts one step out of a definition', () => {
     const yaml = 'outputs:\n  a: 0\nsteps:\n  ab:\n    value: 1\n  a:\n    value: 2\nfinally:\n  z:\n    value: 3\n'
     expect([stepIn(yaml, 'a'), stepIn(yaml, 'z')]).toEqual(['a:\n  value: 2\n', 'z:\n  value: 3\n'])
+  })
+})
+
+describe('prefilled forms', () => {
+  const texts = { type: 'array', items: { type: 'string' } }
+  const properties = {
+    amount: { type: 'number' },
+    urgent: { type: 'boolean' },
+    tone: { enum: ['warm'] },
+    to: texts,
+    paragraphs: texts,
+    tags: { type: 'array', items: { enum: ['a', 'b'] } },
+    address: { properties: { city: { type: 'string' } } },
+  }
+  const submitted = (prefill) => {
+    const fields = plainFieldsOf({ properties }, prefill)
+    return valueOf(fields, entriesOf(fields, prefill))
+  }
+
+  it('submits an untouched prefill as it is', () => {
+    const prefill = {
+      amount: 0,
+      urgent: false,
+      to: ['x', 'y'],
+      paragraphs: ['a\nb', ''],
+      tags: ['b'],
+      address: { city: 'Oslo' },
+    }
+    expect(submitted(prefill)).toEqual(prefill)
+  })
+
+  it('submits nothing that the form does not show', () => {
+    const prefill = { amount: 'many', tone: 'rude', tags: ['a', 'z'], extra: 1, address: { street: 'x' } }
+    expect(submitted(prefill)).toEqual({ tags: ['a'] })
   })
 })

@@ -35,7 +35,7 @@ import type { routingShow } from '../../features/servers/routing/operations.ts'
 import type { settingsShow } from '../../features/settings/operations.ts'
 import type { workflowHistory, workflowRollback } from '../../features/workflows/authoring/operations.ts'
 import type { runDownload } from '../../features/workflows/files/operations.ts'
-import type { runApprove, runCancel, runList, runPause, runReject, runResolve, runResume, runRetry, runShow, runSignal, runStep, runTerminate, workflowApply, workflowDelete, workflowList, workflowPause, workflowPlan, workflowResume, workflowRun, workflowShow, workflowValidate } from '../../features/workflows/operations.ts'
+import type { runCancel, runList, runPause, runResolve, runResume, runRetry, runShow, runSignal, runStep, runTerminate, workflowApply, workflowDelete, workflowList, workflowPause, workflowPlan, workflowResume, workflowRun, workflowShow, workflowStartable, workflowValidate } from '../../features/workflows/operations.ts'
 import type { webhookRotate, webhookShow } from '../../features/workflows/webhooks/operations.ts'
 import type { Route } from './route.ts'
 
@@ -104,12 +104,10 @@ export const routes = {
   'resource.list': ['GET', '/v1/resources'] as Route<typeof resourceList>,
   'resource.read': ['POST', '/v1/resources/read'] as Route<typeof resourceRead>,
   'routing.show': ['GET', '/v1/routing/servers/{name}'] as Route<typeof routingShow>,
-  'run.approve': ['POST', '/v1/runs/{id}/approve'] as Route<typeof runApprove>,
   'run.cancel': ['POST', '/v1/runs/{id}/cancel'] as Route<typeof runCancel>,
   'run.download': ['GET', '/v1/runs/{id}/steps/{step}/files/{name}'] as Route<typeof runDownload>,
   'run.list': ['GET', '/v1/runs'] as Route<typeof runList>,
   'run.pause': ['POST', '/v1/runs/{id}/pause'] as Route<typeof runPause>,
-  'run.reject': ['POST', '/v1/runs/{id}/reject'] as Route<typeof runReject>,
   'run.resolve': ['POST', '/v1/runs/{id}/resolve'] as Route<typeof runResolve>,
   'run.resume': ['POST', '/v1/runs/{id}/resume'] as Route<typeof runResume>,
   'run.retry': ['POST', '/v1/runs/{id}/retry'] as Route<typeof runRetry>,
@@ -155,6 +153,7 @@ export const routes = {
   'workflow.rollback': ['POST', '/v1/workflows/{name}/rollback'] as Route<typeof workflowRollback>,
   'workflow.run': ['POST', '/v1/workflows/{name}/runs', { query: ['wait'] }] as Route<typeof workflowRun>,
   'workflow.show': ['GET', '/v1/workflows/{name}'] as Route<typeof workflowShow>,
+  'workflow.startable': ['GET', '/v1/startable-workflows'] as Route<typeof workflowStartable>,
   'workflow.validate': ['POST', '/v1/workflows/{name}/validate', { text: 'definition' }] as Route<typeof workflowValidate>,
   'workflow.webhook': ['GET', '/v1/workflows/{name}/webhook'] as Route<typeof webhookShow>,
   'workflow.webhook-secret': ['POST', '/v1/workflows/{name}/webhook-secret'] as Route<typeof webhookRotate>,

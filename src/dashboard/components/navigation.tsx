@@ -11,8 +11,8 @@ export type Section = {
   readonly path: string
   readonly title?: string
   readonly icon: IconName
-  /** The navigation hides the section from roles without this operation. */
-  readonly needs: OperationName
+  /** The navigation hides the section from roles with none of these operations. */
+  readonly needs: OperationName | readonly OperationName[]
   readonly Index: FunctionComponent
   readonly Detail?: FunctionComponent<{ id: string }>
 }
@@ -24,13 +24,15 @@ export type SectionGroup = {
   readonly sections: readonly Section[]
 }
 
+export const mayOpen = ({ needs }: Section): boolean => [needs].flat().some(may)
+
 /** With more links than this, folded groups start closed. */
 const linksShownMax = 12
 
 export function Navigation({ groups, current }: { groups: readonly SectionGroup[]; current?: Section }): VNode {
   const firing = useCluster().alerts.data?.alerts.filter(({ state }) => state === 'firing').length ?? 0
   const allowed = groups
-    .map((group) => ({ ...group, sections: group.sections.filter(({ needs }) => may(needs)) }))
+    .map((group) => ({ ...group, sections: group.sections.filter(mayOpen) }))
     .filter(({ sections }) => sections.length > 0)
   const isShort = allowed.flatMap(({ sections }) => sections).length <= linksShownMax
   return (

@@ -1,8 +1,17 @@
 /** A form generated from a JSON Schema, with a JSON editor for what a form cannot express. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import { parseField, printJson, stringOf } from '../core/json.ts'
-import { fieldsOf, isFilled, startingEntries, valueOf, type Entries, type SchemaField } from '../core/schema-fields.ts'
+import { listOf, parseField, parseJson, printJson, stringOf } from '../core/json.ts'
+import {
+  fieldsOf,
+  isFilled,
+  isList,
+  plainFieldsOf,
+  startingEntries,
+  valueOf,
+  type Entries,
+  type SchemaField,
+} from '../core/schema-fields.ts'
 import { useAction } from '../client/query.ts'
 import { rememberPage } from '../client/router.ts'
 import { Field, Form, Segments, toast } from './forms.tsx'
@@ -12,14 +21,16 @@ type SchemaFormProps = {
   schema: unknown
   /** Opens the JSON editor with this text. */
   initialJson?: string
+  /** See `plainFieldsOf`. */
+  isPlain?: boolean
   submitLabel: string
   onSubmit: (value: unknown) => Promise<void>
   /** Shown beside the submit button while the request is in flight. */
   whileBusy?: ComponentChildren
 }
 
-export function SchemaForm({ schema, initialJson, submitLabel, onSubmit, whileBusy }: SchemaFormProps): VNode {
-  const fields = useMemo(() => fieldsOf(schema), [schema])
+export function SchemaForm({ schema, initialJson, isPlain, submitLabel, onSubmit, whileBusy }: SchemaFormProps): VNode {
+  const fields = useMemo(() => (isPlain ? plainFieldsOf(schema) : fieldsOf(schema)), [schema])
   const [entries, setEntries] = useState(() => startingEntries(fields))
   const [editor, setEditor] = useState(initialJson === undefined ? 'Form' : 'JSON')
   // A JSON draft survives a look at the form, until the form is edited.
@@ -75,15 +86,16 @@ type FieldsProps = {
   onEnter: (id: string, text: string) => void
 }
 
-function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
+export function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
   if (fields.length === 0) return <p class="muted">No fields are declared.</p>
   const controls = fields.map((field) => {
-    const { id, name, kind, type, schema } = field
-    const required = isNeeded && field.isRequired
+    const { id, name, label = name, kind, type, schema } = field
+    const required = isNeeded && field.isRequired && !isList(field)
+    if (kind === 'choices') return <Choices key={id} field={field} entry={entries[id]} onEnter={onEnter} />
     if (kind === 'group')
       return (
         <fieldset key={id} class="stack">
-          <legend>{name}</legend>
+          <legend>{label}</legend>
           <Fields
             fields={field.fields}
             entries={entries}
@@ -92,7 +104,9 @@ function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
           />
         </fieldset>
       )
-    const note = [type, kind === 'json' && 'JSON', required && 'required'].filter(Boolean).join(' · ')
+    const note = [kind === 'lines' ? 'one per line' : type, kind === 'json' && 'JSON', required && 'required']
+      .filter(Boolean)
+      .join(' · ')
     const onInput = (event: Event): void => onEnter(id, (event.target as HTMLInputElement).value)
     const insert = field.skeleton !== '' && !entries[id] && (
       <button type="button" class="link" onClick={() => onEnter(id, field.skeleton)}>
@@ -100,7 +114,7 @@ function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
       </button>
     )
     return (
-      <Field key={id} label={name} note={note} hint={stringOf(schema.description)} action={insert}>
+      <Field key={id} label={label} note={note} hint={stringOf(schema.description)} action={insert}>
         {controlOf(field, { required, value: entries[id] ?? '', onInput })}
       </Field>
     )
@@ -108,11 +122,39 @@ function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
   return <>{controls}</>
 }
 
+const show = (value: unknown): string => stringOf(value) || JSON.stringify(value)
+
+function Choices({
+  field,
+  entry,
+  onEnter,
+}: {
+  field: SchemaField
+  entry?: string
+  onEnter: FieldsProps['onEnter']
+}): VNode {
+  const { id, label, choices, schema } = field
+  const chosen = new Set(listOf(entry ? parseJson(entry) : schema.default).map(printJson))
+  const isChosen = (choice: unknown): boolean => chosen.has(printJson(choice))
+  const toggle = (choice: unknown): void =>
+    onEnter(id, JSON.stringify(choices.filter((each) => isChosen(each) !== (each === choice))))
+  return (
+    <fieldset class="field">
+      <legend>{label}</legend>
+      {choices.map((choice, index) => (
+        <label key={index}>
+          <input type="checkbox" checked={isChosen(choice)} onChange={() => toggle(choice)} /> {show(choice)}
+        </label>
+      ))}
+      {schema.description !== undefined && <small>{stringOf(schema.description)}</small>}
+    </fieldset>
+  )
+}
+
 function controlOf(
   { kind, type, schema, choices, skeleton }: SchemaField,
   common: { required: boolean; value: string; onInput: (event: Event) => void },
 ): VNode {
-  const show = (value: unknown): string => stringOf(value) || JSON.stringify(value)
   const placeholder = schema.default === undefined ? '' : `Default: ${show(schema.default)}`
   if (kind === 'choice')
     return (

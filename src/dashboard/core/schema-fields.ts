@@ -5,7 +5,9 @@ export type SchemaField = {
   readonly name: string
   /** Unique in the form. */
   readonly id: string
-  readonly kind: 'text' | 'number' | 'choice' | 'group' | 'json'
+  readonly label?: string
+  /** `lines` is a list of texts, and `choices` a list of some of the choices. */
+  readonly kind: 'text' | 'number' | 'choice' | 'group' | 'json' | 'lines' | 'choices'
   readonly type: string
   readonly isRequired: boolean
   readonly schema: JsonObject
@@ -39,6 +41,63 @@ export function fieldsOf(root: unknown, schema = resolve(root, root), path: read
   })
 }
 
+/** For people who write no JSON: titles become labels, and simple lists get controls of their own. */
+export function plainFieldsOf(
+  root: unknown,
+  prefill?: unknown,
+  fields: readonly SchemaField[] = fieldsOf(root),
+): SchemaField[] {
+  return fields.map((each): SchemaField => {
+    const given = memberOf(prefill, each.name)
+    const field = {
+      ...each,
+      label: stringOf(each.schema.title) || each.name,
+      fields: plainFieldsOf(root, given, each.fields),
+    }
+    if (field.kind !== 'json' || field.type !== 'array' || 'prefixItems' in field.schema) return field
+    const items = resolve(root, field.schema.items)
+    if (listOf(items.enum).length > 0) return { ...field, kind: 'choices', choices: listOf(items.enum), skeleton: '' }
+    const fitsLines = listOf(given).every((item) => /^[^\r\n]+$/.test(stringOf(item)))
+    return items.type === 'string' && fitsLines ? { ...field, kind: 'lines', skeleton: '' } : field
+  })
+}
+
+/** A value that its control cannot show is left out, so that nobody submits what they have not seen. */
+export function entriesOf(fields: readonly SchemaField[], value: unknown): Entries {
+  const entries = fields.flatMap((field): [string, string][] => {
+    const member = memberOf(value, field.name)
+    if (member === undefined || member === null) return []
+    return field.kind === 'group'
+      ? Object.entries(entriesOf(field.fields, member))
+      : [[field.id, entryOf(field, member)]]
+  })
+  return Object.fromEntries(entries)
+}
+
+function entryOf({ kind, choices }: SchemaField, value: unknown): string {
+  const text = typeof value === 'string' ? value : printJson(value)
+  const isChoice = (item: unknown): boolean => choices.some((choice) => JSON.stringify(choice) === JSON.stringify(item))
+  switch (kind) {
+    case 'text':
+      return text
+    case 'number':
+      return /^-?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i.test(text) ? text : ''
+    case 'choice':
+      return isChoice(value) ? JSON.stringify(value) : ''
+    case 'choices':
+      return JSON.stringify(listOf(value).filter(isChoice))
+    case 'lines':
+      return listOf(value).join('\n')
+    case 'group':
+    case 'json':
+      return printJson(value)
+  }
+}
+
+function memberOf(value: unknown, name: string): unknown {
+  return Object.hasOwn(objectOf(value), name) ? objectOf(value)[name] : undefined
+}
+
 /** Empty controls are left out, so that the server applies its defaults. */
 export function valueOf(fields: readonly SchemaField[], entries: Entries): JsonObject {
   const members = fields.flatMap((field): [string, unknown][] => {
@@ -46,13 +105,16 @@ export function valueOf(fields: readonly SchemaField[], entries: Entries): JsonO
     if (kind === 'group')
       return field.isRequired || isFilled(field, entries) ? [[name, valueOf(field.fields, entries)]] : []
     const text = entries[field.id] ?? ''
-    if (text === '') return []
+    if (text === '') return isList(field) && field.isRequired && !('default' in field.schema) ? [[name, []]] : []
+    if (kind === 'lines') return [[name, text.split('\n').filter((line) => line !== '')]]
     if (kind === 'text') return [[name, text]]
     // Number inputs accept forms such as ".5" and "007", which JSON does not.
     return [[name, kind === 'number' && !/^-?[1-9]\d*$/.test(text) ? Number(text) : parseField(`"${name}"`, text)]]
   })
   return Object.fromEntries(members)
 }
+
+export const isList = ({ kind }: SchemaField): boolean => kind === 'lines' || kind === 'choices'
 
 export function isFilled({ id, fields }: SchemaField, entries: Entries): boolean {
   return Boolean(entries[id]) || fields.some((field) => isFilled(field, entries))

@@ -3,14 +3,16 @@ import type { VNode } from 'preact'
 import type { Output } from '../client/operations.ts'
 import { useQuery } from '../client/query.ts'
 import { link, route, setFilter } from '../client/router.ts'
-import { ActionButton, Field, Segments, type FormValues } from '../components/forms.tsx'
+import { ActionButton, Dialog, DialogButton, Field, Segments, toast, type FormValues } from '../components/forms.tsx'
 import { Card, Code, Facts, Page } from '../components/layout.tsx'
 import { Principal } from '../components/principal.tsx'
 import { Badge, Empty, Loaded, Notice, type Tone } from '../components/status.tsx'
 import { actionsColumn, CursorPager, Table } from '../components/table.tsx'
 import { formatTime } from '../core/format.ts'
-import { parseField, printJson } from '../core/json.ts'
+import { isObject, objectOf, printJson, stringOf } from '../core/json.ts'
 import { may } from '../client/session.ts'
+import { call } from '../client/api.ts'
+import { DataDialog } from '../components/data-dialog.tsx'
 
 type Approval = Output<'approval.show'>
 
@@ -29,11 +31,11 @@ const explanations: Partial<Record<Approval['status'], string>> = {
 }
 
 const subjectOf = ({ tool, workflow, step }: Approval): string => tool ?? `${workflow} / ${step}`
-const Status = ({ approval: { status } }: { approval: Approval }): VNode => (
-  <Badge state={status} tone={tones[status]} />
+const Status = ({ approval: { kind, status } }: { approval: Approval }): VNode => (
+  <Badge state={status} tone={kind === 'step' && status === 'approved' ? 'good' : tones[status]} />
 )
-const callerOf = ({ isCallerWaiting }: Approval): string | null =>
-  isCallerWaiting === null ? null : isCallerWaiting ? 'Waiting' : 'Nobody waits'
+const callerOf = ({ kind, isCallerWaiting }: Approval): string | null =>
+  kind === 'step' || isCallerWaiting === null ? null : isCallerWaiting ? 'Waiting' : 'Nobody waits'
 /** Like the list of workflows, the runs of others need the `read` permission, which an approver may lack. */
 const mayOpenRun = ({ isOwn }: Approval): boolean => may('run.show') && (isOwn || may('workflow.list'))
 const nobodyWaits =
@@ -99,8 +101,16 @@ export function ApprovalsPage(): VNode {
                     </span>
                   ),
                   Principal: ({ principal }) => principal && <Principal id={principal} names={names} />,
-                  Caller: callerOf,
-                  Policy: ({ policy }) => policy,
+                  ...(approvals.some(({ kind }) => kind === 'call') && {
+                    Caller: callerOf,
+                    Policy: ({ policy }: Approval) => policy,
+                  }),
+                  ...(shown === 'all' && {
+                    'Decided by': ({ decisions }: Approval) => {
+                      const by = decisions.at(-1)?.by
+                      return by && <Principal id={by} names={names} />
+                    },
+                  }),
                   Created: ({ createdAt }) => <span class="nowrap">{formatTime(createdAt)}</span>,
                   ...actionsColumn<Approval>(['approval.approve', 'approval.reject'], (approval) => (
                     <Decisions approval={approval} />
@@ -111,6 +121,11 @@ export function ApprovalsPage(): VNode {
             </>
           )}
         </Loaded>
+        {shown === 'pending' && (
+          <footer>
+            <a href={link('approvals', '', { status: 'all' })}>Show earlier decisions</a>
+          </footer>
+        )}
       </Card>
     </Page>
   )
@@ -123,7 +138,7 @@ export function ApprovalPage({ id }: { id: string }): VNode {
     <Page
       title={data ? subjectOf(data) : 'Approval'}
       badge={data && <Status approval={data} />}
-      actions={data && <Decisions approval={data} leavesPage />}
+      actions={data && <Decisions approval={data} />}
     >
       <Loaded query={query}>{(approval) => <Details approval={approval} />}</Loaded>
     </Page>
@@ -140,6 +155,7 @@ function Details({ approval }: { approval: Approval }): VNode {
       {explanations[status] && <Notice tone="warn">{explanations[status]}</Notice>}
       {approval.isCallerWaiting === false && <Notice tone="warn">{nobodyWaits}</Notice>}
       <Card title="Request">
+        {message && <p class="lines padded">{message}</p>}
         <Facts
           facts={{
             Id: id,
@@ -149,7 +165,6 @@ function Details({ approval }: { approval: Approval }): VNode {
             Run: run && (mayOpenRun(approval) ? <a href={link('runs', run)}>{run}</a> : run),
             Approvers: approval.roles?.join(' or '),
             'Not by': approval.allowSelf === false && principal,
-            Message: message,
             Created: formatTime(createdAt),
             Expires: expiresAt !== null && formatTime(expiresAt),
           }}
@@ -160,14 +175,17 @@ function Details({ approval }: { approval: Approval }): VNode {
           </div>
         )}
       </Card>
+      <Values title="Proposed values" schema={approval.schema} value={approval.prefill} />
+      <Values title="Submitted values" schema={approval.schema} value={approval.data} />
       {decisions.length > 0 && (
         <Card title="Decisions">
           <Table
             rows={decisions}
+            wraps
             keyOf={({ verdict, by, at }) => `${verdict} ${by} ${at}`}
             columns={{
               Decision: ({ verdict }) => verdict,
-              By: ({ by }) => by,
+              By: ({ by }) => by && <Principal id={by} names={approval.names} />,
               Comment: ({ comment }) => comment,
               Time: ({ at }) => formatTime(at),
             }}
@@ -178,21 +196,92 @@ function Details({ approval }: { approval: Approval }): VNode {
   )
 }
 
-function Decisions({ approval, leavesPage }: { approval: Approval; leavesPage?: true }): VNode {
-  const { id, kind, message, mayApprove, mayReject } = approval
-  const input = ({ comment }: FormValues): { id: string; comment?: string } => ({ id, comment: comment || undefined })
-  // A decided step is no longer in the inbox.
-  const onDone = (): void => {
-    if (leavesPage && kind === 'step')
-      location.hash = mayOpenRun(approval) ? link('runs', approval.run) : link('approvals')
-  }
-  const comment = (): VNode => (
+function Values({ title, schema, value }: { title: string; schema: unknown; value: unknown }): VNode | null {
+  const members = Object.entries(isObject(value) ? value : { Data: value })
+  if (value === undefined || members.length === 0) return null
+  const labelOf = (name: string): string =>
+    stringOf(objectOf(objectOf(objectOf(schema).properties)[name]).title) || name
+  const textOf = (member: unknown): string =>
+    [member]
+      .flat()
+      .map((item) => (typeof item === 'string' ? item : printJson(item)))
+      .join('\n')
+  return (
+    <Card title={title}>
+      <dl class="stack padded">
+        {members.map(([name, member]) => (
+          <div key={name}>
+            <dt>{labelOf(name)}</dt>
+            <dd class="lines">{textOf(member)}</dd>
+          </div>
+        ))}
+      </dl>
+    </Card>
+  )
+}
+
+/** Tells someone whose start page is not the overview that there is something to decide. */
+export function AwaitedDecisions(): VNode | null {
+  const { data } = useQuery('approval.list', { status: 'pending', limit: 50 }, { everyMs: 30_000 })
+  if (!data?.approvals.some(({ mayApprove }) => mayApprove)) return null
+  const open = (
+    <a class="button" href={link('approvals')}>
+      Open the inbox
+    </a>
+  )
+  return (
+    <Notice tone="warn" actions={open}>
+      A request waits for your decision.
+    </Notice>
+  )
+}
+
+function CommentField(): VNode {
+  return (
     <Field label="Comment" note="optional">
       <input name="comment" maxLength={1000} />
     </Field>
   )
+}
+
+function ApproveStep({ approval }: { approval: Approval }): VNode {
+  const { id, message, schema } = approval
+  // A list leaves out the prefill.
+  const query = useQuery('approval.show', schema ? { id } : null, { everyMs: 600_000 })
+  const submit = async (data: unknown, { comment }: FormValues): Promise<void> => {
+    await call('approval.approve', { id, data, comment: comment || undefined })
+    toast.value = 'Approved'
+  }
+  if (schema && query.data === undefined)
+    return (
+      <>
+        {query.error && (
+          <Dialog title={`Approve ${subjectOf(approval)}`} label="Try again" onSubmit={async () => 'stay'}>
+            <Loaded query={query}>{() => null}</Loaded>
+          </Dialog>
+        )}
+      </>
+    )
+  return (
+    <DataDialog
+      label="Approve"
+      subject={subjectOf(approval)}
+      message={message}
+      schema={schema}
+      prefill={query.data?.prefill}
+      onSubmit={submit}
+    >
+      <CommentField />
+    </DataDialog>
+  )
+}
+
+/** The buttons for what the node says that the user may decide. */
+export function Decisions({ approval }: { approval: Approval }): VNode {
+  const { id, kind, mayApprove, mayReject } = approval
+  const input = ({ comment }: FormValues): { id: string; comment?: string } => ({ id, comment: comment || undefined })
   // A list leaves out large arguments, and nobody should approve what they have not seen.
-  const isShown = kind === 'step' || approval.arguments !== null
+  const isShown = approval.arguments !== null
   return (
     <>
       {mayReject && (
@@ -203,35 +292,33 @@ function Decisions({ approval, leavesPage }: { approval: Approval; leavesPage?: 
           subject={subjectOf(approval)}
           variant="danger"
           done="Rejected"
-          onDone={onDone}
         >
-          <p>{kind === 'step' ? 'The step fails.' : 'The call does not run. Its caller gets your comment.'}</p>
-          {comment()}
+          <p>
+            {kind === 'step'
+              ? 'The step fails. The run rolls back, unless its workflow allows for a rejection.'
+              : 'The call does not run. Its caller gets your comment.'}
+          </p>
+          <CommentField />
         </ActionButton>
+      )}
+      {mayApprove && kind === 'step' && (
+        <DialogButton key={approval.createdAt} needs="approval.approve" label="Approve" variant="primary">
+          <ApproveStep approval={approval} />
+        </DialogButton>
       )}
       {mayApprove && isShown && (
         <ActionButton
           operation="approval.approve"
-          input={(values) => ({
-            ...input(values),
-            data: values.data ? parseField('The data', values.data) : undefined,
-          })}
+          input={input}
           label="Approve"
           subject={subjectOf(approval)}
           variant="primary"
           done={({ status }) => (status === 'pending' ? 'Approved; another policy still needs a decision' : 'Approved')}
-          onDone={onDone}
         >
-          <p>{message ?? 'The call runs once with these arguments, even if its client has left.'}</p>
+          <p>The call runs once with these arguments, even if its client has left.</p>
           {approval.isCallerWaiting === false && <Notice tone="warn">{nobodyWaits}</Notice>}
           <Sent approval={approval} />
-          {approval.schema && <Code label="Schema of the data" value={printJson(approval.schema)} />}
-          {comment()}
-          {kind === 'step' && (
-            <Field label="Data" note="JSON, if the step asks for it">
-              <textarea name="data" rows={3} />
-            </Field>
-          )}
+          <CommentField />
         </ActionButton>
       )}
     </>

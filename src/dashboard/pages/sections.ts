@@ -43,7 +43,13 @@ export const sectionGroups: readonly SectionGroup[] = [
     title: 'Work',
     sections: [
       { path: 'tools', icon: 'tools', needs: 'tool.list', Index: ToolsPage, Detail: ToolPage },
-      { path: 'workflows', icon: 'workflows', needs: 'workflow.list', Index: WorkflowsPage, Detail: WorkflowPage },
+      {
+        path: 'workflows',
+        icon: 'workflows',
+        needs: ['workflow.list', 'workflow.startable'],
+        Index: WorkflowsPage,
+        Detail: WorkflowPage,
+      },
       { path: 'runs', icon: 'runs', needs: 'run.list', Index: RunsPage, Detail: RunPage },
       { path: 'approvals', icon: 'approvals', needs: 'approval.list', Index: ApprovalsPage, Detail: ApprovalPage },
     ],

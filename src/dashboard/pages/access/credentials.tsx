@@ -143,7 +143,7 @@ function ValueDialog({ credential }: { credential?: Credential }): VNode {
         )}
       </Field>
       {unconfirmed.length > 0 && (
-        <label class="row">
+        <label>
           <input type="checkbox" name="confirmed" required /> Send the value to {unconfirmed.join(', ')}
         </label>
       )}

@@ -25,7 +25,7 @@ export function Offer({ servers, groups, choice, onChange }: Props): VNode {
         empty={<p class="padded">The cluster has no server that you may use.</p>}
         columns={{
           Name: (row) => (
-            <label class="row">
+            <label>
               <input type="checkbox" checked={choice[row.kind].includes(row.name)} onChange={() => toggle(row)} />
               {row.name}
             </label>
@@ -35,7 +35,7 @@ export function Offer({ servers, groups, choice, onChange }: Props): VNode {
         }}
       />
       <div class="stack padded">
-        <label class="row">
+        <label>
           <input
             type="checkbox"
             checked={choice.search}

@@ -70,6 +70,7 @@ function CallTable({
       rows={calls}
       keyOf={({ id, time }) => `${id} ${time}`}
       empty={<Empty title="No calls found">A node keeps only its latest calls, until it restarts.</Empty>}
+      wraps
       numeric={['Duration', 'Time']}
       columns={{
         Call: (call) => (

@@ -1,13 +1,16 @@
 /** The buttons that control a run, and the decisions that it waits for. */
 import type { VNode } from 'preact'
-import { ActionButton, DialogButton, Field, type FormValues } from '../../components/forms.tsx'
-import { Code } from '../../components/layout.tsx'
+import { ActionButton, DialogButton, Field, toast, type FormValues } from '../../components/forms.tsx'
+import { DataDialog } from '../../components/data-dialog.tsx'
 import { Notice } from '../../components/status.tsx'
 import { parseField } from '../../core/json.ts'
 import { decisionOf, titleOf, type RunTask } from '../../core/tasks.ts'
 import type { Input, Run } from '../../client/operations.ts'
 import { route } from '../../client/router.ts'
 import { RetryDialog } from './retry.tsx'
+import { call } from '../../client/api.ts'
+import { useQuery } from '../../client/query.ts'
+import { Decisions as ApprovalButtons } from '../approvals.tsx'
 
 const decisionsShown = 5
 const undoneShown = 20
@@ -85,7 +88,7 @@ export function Decisions({ run, tasks }: { run: Run; tasks: readonly RunTask[] 
     <>
       {shown.map((task) => {
         const Decision = { approve: Approval, signal: Signal, resolve: Resolution }[decisionOf(run, task) ?? 'resolve']
-        return <Decision key={task.key} id={run.id} task={task} />
+        return <Decision key={`${task.key} ${task.startedAt}`} id={run.id} task={task} />
       })}
       {open.length > shown.length && (
         <p class="muted">{open.length - shown.length} more to decide. Select a step to decide it first.</p>
@@ -94,33 +97,16 @@ export function Decisions({ run, tasks }: { run: Run; tasks: readonly RunTask[] 
   )
 }
 
-const dataOf = ({ data }: FormValues): unknown => (data ? parseField('The data', data) : undefined)
-
-function DataField({ task: { step } }: { task: RunTask }): VNode {
-  return (
-    <>
-      <Field label="Data" note={step.schema ? 'JSON' : 'JSON · optional'} hint="Later steps can read it.">
-        <textarea name="data" />
-      </Field>
-      {step.schema && <Code label="Schema" value={step.schema} />}
-    </>
-  )
-}
-
 function Signal({ id, task }: { id: string; task: RunTask }): VNode {
   const { key: step, message } = task
+  const send = async (data: unknown): Promise<void> => {
+    await call('run.signal', { id, step, data })
+    toast.value = 'Signal sent'
+  }
   const action = (
-    <ActionButton
-      operation="run.signal"
-      input={(values) => ({ id, step, data: dataOf(values) })}
-      label="Send signal"
-      subject={step}
-      variant="primary"
-      done="Signal sent"
-    >
-      <p>{message}</p>
-      <DataField task={task} />
-    </ActionButton>
+    <DialogButton needs="run.signal" label="Send signal" variant="primary">
+      <DataDialog label="Send signal" subject={step} message={message} schema={task.step.schema} onSubmit={send} />
+    </DialogButton>
   )
   return (
     <Notice tone="warn" actions={action}>
@@ -130,43 +116,18 @@ function Signal({ id, task }: { id: string; task: RunTask }): VNode {
 }
 
 function Approval({ id, task }: { id: string; task: RunTask }): VNode {
-  const { key: step, message } = task
-  const input = ({ comment }: FormValues): Input<'run.reject'> => ({ id, step, comment: comment || undefined })
-  const comment = (): VNode => (
-    <Field label="Comment" note="optional">
-      <input name="comment" maxLength={1000} />
-    </Field>
-  )
-  const actions = (
-    <>
-      <ActionButton
-        operation="run.reject"
-        input={input}
-        label="Reject"
-        subject={step}
-        variant="danger"
-        done="Step rejected"
-      >
-        <p>The step fails. Unless it has continueOnError, the run rolls back.</p>
-        {comment()}
-      </ActionButton>
-      <ActionButton
-        operation="run.approve"
-        input={(values) => ({ ...input(values), data: dataOf(values) })}
-        label="Approve"
-        subject={step}
-        variant="primary"
-        done="Step approved"
-      >
-        <p>{message}</p>
-        {comment()}
-        <DataField task={task} />
-      </ActionButton>
-    </>
-  )
+  const { data: approval, error } = useQuery('approval.show', { id: `${id}:${task.key}` }, { everyMs: 30_000 })
+  const { roles = [], allowSelf, principal } = approval ?? {}
   return (
-    <Notice tone="warn" actions={actions}>
-      <strong>Step {titleOf(task)} needs approval.</strong> {message}
+    <Notice tone="warn" actions={approval && <ApprovalButtons approval={approval} />}>
+      <strong>Step {titleOf(task)} needs approval.</strong> <p class="lines">{task.message ?? approval?.message}</p>
+      {approval?.status === 'pending' && !approval.mayApprove && (
+        <small class="block">
+          It needs {roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`}
+          {allowSelf === false && `, and someone other than ${principal}`}.
+        </small>
+      )}
+      {error && <small class="block">It cannot be decided now: {error.message}</small>}
     </Notice>
   )
 }

@@ -58,17 +58,18 @@ function Boxes({ steps, selected, layout, zoom }: GraphProps & { layout: Layout;
             <path
               key={`${from} ${to}`}
               d={`${path}m-6 -4l6 4l-6 4`}
+              stroke-dasharray={steps[to]?.finally && !steps[from]?.finally ? '4 3' : undefined}
               class={from === selected || to === selected ? 'related' : undefined}
             />
           ))}
         </svg>
         {[...boxes].map(([name, { x, y }]) => {
-          const { status = 'planned', tool, workflow, kind, items } = steps[name] ?? {}
+          const { status = 'planned', tool, workflow, kind, items, finally: isFinal } = steps[name] ?? {}
           const style = { left: `${x}px`, top: `${y}px`, width: `${boxSize.width}px`, height: `${boxSize.height}px` }
           return (
             <a
               key={name}
-              class={`step ${toneOf(status)}`}
+              class={`step ${toneOf(status)} ${isFinal ? 'finally' : ''}`}
               style={style}
               href={linkWith({ step: name })}
               aria-current={name === selected}
@@ -80,6 +81,7 @@ function Boxes({ steps, selected, layout, zoom }: GraphProps & { layout: Layout;
                 <span class="hidden">: {status}</span>
               </strong>
               <small>
+                {isFinal && 'finally · '}
                 {items && `${items.length} × `}
                 {tool ?? workflow ?? kind}
               </small>
@@ -99,15 +101,15 @@ function Cells({ steps, selected = '', dependencies }: GraphProps & { dependenci
     <>
       <div class="graph cells padded" onKeyDown={moveFocus}>
         {ordered.map(([name, stage]) => {
-          const status = steps[name]?.status ?? 'planned'
+          const { status = 'planned', finally: isFinal } = steps[name] ?? {}
           return (
             <a
               key={name}
-              class={`${toneOf(status)} ${related.has(name) ? 'related' : ''}`}
+              class={`${toneOf(status)} ${related.has(name) ? 'related' : ''} ${isFinal ? 'finally' : ''}`}
               href={linkWith({ step: name })}
               tabIndex={name === tabStop ? 0 : -1}
               aria-current={name === selected}
-              title={`${name}: ${status}, stage ${stage + 1}`}
+              title={`${name}: ${status}, ${isFinal ? 'finally' : `stage ${stage + 1}`}`}
             >
               <Icon name={iconOf(status)} />
             </a>
@@ -116,7 +118,8 @@ function Cells({ steps, selected = '', dependencies }: GraphProps & { dependenci
       </div>
       <footer>
         <small>
-          One cell per step, in dependency order. The dependencies of the selected step have a dashed border.
+          One cell per step, in dependency order. The dependencies of the selected step have a dashed border, and
+          finally steps are round.
         </small>
       </footer>
     </>

@@ -75,6 +75,7 @@ export function RunList({ workflow, filters }: { workflow?: string; filters?: VN
             rows={runs}
             keyOf={({ id }) => id}
             empty={empty}
+            wraps
             numeric={['Duration']}
             columns={{
               Workflow: (run) => (

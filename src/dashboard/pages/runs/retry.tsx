@@ -27,8 +27,14 @@ export function RetryDialog({ run: { id, status, version } }: { run: Run }): VNo
       {shown.map(({ step, tool, effect, calls, tasks, canKeep }) => (
         <Notice key={`${step} ${tool} ${effect}`} tone="warn">
           The retry can repeat {calls === 1 ? 'a call' : `${calls} calls`} of <code>{tool}</code> that{' '}
-          {effect === 'certain' ? 'took effect' : 'may have taken effect'}: {tasks.join(', ')}
-          {calls > tasks.length && ' and more'}.{canKeep && ` To prevent that, add ${step} to the steps to keep.`}
+          {effect === 'certain' ? 'took effect' : 'may have taken effect'}, in <code>{tasks.join(', ')}</code>
+          {calls > tasks.length && ' and more'}.
+          {canKeep && (
+            <>
+              {' '}
+              To prevent that, add <code>{step}</code> to the steps to keep.
+            </>
+          )}
         </Notice>
       ))}
       <p>

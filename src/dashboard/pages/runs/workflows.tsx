@@ -1,19 +1,18 @@
 /** The list of workflows, and the page that shows and starts one. */
 import type { VNode } from 'preact'
-import { ActionButton, toast } from '../../components/forms.tsx'
+import { ActionButton } from '../../components/forms.tsx'
 import { Card, Code, Page, Tags } from '../../components/layout.tsx'
 import { ManagedNotice } from '../../components/managed.tsx'
-import { SchemaForm } from '../../components/schema-form.tsx'
 import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { CursorPager, pageSize, Table } from '../../components/table.tsx'
 import { formatTime, optional } from '../../core/format.ts'
 import { stepIn } from '../../core/workflow-text.ts'
-import { call } from '../../client/api.ts'
 import type { Input, Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
-import { link, rememberPage, route } from '../../client/router.ts'
+import { link, route } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
 import { WorkflowEditor } from './editor.tsx'
+import { StartableList, StartableWorkflow, StartCard } from './start.tsx'
 import { StepGraph } from './graph.tsx'
 import { RunList } from './list.tsx'
 import { WebhookCard } from './webhook.tsx'
@@ -31,6 +30,10 @@ const warningsShown = 5
 const isEditing = (): boolean => route.value.parameters.edit !== undefined && may('workflow.apply')
 
 export function WorkflowsPage(): VNode {
+  return may('workflow.list') || isEditing() ? <DefinitionList /> : <StartableList />
+}
+
+function DefinitionList(): VNode {
   const query = useQuery(
     'workflow.list',
     { limit: pageSize, after: route.value.parameters.after, consistency: 'stale' },
@@ -95,7 +98,11 @@ type Workflow = Output<'workflow.show'>
 const nextRunText = (schedule: Workflow['schedule']): string =>
   schedule?.blockedBy ? 'after the current run' : optional(schedule?.nextAt, formatTime)
 
-export function WorkflowPage({ id: name }: { id: string }): VNode {
+export function WorkflowPage({ id }: { id: string }): VNode {
+  return may('workflow.show') ? <DefinedWorkflow name={id} /> : <StartableWorkflow name={id} />
+}
+
+function DefinedWorkflow({ name }: { name: string }): VNode {
   // An editor keeps its text if the workflow is deleted meanwhile.
   const options = { ...onRecordChanges, keepIfMissing: isEditing() }
   const query = useQuery('workflow.show', { name, yaml: true, consistency: 'stale' }, options)
@@ -127,12 +134,6 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
 function WorkflowDetail({ workflow: { name, definition, webhook, record, yaml = '' } }: { workflow: Workflow }): VNode {
   const plan = useQuery('workflow.plan', { name, consistency: 'stale' }, onWorkflowEvents)
   const { step = '' } = route.value.parameters
-  const start = async (inputs: unknown): Promise<void> => {
-    const isOnPage = rememberPage()
-    const { id } = await call('workflow.run', { name, inputs })
-    if (isOnPage()) location.assign(link('runs', id))
-    else toast.value = `Run started: ${name}`
-  }
   const warnings = plan.data?.warnings ?? []
   return (
     <>
@@ -145,11 +146,7 @@ function WorkflowDetail({ workflow: { name, definition, webhook, record, yaml = 
       )}
       <Loaded query={plan}>{({ steps }) => <StepGraph steps={steps} selected={step} />}</Loaded>
       <div class="halves">
-        {may('workflow.run') && (
-          <Card title="Inputs">
-            <SchemaForm schema={definition.inputs} submitLabel="Start run" onSubmit={start} />
-          </Card>
-        )}
+        {may('workflow.run') && <StartCard name={name} schema={definition.inputs} />}
         <Card
           title={step ? `Step ${step}` : 'Definition'}
           actions={step && <a href={link('workflows', name)}>Whole definition</a>}

@@ -32,7 +32,7 @@ export function RefusalNotice({ server: { name, refusals } }: { server: Server }
       <ManagedNotice kind="server" name={name} />
       <p>The sandbox goes on refusing these hosts, and no longer reports them. The server restarts as a new version.</p>
       {harmless.map(({ host }) => (
-        <label class="row" key={host}>
+        <label key={host}>
           <input type="checkbox" name={`host ${host}`} defaultChecked /> {host}
         </label>
       ))}
@@ -57,7 +57,7 @@ export function RefusalNotice({ server: { name, refusals } }: { server: Server }
       {allowable.map((each) => {
         const key = `${each.kind} ${each.host ?? each.path}`
         return (
-          <label class="row" key={key}>
+          <label key={key}>
             <input
               type="checkbox"
               name={key}
