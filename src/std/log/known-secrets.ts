@@ -14,6 +14,7 @@ export class KnownSecrets {
   readonly isEmpty: boolean
   readonly #values: readonly string[]
   #searches: Searches | undefined
+  #starts: RegExp | undefined
 
   /** Short values are ignored: hiding `1` would hide everything. */
   constructor(values: readonly string[]) {
@@ -28,6 +29,17 @@ export class KnownSecrets {
   mask(text: string, search = thorough): string {
     const spans = this.find(text, search)
     return spans.length === 0 ? text : redactSpans(text, spans)
+  }
+
+  /**
+   * A quick test for data that rarely holds a secret. If it is false, no form of a secret is there. It looks only for
+   * the start of each form, and steps over what the last layer would remove instead of building that view.
+   */
+  mayBeIn(text: string): boolean {
+    if (this.isEmpty) return false
+    const starts = (this.#starts ??= startsOf(this.#values))
+    const views = viewsOf(text, true, layers.slice(0, -1))
+    return views.some((view, depth) => view !== views[depth - 1] && starts.test(view))
   }
 
   /** Sorted, without overlaps. */
@@ -83,6 +95,20 @@ function searchesFor(values: readonly string[]): Searches {
   }
   return { whole: new TextSearch(whole), heads: new TextSearch(heads) }
 }
+
+/** Matches everything if the values are too many or too long for one pattern. */
+function startsOf(values: readonly string[]): RegExp {
+  if (values.length > 16 || values.some(({ length }) => length > 8192)) return /^/
+  const forms = new Set<string>()
+  for (const value of values) addForms(forms, value)
+  const escaped = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+  const starts = Array.from(forms, (form) =>
+    form.replaceAll(new RegExp(filler, 'g'), '').slice(0, startLength).split('').map(escaped).join(`${filler}*`),
+  )
+  return new RegExp([colour, ...new Set(starts)].join('|'))
+}
+
+const startLength = 16
 
 function addForms(all: Set<string>, value: string): void {
   for (const encoded of new Set(encodings(value))) {
@@ -151,6 +177,9 @@ const mayHaveEscapes = /[%\\&\s+'"\p{Cc}]/u
 /** What `JSON.stringify` of a value would not write in this way: other encoders' escapes, and nested JSON. */
 const hasOtherJsonEscapes = /\\[u/\\]/
 
+const colour = String.raw`[\0-\x1f\x7f-\x9f]\[[\d;]{0,20}m`
+const filler = String.raw`[\s+'"\\]`
+
 const layers: readonly Layer[] = [
   // URLs, also when encoded repeatedly.
   { pattern: /%(?:25){0,3}[\da-f]{2}/gi, decode: (escape) => character(escape.slice(-2), 16) },
@@ -171,7 +200,7 @@ const layers: readonly Layer[] = [
     },
   },
   // Line wrapping, colours, the quoting of shells and SQL, and `+` for a space.
-  { pattern: /\p{Cc}\[[\d;]{0,20}m|[\s+'"\\]+/gu, decode: () => '' },
+  { pattern: new RegExp(`${colour}|${filler}+`, 'g'), decode: () => '' },
 ]
 
 function character(digits: string, radix: number): string {
@@ -227,11 +256,11 @@ function hexAt(text: string, start: number, digits: number): number {
 }
 
 /** The text as it is, then after each layer. */
-function viewsOf(text: string, isThorough = true): string[] {
+function viewsOf(text: string, isThorough = true, applied = layers): string[] {
   const views = [text]
   if (!isThorough || text.length > decodedCharactersMax)
     return hasOtherJsonEscapes.test(text) ? [text, text, withoutJsonEscapes(text)] : views
-  if (mayHaveEscapes.test(text)) for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
+  if (mayHaveEscapes.test(text)) for (const layer of applied) views.push(decode(views.at(-1) ?? '', layer))
   return views
 }
 

@@ -1,4 +1,5 @@
 import { inspect } from 'node:util'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { MaskedLines } from '../../../src/process/child/masked-lines.ts'
 import { KnownSecrets } from '../../../src/std/log/known-secrets.ts'
@@ -148,4 +149,19 @@ it('hides the rest of a text from the start of a value that is too long to searc
 it('hides every text if there are too many values', () => {
   const secrets = new KnownSecrets(Array.from({ length: 4097 }, (_, at) => `secret-${at}0`))
   expect(secrets.mask('any other text')).toBe('[redacted]')
+})
+
+it('rules out only a text in which the full search finds nothing', () => {
+  const disguises = [
+    ...['', ' \n', '\\n', '"+"', '\u001B[1m', '%20', '&quot;'].map((filler) => (unit) => unit + filler),
+    ...['%', '\\u00', '%5Cx'].map((prefix) => (unit) => prefix + hex(unit.charCodeAt(0), 2)),
+  ]
+  const chosen = fc.array(fc.constantFrom(...disguises), { minLength: 1, maxLength: 3 })
+  const property = fc.property(fc.string({ minLength: 8 }), chosen, fc.boolean(), (value, some, isEncoded) => {
+    const text = Array.from(isEncoded ? btoa(`a${value}`) : value, (unit, at) => some[at % some.length](unit)).join('')
+    const secrets = new KnownSecrets([value])
+    return secrets.mayBeIn(text) || secrets.find(text).length === 0
+  })
+  fc.assert(property, { numRuns: 500 })
+  expect(new KnownSecrets(['a-long-token']).mayBeIn('{"text": "a long story"}')).toBe(false)
 })
