@@ -48,7 +48,7 @@ const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(_
  * Large packages that few runs need. V8 keeps a script's whole source in memory, so each of these is a file of its own.
  */
 const rarelyUsed =
-  /^(?:@opentelemetry|@peculiar|@rgrove|@fastify|@marcbachmann|ajv|re2js|croner|jose|tough-cookie|proxy-chain|dns-packet|yauzl|tar|minisearch|reflect-metadata|ignore|@modelcontextprotocol\/server|https?-proxy-agent|uuidv7|oauth4webapi)(?:\/|$)/
+  /^(?:@opentelemetry|@peculiar|@rgrove|@fastify|@marcbachmann|@scalar|http-link-header|ajv|re2js|croner|jose|tough-cookie|proxy-chain|dns-packet|yauzl|tar|minisearch|reflect-metadata|ignore|@modelcontextprotocol\/server|https?-proxy-agent|uuidv7|oauth4webapi)(?:\/|$)/
 
 /** Loads the packages of one scope or name from one file, and collects in `imports` what that file must offer. */
 function keptApart(imports: Map<string, Set<string>>): Plugin {

@@ -65,7 +65,13 @@ const [dashboard, ...bundles] = await Promise.all([
   // Chunks are as deep as the programs, so that the same relative paths work in both.
   build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]' }),
   buildScripts({ ...modules, plugins: vendored }),
-  build({ ...modules, entryPoints: { 'documents/worker': 'src/config/document/worker.ts' } }),
+  build({
+    ...modules,
+    entryPoints: {
+      'documents/worker': 'src/config/document/worker.ts',
+      'documents/openapi': 'src/features/servers/apis/openapi/worker.ts',
+    },
+  }),
   build({
     ...common,
     entryPoints: {

@@ -13,10 +13,11 @@ import { checkVolume } from './sections/volume.ts'
 import { writesTimeoutMax, type ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'
 import { valueAt } from './values.ts'
+import { checkApi } from './sections/http-api.ts'
 
 /** One above the highest priority that can be configured. */
 const lastPriority = 1001
-const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth', 'tls'] as const
+const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth', 'tls', 'api'] as const
 const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'sandbox', 'package'] as const
 
 /**
@@ -41,6 +42,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   checkPackage(path, server, source)
   checkPersonalServer(path, server, source)
   checkServerTls(path, server, source)
+  checkApi(path, server, source)
   checkCallerHeaders(path, server, source)
   checkCapabilities(path, server, source)
   checkFallback(name, server, source)

@@ -42,6 +42,7 @@ import { packageKey } from './sections/package.ts'
 import { serverTlsKey } from './sections/server-tls.ts'
 import { volumeKey } from './sections/volume.ts'
 import { sandboxKey } from './sections/sandbox.ts'
+import { apiKey, type writingTools } from './sections/http-api.ts'
 
 /** The accepted values of `mcpServers.x.type`. */
 const serverTypes = ['stdio', 'http', 'streamable-http', 'streamableHttp', 'sse'] as const
@@ -115,6 +116,7 @@ export const serverSchema = z.strictObject({
     expected: 'a map of header names to single-line values',
     test: (value) => !/[\r\n\0]/.test(value),
   }),
+  api: apiKey,
   forwardHeaders: forwardHeadersKey,
   identityHeaders: identityHeadersKey,
   oauth: oauthKey,
@@ -253,7 +255,10 @@ export const serverSchema = z.strictObject({
 /** Marks an entry that writes `timeoutMaxMs`. As a symbol, it stays out of everything that shows a configuration. */
 export const writesTimeoutMax = Symbol('writesTimeoutMax')
 
-export type ServerConfig = Classified<z.output<typeof serverSchema>> & { [writesTimeoutMax]?: true }
+export type ServerConfig = Classified<z.output<typeof serverSchema>> & {
+  [writesTimeoutMax]?: true
+  [writingTools]?: string[]
+}
 
 /** A compile error here names a key that `model/server-keys.ts` lacks, or one that only that table has. */
 type Classified<Config, _ extends never = Mismatch<PathsOf<z.output<typeof serverSchema>>, TablePaths>> = Config

@@ -8,6 +8,7 @@ import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { packageSettingsOf } from './sections/package.ts'
 import { tlsSettingsOf } from './sections/server-tls.ts'
 import { writesTimeoutMax, type ServerConfig, type ServerType } from './server-schema.ts'
+import { apiSettingsOf, writingTools } from './sections/http-api.ts'
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
 
@@ -55,6 +56,8 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     headers: _headers,
     oauth: _oauth,
     tls: _tls,
+    api: _api,
+    [writingTools]: _writingTools,
     disabled: _disabled,
     [writesTimeoutMax]: asksForProgress,
     ...settings
@@ -68,6 +71,8 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     ...(server.enforceCapabilities === true && enforcedFilters(server)),
     name,
     link,
+    // The node itself answers an API's handshake, so there is no era to detect.
+    ...(server.api && { api: apiSettingsOf(server), protocol: 'legacy' }),
     ...(server.package && { package: packageSettingsOf(server) }),
     priority: defaults.priorityOrder === 'lowest-first' ? 0 - server.priority : server.priority,
     declaredPriority: server.priority,

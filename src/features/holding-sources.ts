@@ -96,6 +96,8 @@ export const impersonalTables: readonly string[] = [
   'packages.jobs',
   'packages.holdings',
   'packages.blobs',
+  'apis.blobs',
+  'apis.sources',
   'keyring.wrapped',
   'keyring.rotation',
   'keyring.progress',

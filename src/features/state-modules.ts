@@ -26,6 +26,7 @@ import { usageState } from './observability/usage/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 import { userVolumesState } from './servers/volumes/users/state.ts'
 import { userDataState } from './user-data/state.ts'
+import { apisState } from './servers/apis/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
 export const stateModules: readonly StateModule[] = [
@@ -35,6 +36,7 @@ export const stateModules: readonly StateModule[] = [
   userVolumesState,
   userDataState,
   packagesState,
+  apisState,
   accessState,
   affinityState,
   processesState,

@@ -8,6 +8,7 @@ import type { PackageSettings } from './package.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
 import type { TlsSettings } from './server-tls.ts'
 import { hasSharedVolume, type VolumeSettings } from './volume.ts'
+import type { ApiSettings } from './http-api.ts'
 
 /** A validated `mcpServers` entry with its variables expanded and every default applied. */
 export type ConfiguredServer = {
@@ -51,6 +52,8 @@ export type ConfiguredServer = {
   readonly package?: PackageSettings | null
   /** The installed package or the upload that a node runs. Null while there is none yet. */
   readonly packageId?: string | null
+  /** Set if `link` leads to a plain HTTP API. */
+  readonly api?: ApiSettings | null
   /** The headers of a client's request that an HTTP server receives. */
   readonly forwardHeaders?: ForwardHeaders | null
   readonly identityHeaders?: Readonly<Record<string, IdentityField>> | null

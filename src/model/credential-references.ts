@@ -77,6 +77,7 @@ export function withCredentialValues(server: ConfiguredServer, personal: Values 
       const value = Object.hasOwn(values[kind], name) ? values[kind][name] : undefined
       if (value === undefined) return reference
       const problem = placeProblem(value, place, kind === 'personal' && at === 0)
+      if (problem === null && place === 'url' && server.api && !text.slice(0, at).includes('?')) return asPath(value)
       if (problem === null) return place === 'url' ? encodeURIComponent(value) : value
       const command = setCommand(kind, name)
       throw new OperatingError('bad-request', `credential "${name}" ${problem}; set it again with "${command}"`)
@@ -88,6 +89,11 @@ export function withCredentialValues(server: ConfiguredServer, personal: Values 
 export function setCommand(kind: CredentialKind, name: string, server?: string): string {
   const flags = [...(kind === 'personal' ? [' --personal'] : []), ...(server ? [` --server ${server}`] : [])]
   return `quorate credential set ${name}${flags.join('')}`
+}
+
+/** The secret of a webhook may span several segments. Any other value with slashes stays one segment. */
+function asPath(value: string): string {
+  return /^[\w:@=-][\w:@=.-]*(?:\/[\w:@=-][\w:@=.-]*)*$/.test(value) ? value : encodeURIComponent(value)
 }
 
 type Values = Readonly<Record<string, string>>

@@ -2,6 +2,7 @@ import type { ConfiguredServer, ServerEndpoint } from './configured-server.ts'
 import type { ServerName } from './ids.ts'
 import { withoutUnsetNewKeys } from './key-levels.ts'
 import { isSecretName, redacted, redactText } from './secrets.ts'
+import { sha256Hex } from '../std/hash.ts'
 
 /** A server's definition without its command, URLs and credentials. It is plain JSON that every node may know. */
 export type ServerPolicy = Omit<
@@ -30,6 +31,7 @@ export function toPolicy(server: ConfiguredServer): ServerPolicy {
   } = server
   return {
     ...withoutUnsetNewKeys(settings),
+    ...(settings.api?.openapi && { api: { ...settings.api, openapi: sha256Hex(settings.api.openapi) } }),
     transport: link.kind,
     endpoints: endpoints.map(({ weight, tier }) => ({ weight, tier })),
     metadata: withoutSecrets(settings.metadata),

@@ -24,6 +24,8 @@ import { wireKeyedCalls } from './keyed-calls.ts'
 import { missingNameLookup } from './missing-names.ts'
 import type { NodeParts, Parts } from './parts.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
+import { apisState } from '../features/servers/apis/state.ts'
+import { policiesWithReads } from '../features/servers/apis/read-only.ts'
 
 /** Builds the path from a call to the replica that serves it. */
 export function wireRouting(
@@ -78,7 +80,7 @@ export function wireRouting(
   const publishBreaker = breakerPublisher(peers.gossip, () => clock.now())
   const router: Router = new Router({
     view,
-    policyOf: routingPolicies((server) => servers.policyOf(server), config.orchestration),
+    policyOf: routingPolicies(policiesWithReads(servers.registry, cluster.module(apisState)), config.orchestration),
     capacityOf: (other) => gossipedAmounts(peers.gossip.published(other).state),
     headroomOf: (other) => headroomOf(peers.gossip.published(other).gauges),
     breakerChanged(server, replica, breaker) {

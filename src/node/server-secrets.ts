@@ -17,9 +17,9 @@ function maskOfDefinition(parts: SecretParts, server: string, principal: Princip
   const { registry, connections } = parts.servers
   const resolved = registry.entries.get(server)?.resolve()
   if (resolved === undefined || !('server' in resolved)) return undefined
-  const { link, endpoints, secrets = {}, credentials } = resolved.server
+  const { link, api, endpoints, secrets = {}, credentials } = resolved.server
   const own = (credentials?.personal ?? []).flatMap((name) => personalValue(parts, principal, name) ?? [])
-  return makeMask(link, connections.programs.env, { endpoints, credentials: [...Object.values(secrets), ...own] })
+  return makeMask(link, connections.programs.env, { endpoints, api, credentials: [...Object.values(secrets), ...own] })
 }
 
 function personalValue(parts: SecretParts, principal: Principal | null, name: string): string | undefined {

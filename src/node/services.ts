@@ -62,6 +62,7 @@ import type { SessionShares } from '../features/clients/sessions/session-shares.
 import { LoadShedder } from '../api/http/load-shedder.ts'
 import { wireConsequences } from './consequences.ts'
 import { DataOwners } from '../features/user-data/data-owners.ts'
+import { wireApiDocuments } from './api-documents.ts'
 
 export { WebSocketTransport } from '../net/transport/websocket-transport.ts'
 
@@ -309,6 +310,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     volumes,
     otherNodes,
     packages,
+    documents: wireApiDocuments(parts),
     rootsOf: attach?.(parts, http)?.rootsOf,
     ...wireCredentials(parts),
     checkRights: rights.check,

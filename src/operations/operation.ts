@@ -93,6 +93,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    * Ends the HTTP request after `context.timeoutMs`: with `outcome-unknown` if it mutates, otherwise with `timeout`.
    */
   readonly deadline?: boolean
+  /** How long the node may work on this input besides its timeout. A client waits that much longer. */
+  workMs?(this: void, input: Readonly<Record<string, unknown>>): number
   /** With `Accept: text/event-stream`, the response is a stream of `progress` events that ends with `result`. */
   readonly reportsProgress?: boolean
   /** The HTTP status of a success. Default: 200. */

@@ -20,8 +20,9 @@ import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { asksForGpu } from './spec.ts'
+import { hasDocument, type ApiDocument } from '../model/http-api.ts'
 
-const startSteps: readonly StartStep[] = [packaged, credentials, fencingToken, devices, volume, sandbox]
+const startSteps: readonly StartStep[] = [packaged, httpApi, credentials, fencingToken, devices, volume, sandbox]
 
 /** A step that does not concern the server returns the launch at once, so that it costs other servers nothing. */
 type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Launch>
@@ -38,6 +39,8 @@ export type StartProviders = {
   readonly tokensOf?: (server: ConfiguredServer) => TokenSource | undefined
   /** Without it, a launcher runs as it is written. */
   readonly packages?: PackageProvider
+  /** Without it, an API with an OpenAPI document fails to start. */
+  readonly documents?: { open(server: ConfiguredServer, restartedAt: number): Promise<ApiDocument> }
   readonly volumes?: VolumeProvider
   readonly units?: NamedUnits | undefined
   /** Without it, a server with `sandbox` fails to start. */
@@ -69,6 +72,22 @@ function packaged(launch: Launch, context: StartContext): Launch | Promise<Launc
   }
   const preparing = context.packages.prepare(server, context.instance.traffic.stopped)
   return context.fetching('its package', preparing).then((prepared) => ({ ...launch, ...prepared }))
+}
+
+/** Loads the code for plain HTTP APIs on first use, and the operations of the server's document. */
+function httpApi(launch: Launch, context: StartContext): Launch | Promise<Launch> {
+  const { server } = launch
+  if (!server.api) return launch
+  const serve = async (document: ApiDocument | null): Promise<Launch> => ({
+    ...launch,
+    apiLinks: await context.programs.api(document),
+  })
+  if (!hasDocument(server.api)) return serve(null)
+  if (context.documents === undefined)
+    throw new OperatingError('bad-config', 'api.openapi needs a node; remove it, or use createNode')
+  const { restartedAt, rolledAt } = context.instance.launched
+  const opening = context.documents.open(server, Math.max(restartedAt, rolledAt))
+  return context.fetching('its OpenAPI operations', opening).then(serve)
 }
 
 /** Fills in the shared credentials. A personal server gets each principal's when that principal connects. */

@@ -161,7 +161,7 @@ describe('FastMCP', () => {
     expect(modules.requireAuth).toBe(requireAuth)
     expect(() => new modules.OAuthProxy({})).toThrow(/OAuthProxy.*auth\.jwt/)
     expect(() => modules.PKCEUtils.generate()).toThrow('PKCEUtils')
-    expect(() => modules.fromOpenAPI({})).toThrow('proxy({ url })')
+    expect(() => modules.fromOpenAPI({})).toThrow('api: { openapi }')
   })
 
   it('masks an unexpected error if asked to, and outlives failing listeners', async () => {

@@ -119,7 +119,8 @@ const eventSilenceMs = 45_000
 
 function requestOf(operation: Operation, input: unknown, options: CallOptions & { accept: string }): TransportRequest {
   const { accept, signal, idempotencyKey, timeoutMs } = options
-  const { waitMs = (timeoutMs ?? timeoutDefaultMs) + responseGraceMs, silenceMs = waitMs } = options
+  const workMs = operation.workMs?.(input as Record<string, unknown>) ?? 0
+  const { waitMs = (timeoutMs ?? timeoutDefaultMs) + workMs + responseGraceMs, silenceMs = waitMs } = options
   const encoded = encodeRequest(operation, input)
   const headers = {
     accept,

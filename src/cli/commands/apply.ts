@@ -14,6 +14,9 @@ import { harmless, say, warn, type Output, type Terminal } from '../printers/ter
 import { askYesOrNo, canAsk } from '../question.ts'
 import { followRollout } from './server-rollout.ts'
 import { awaitStart } from './server.ts'
+import { withUploadedDocument } from './server-document.ts'
+import type { Declaration } from '../apply/declarations.ts'
+import type { Client } from '../apply/requests.ts'
 
 type Options = NodeOptions &
   Readonly<Partial<Record<'dryRun' | 'check' | 'strict' | 'prune' | 'yes' | 'takeOver', boolean> & { owner: string }>>
@@ -82,7 +85,7 @@ async function apply(
     const isOwnerGiven = options.owner !== undefined
     plan = await makePlan(
       client,
-      declared,
+      await withDocuments(client, declared),
       { owner, isOwnerGiven, repository, prune, takeOver, onlyCompares },
       findings,
     )
@@ -163,4 +166,19 @@ async function printExport({ terminal, client, options, report }: Invocation<Opt
   )
   for (const note of notes) say(terminal, note)
   if (documents.length === 0) say(terminal, 'there is nothing to export')
+}
+
+/** A plan needs the operations of each OpenAPI file. Its path starts at the file that declares the server. */
+async function withDocuments(client: Client, declared: readonly Declaration[]): Promise<Declaration[]> {
+  const completed: Declaration[] = []
+  for (const declaration of declared) {
+    const { kind, value, place, locate } = declaration
+    try {
+      const entry = kind === 'server' ? await withUploadedDocument(client, value, path.dirname(place)) : value
+      completed.push({ ...declaration, value: entry })
+    } catch (error) {
+      throw error instanceof OperatingError ? new OperatingError(error.code, locate(error.message)) : error
+    }
+  }
+  return completed
 }

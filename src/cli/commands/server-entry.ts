@@ -12,13 +12,16 @@ import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandb
 
 export type EntryOptions = Readonly<
   Partial<
-    Record<'url' | 'upload' | 'file' | 'from' | 'replicas' | 'spread' | 'tlsCert' | 'tlsKey' | 'tlsCa', string> &
+    Record<
+      'url' | 'openapi' | 'upload' | 'file' | 'from' | 'replicas' | 'spread' | 'tlsCert' | 'tlsKey' | 'tlsCa',
+      string
+    > &
       Record<'env' | 'header' | 'input' | 'where' | 'domain' | 'set', string[]>
   >
 > &
   PackageOptions &
   SandboxOptions &
-  Readonly<Partial<Record<'exclusive' | 'volume' | 'userVolumes' | 'stateless' | 'stateful', boolean>>>
+  Readonly<Partial<Record<'api' | 'exclusive' | 'volume' | 'userVolumes' | 'stateless' | 'stateful', boolean>>>
 
 type Entry = Record<string, unknown>
 
@@ -37,6 +40,8 @@ export function takesEntry(command: Command): Command {
     .option('--input <name=value>', 'value that the file asks for (repeatable)', collect)
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
     .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
+    .option('--api', 'the URL is a plain HTTP API, with the tools get, post, put, patch and delete')
+    .option('--openapi <url|file>', 'the URL is an HTTP API, with a tool for each operation of this document')
     .option('--tls-cert <credential>', 'stored credential with the client certificate for the URL')
     .option('--tls-key <credential>', 'stored credential with its private key')
     .option('--tls-ca <credential>', 'stored credential with the CA that the URL has its certificate from')
@@ -79,6 +84,8 @@ export async function entryFrom(
   for (const [key, value] of pairs('--header', given.header, /[:=]/)) set(['headers', key], value.trim())
   for (const [key, value] of pairs('--where', given.where, /=/)) set(['placement', 'where', key], value)
   if (given.replicas !== undefined) set(['placement', 'replicas'], replicasOption(given.replicas, given))
+  if (given.api && !entry['api']) set(['api'], true)
+  set(['api', 'openapi'], given.openapi)
   set(['tls', 'cert'], given.tlsCert)
   set(['tls', 'key'], given.tlsKey)
   set(['tls', 'ca'], given.tlsCa)

@@ -47,6 +47,7 @@ import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../printers/rollout-printers.ts'
 import { listRemoved, restore } from './user-files.ts'
+import { withUploadedDocument } from './server-document.ts'
 
 export function addServer(program: Command, context: CommandContext): void {
   const server = program.command('server').description('manage MCP servers')
@@ -214,7 +215,7 @@ async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Pr
     throw new OperatingError('bad-request', `${bundle} is a bundle with its own code; remove --upload`)
   const platform = process.platform === 'darwin' && namesLoopback(new URL(client.url).hostname) ? 'darwin' : 'linux'
   const given = await entryFrom(terminal, name, { ...options, target, platform, isNew: verb === 'add' })
-  const entry = bundle === undefined ? given : await bundleEntryFor(client, given)
+  const entry = bundle === undefined ? await withUploadedDocument(client, given) : await bundleEntryFor(client, given)
   const uploading = { ...invocation, options: { ...invocation.options, upload: bundle ?? options.upload } }
   return withUserVolumes(invocation, { ...(await withUpload(uploading, entry, verb)), name }, verb)
 }

@@ -9,6 +9,12 @@ const denyKeys = ['excludeTools', 'disabledTools', 'disabled_tools', 'blockedToo
 
 /** Restrictions inside a server entry. */
 export function translateToolFilters(server: MapEditor): void {
+  // A plain list names tools.
+  for (const key of ['allow', 'deny']) {
+    const list = server.get(key)
+    if (list?.kind === 'list')
+      server.node.entries.set(key, { kind: 'map', line: list.line, entries: new Map([['tools', list]]) })
+  }
   for (const key of server.get('tools')?.kind === 'list' ? [...allowKeys, 'tools'] : allowKeys) {
     const names = server.strings(key)
     // A client's empty list allows nothing, whereas an empty `allow.tools` allows everything.

@@ -16,7 +16,12 @@ export async function parseDocumentOffThread(text: string): Promise<ParsedDocume
   const file = new URL('../documents/worker.js', import.meta.url)
   // The file exists only in the build, because a worker cannot load TypeScript.
   if (text.length <= inlineLengthMax || !existsSync(file)) return parseDocument(text)
-  const parsed = queue.then(() => parseInWorker(file, text))
+  return inDocumentThread(file, text, 384)
+}
+
+/** Runs a worker that takes a document, and posts one result. */
+export function inDocumentThread<Result>(file: URL, document: string | Uint8Array, memoryMb: number): Promise<Result> {
+  const parsed = queue.then(() => parseInWorker<Result>(file, document, memoryMb))
   queue = parsed.then(
     () => undefined,
     () => undefined,
@@ -24,10 +29,10 @@ export async function parseDocumentOffThread(text: string): Promise<ParsedDocume
   return parsed
 }
 
-function parseInWorker(file: URL, text: string): Promise<ParsedDocument> {
+function parseInWorker<Result>(file: URL, document: string | Uint8Array, memoryMb: number): Promise<Result> {
   return new Promise((resolve, reject) => {
-    const resourceLimits = { maxOldGenerationSizeMb: 384 }
-    const worker = new Worker(file, { name: 'documents', workerData: text, resourceLimits, execArgv: [] })
+    const resourceLimits = { maxOldGenerationSizeMb: memoryMb }
+    const worker = new Worker(file, { name: 'documents', workerData: document, resourceLimits, execArgv: [] })
     const refuse = (what: string): void =>
       reject(new OperatingError('bad-request', `the document is too large: parsing it exceeded ${what}`))
     const timer = setTimeout(() => {

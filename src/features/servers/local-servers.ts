@@ -46,6 +46,7 @@ import { makeBindings, type BindingStores } from './bindings/bindings.ts'
 import { NodeSandboxHost } from './registry/sandbox-host.ts'
 import type { SessionServers } from '../../mcp/calls/session-servers.ts'
 import type { Transit } from '../../std/transit.ts'
+import type { RegistryDocuments } from './registry/api-document.ts'
 
 /**
  * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued
@@ -92,7 +93,9 @@ export type LocalServers = {
 }
 
 /** What the node's other features give to its servers. */
-export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes'>>
+export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes'>> & {
+  readonly documents: RegistryDocuments
+}
 
 export type LocalServersOptions = {
   readonly config: Config
@@ -138,6 +141,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     env: options.programs.env,
     sealer: options.sealer,
     credentials: options.credentials,
+    documents: () => options.features().documents,
     sandboxProblem: () => sandboxHost.support().problem,
     sandboxLimitations: () => sandboxHost.support().bubblewrap?.limitations ?? [],
     remedyFor: (violation, paths) =>

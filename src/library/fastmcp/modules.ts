@@ -37,7 +37,7 @@ export const JWKSVerifier = unsupported('JWKSVerifier', tokenAdvice)
 export const JWTIssuer = unsupported('JWTIssuer', tokenAdvice)
 export const EdgeFastMCP = unsupported('EdgeFastMCP', edgeAdvice)
 export const WebStreamableHTTPServerTransport = unsupported('WebStreamableHTTPServerTransport', edgeAdvice)
-export const fromOpenAPI = unsupported('fromOpenAPI', 'run that server with fastmcp, and mount it with proxy({ url })')
+export const fromOpenAPI = unsupported('fromOpenAPI', 'add the API to a node as { url, api: { openapi } }')
 
 type Unsupported = { new (...args: unknown[]): never; (...args: unknown[]): never }
 

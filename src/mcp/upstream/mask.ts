@@ -6,6 +6,7 @@ import { basicAuthorization } from '../../model/url-credentials.ts'
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import type { Mask } from '../../process/child/mask.ts'
+import { isPublicHeader } from '../../model/http-api.ts'
 
 export type { Mask }
 
@@ -13,6 +14,7 @@ export type MaskSources = {
   /** The current OAuth tokens. The array stays the same object until they change. */
   readonly tokens?: (() => readonly string[]) | undefined
   readonly endpoints?: ConfiguredServer['endpoints']
+  readonly api?: ConfiguredServer['api']
   /** The values of stored credentials, which may be any part of a setting. */
   readonly credentials?: readonly string[]
 }
@@ -20,14 +22,18 @@ export type MaskSources = {
 export function makeMask(
   link: ConfiguredServer['link'],
   nodeEnv: Environment = process.env,
-  { tokens = () => noTokens, endpoints = [], credentials = [] }: MaskSources = {},
+  { tokens = () => noTokens, endpoints = [], credentials = [], api }: MaskSources = {},
 ): Mask {
   if (link.kind === 'in-process') return redactText
-  const named = Object.entries(link.kind === 'stdio' ? link.env : link.headers)
+  const named = Object.entries(link.kind === 'stdio' ? link.env : link.headers).filter(
+    ([name]) => !(api && isPublicHeader(name, api)),
+  )
   const declared =
     link.kind === 'stdio'
       ? [...secretArguments(link.args), ...unnamedSecrets(link.args, nodeEnv)]
       : [link.oauth?.clientSecret ?? '', ...[link, ...endpoints].flatMap(({ url }) => urlSecrets(url))]
+  // APIs have many schemes of their own, as in `Bot TOKEN`.
+  if (api) for (const [name, value] of named) if (isSecretName(name)) declared.push(value.replace(/^[\w-]+ +/, ''))
   const guessed = link.kind === 'stdio' ? link.args.filter((arg) => !isPath(arg)).flatMap(generatedTokens) : []
   const valuesWhere = (looksSecret: (value: string) => boolean): string[] =>
     named.flatMap(([name, value]) => (isSecretName(name) || looksSecret(value) ? [value] : embeddedSecrets(value)))

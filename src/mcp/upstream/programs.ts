@@ -15,6 +15,10 @@ import type { LinkSource } from './connection/link.ts'
 import type { HttpServerOptions } from './http/http-server.ts'
 import type { StdioOptions } from './stdio/stdio-link.ts'
 import type { Home } from '../../process/sandbox/homes.ts'
+import type { ApiDocument } from '../../model/http-api.ts'
+import type { ApiOptions } from './api/api-server.ts'
+
+export type ApiLinks = (options: ApiOptions) => LinkSource
 
 export type Programs = {
   /** The node's environment. */
@@ -22,6 +26,8 @@ export type Programs = {
   /** Each `open` starts one process, and reports its pid with `spawned`. `close` resolves once the process is gone. */
   stdio(program: Program): LinkSource
   http(server: HttpServerOptions): LinkSource
+  /** Resolves with what stands in for `http` if the server is a plain HTTP API. */
+  api(document: ApiDocument | null): Promise<ApiLinks>
   /** Why the program would not start, as far as that shows without starting it. */
   foreseeFailure(link: Program['link']): string | null
   /** The running processes, and the orphans of an earlier run of the node. */

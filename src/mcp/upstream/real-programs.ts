@@ -25,6 +25,10 @@ export function realPrograms(dataDir: string | null): Programs {
     env: process.env,
     stdio: (program) => stdioLinks({ ...program, records, resources, startQueue }),
     http: httpLinks,
+    async api(document) {
+      const { apiLinks } = await import('./api/api-link.ts')
+      return (options) => apiLinks(options, document)
+    },
     foreseeFailure: (link) => (process.platform === 'win32' ? null : foreseeSpawnFailure(link)),
     records,
     kill: (server) => records.groupsOf(server).forEach((group) => signalGroup(group, 'SIGKILL')),

@@ -52,7 +52,7 @@ export type UpstreamsOptions = {
 
 /** A definition after the steps of its start, with everything that its processes need. */
 export type Launch = ConnectionCredentials &
-  Pick<ConnectionHost, 'links' | 'volume' | 'confine' | 'locate'> & {
+  Pick<ConnectionHost, 'links' | 'apiLinks' | 'volume' | 'confine' | 'locate'> & {
     /** Resolves the host names of an HTTP server. */
     readonly lookup: LookupFunction | undefined
   }
@@ -109,7 +109,7 @@ export class Upstreams {
   /** Nothing is opened yet. */
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
-    const { server, lookup, links, volume, confine, locate } = launch
+    const { server, lookup, links, apiLinks, volume, confine, locate } = launch
     const { accounts, pins, notifyStream, processes, rootsOf, checkRights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
@@ -128,6 +128,7 @@ export class Upstreams {
       ...common,
       stderr,
       links,
+      apiLinks,
       volume,
       confine,
       locate,

@@ -22,6 +22,7 @@ export function backedUpBlobs(read: TableReader): BackedUpBlob[] {
     ...read('approvals.blobs').map(([key, value]) => ({ key, bytes: (value as { bytes: number }).bytes })),
     ...sizes('packages.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
     ...sizes('user-volumes.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
+    ...read('apis.blobs').map(([key, value]) => ({ key, bytes: (value as { bytes: number }).bytes })),
   ]
 }
 

@@ -24,6 +24,7 @@ import { grantCredentials } from './credential-grants.ts'
 import { isBound, type Definition, type PastDefinition } from './server-exposure.ts'
 import type { ServerExposure, ServerTrustPorts } from './server-exposure.ts'
 import { reservedNamesMax } from './state.ts'
+import { sameValue } from '../../../std/same-value.ts'
 
 export class ServerTrust implements ChangeAuthority {
   readonly #ports: ServerTrustPorts
@@ -54,6 +55,7 @@ export class ServerTrust implements ChangeAuthority {
         after: { entry: written, policy: toPolicy(server) },
       }
       this.#refuseWidening(versions, callerKeys.author(request), change.patch)
+      this.#refuseOtherRequests(change, stored, callerKeys.author(request))
     }
     if (!isAdmin && stored === undefined) await this.#authorizeName(server.name, callerKeys.author(request))
     const isOwnOrAdmins = (by: string | null): boolean =>
@@ -134,6 +136,15 @@ export class ServerTrust implements ChangeAuthority {
     const guard = this.#exposure.guardOf(name, callerKeys.author(request))
     if (guard !== undefined)
       throw new OperatingError('denied', describeWidening(name, guard, 'approve the tools that it withholds'))
+  }
+
+  /** An API's callers act with its login or written secret, so the keys that bound their requests protect it too. */
+  #refuseOtherRequests({ server, written, patch }: ServerChange, stored: Entry, caller: string | null): void {
+    const key = server.api && ['api', 'url', 'endpoints'].find((each) => !sameValue(stored[each], written[each]))
+    const guard = key && this.#exposure.guardOf(server.name, caller, patch)
+    if (!guard) return
+    const action = `make this change of ${key}, which would let callers send other requests with it`
+    throw new OperatingError('denied', describeWidening(server.name, guard, action))
   }
 
   #refuseWidening(versions: { before: Version; after: Version }, caller: string | null, patch?: Entry): void {

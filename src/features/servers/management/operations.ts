@@ -10,6 +10,7 @@ import type { AuditRule, View } from '../../../operations/operation.ts'
 import { installView, packageView } from '../packages/operations.ts'
 import { replacementView, rolloutView, updatePlan } from '../rollout/operations.ts'
 import { userVolumesSummary, volumeSummary } from '../volumes/operations.ts'
+import { isObject } from '../../../std/is-object.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
 
@@ -168,6 +169,9 @@ const marksDryRun: AuditRule = {
 }
 const named = z.strictObject({ name: z.string() })
 
+/** The node may download and compile an OpenAPI document before it answers. */
+const documentWorkMs = (entry: unknown): number => (isObject(entry) && isObject(entry['api']) ? 180_000 : 0)
+
 export const serverAdd = defineOperation({
   name: 'server.add',
   summary: 'Register an MCP server in the whole cluster',
@@ -178,6 +182,7 @@ export const serverAdd = defineOperation({
     name: z.string().min(1).max(200),
     url: entryKey('string', 'The URL of an HTTP server.'),
     headers: entryKey('object', 'Headers to send to the URL.'),
+    api: z.unknown().meta({ description: 'true if the URL is a plain HTTP API, or {"openapi": URL}.' }).optional(),
     command: entryKey('string', 'The program of a stdio server. Needs registry.allowCommands.'),
     args: entryKey('array', 'Arguments of the command.').meta({ items: { type: 'string' } }),
     env: entryKey('object', 'Environment variables of the command.'),
@@ -201,6 +206,7 @@ export const serverAdd = defineOperation({
   mutates: true,
   audit: { hidesArguments: true },
   idempotencyKey: true,
+  workMs: documentWorkMs,
   tool: { name: 'register_server', tier: 'all' },
 })
 
@@ -210,6 +216,7 @@ export const serverUpdate = defineOperation({
   description:
     'The body is a JSON merge patch of the entry. A server from a file accepts only `disabled`. The response does not wait for the rollout.',
   method: 'PATCH',
+  workMs: documentWorkMs,
   path: '/v1/servers/{name}',
   query: ['dryRun', 'force', 'ifRevision', 'allowNamedHosts'],
   audit: marksDryRun,
@@ -263,6 +270,7 @@ export const serverApply = defineOperation({
   }),
   permission: 'operate',
   mutates: true,
+  workMs: ({ entry }) => documentWorkMs(entry),
   proposes: ({ name, entry, state }) => ({ servers: { [name]: { entry: { ...entry, state } } } }),
 })
 

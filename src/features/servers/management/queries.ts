@@ -27,6 +27,7 @@ import {
   sharedProcess,
   unknownFallbacks,
 } from './warnings.ts'
+import { hasDocument } from '../../../model/http-api.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -109,11 +110,14 @@ export class ServerQueries {
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
     const published = [...(replicas().get(name)?.values() ?? [])]
+    const ofDocument =
+      entry && hasDocument(entry.policy.api) ? await registry.documents?.().warningsOf(entry.policy) : []
     const warnings =
       entry === undefined
         ? []
         : [
             ...serverWarnings(entry, published),
+            ...(ofDocument ?? []),
             ...unknownFallbacks(entry, registry.entries),
             ...prefixedNames(entry.name, catalog()),
             ...ownEndpointOnly(entry.name, catalog()),

@@ -18,6 +18,7 @@ import type { AffectedUsers } from './affected-users.ts'
 import { serverApply, serverExport } from './operations.ts'
 import type { ServerQueries } from './queries.ts'
 import type { Revision } from '../registry/revisions.ts'
+import { withKeptDigest, withoutDownloadedDigest } from '../registry/api-document.ts'
 
 export type WholeEntryParts = {
   readonly registry: Registry
@@ -51,7 +52,13 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
   operations.register(serverExport, async ({ name }, { timeoutMs }) => {
     await registry.state.barrier(timeoutMs)
     const { disabled } = changes.registered(name)
-    return { name, entry: { ...withMarkers(name, storedEntry(registry, name)), ...(disabled && { disabled }) } }
+    return {
+      name,
+      entry: {
+        ...withMarkers(name, withoutDownloadedDigest(storedEntry(registry, name))),
+        ...(disabled && { disabled }),
+      },
+    }
   })
 }
 
@@ -72,7 +79,7 @@ export function previewEntry(
   const { revision } = changes.registered(name)
   const stored = storedEntry(registry, name)
   const { entry, supplied } = withSecrets(name, { ...given, ...commandOf(given) }, stored)
-  const completed = withKeptDefaults({ entry, stored, state }, facts())
+  const completed = withKeptDefaults({ entry: withKeptDigest(entry, stored), stored, state }, facts())
   return changes.previewReplacement(name, { entry: completed, supplied, ifRevision: revision }, context)
 }
 

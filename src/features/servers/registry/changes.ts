@@ -50,6 +50,7 @@ export class RegistryChanges {
       ...(isNamed && { incarnation: facts.newRequest }),
     }
     const approve = await this.#authority?.authorize({ server, written }, request)
+    await prepared.document?.store()
     if (!this.#registry.entries.has(name)) await approve?.()
     const { state } = this.#registry
     const [input, options] = [
@@ -340,6 +341,7 @@ export class RegistryChanges {
     const approve = await this.#authority?.authorize(revision, request)
     if (disabled !== null) await (await this.#authority?.authorizeSwitch(entry.name, disabled, request))?.()
     const warnings = [...revision.warnings, ...((await this.#foresee?.(revision)) ?? [])]
+    await revision.document?.store()
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
     const isServing = this.#isServing(entry.name)

@@ -12,6 +12,8 @@ export function maskDefinition(name: string, entry: Entry, variables: Variables 
     // An entry from the API is shown as written, where a secret may be a number.
     if (key === 'env' && isObject(value)) return mapValues(value, (_, variable) => shownVariable(entry[key], variable))
     if (key === 'headers' && isObject(value)) return mapValues(value, () => redacted)
+    if (key === 'api' && isObject(value))
+      return mapValues(value, (each, member) => (member === 'openapi' ? mapTexts(each, withoutTokens) : each))
     if (key === 'oauth') return mapTexts(value, withoutQueryValues)
     return keysWithTokens.includes(key) ? mapTexts(value, withoutTokens) : value
   })

@@ -20,6 +20,7 @@ import type { Declaration, Registration, registryState, Variant } from './state/
 import { versionKey, type Registered } from './state/versions.ts'
 import { trustDomainOf } from './trust-domain.ts'
 import type { Random } from '../../../std/random.ts'
+import type { RegistryDocuments } from './api-document.ts'
 
 /**
  * Every server that this node knows: from its own file and program, from other nodes' declarations, and from the API. A
@@ -34,6 +35,7 @@ export class Registry implements RegistrationContext {
   readonly sandboxProblem: RegistryOptions['sandboxProblem']
   readonly sandboxLimitations: () => readonly string[]
   readonly credentials: RegistryOptions['credentials']
+  readonly documents: RegistryOptions['documents']
   readonly remedyFor: RegistryOptions['remedyFor']
   readonly #node: NodeId
   readonly #entries = new Map<string, RegistryEntry>()
@@ -54,6 +56,7 @@ export class Registry implements RegistrationContext {
     this.sandboxProblem = sandboxProblem
     this.sandboxLimitations = options.sandboxLimitations ?? (() => [])
     this.credentials = credentials
+    this.documents = options.documents
     this.remedyFor = remedyFor
     this.configure(config)
     sealer.onUnlocked(() => this.#refresh([...state.tables.registered.keys(), ...this.#usersOf(() => true)]))
@@ -337,6 +340,8 @@ export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
   readonly sandboxProblem: () => string | null
   /** What this node's sandboxes do not enforce. */
   readonly sandboxLimitations?: () => readonly string[]
+  /** Called only after the node has started. */
+  readonly documents?: (() => RegistryDocuments) | undefined
   readonly credentials?: RegistryCredentials | undefined
 }
 

@@ -14,6 +14,8 @@ import type { Registry, RegistryEntry } from './registry.ts'
 import type { Registration } from './state/registry.ts'
 import { historyOf, type Version } from './state/versions.ts'
 import { homeWarnings } from './trust-domain.ts'
+import { withDigest, withDocumentReset, type PreparedDocument } from './api-document.ts'
+import { hasDocument } from '../../../model/http-api.ts'
 
 /**
  * Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does
@@ -42,16 +44,22 @@ export class Revisions {
   }
 
   /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
-  async prepare(name: string, { disabled, package: packaged, ...rest }: Entry): Promise<Prepared> {
-    // An older node could not read an entry with `package: false`.
-    const entry = (packaged ?? false) === false ? rest : { ...rest, package: packaged }
-    const checked = checkEntry(name, entry, this.#registry)
+  async prepare(name: string, { disabled, package: packaged, api, ...rest }: Entry): Promise<Prepared> {
+    // An older node could not read an entry with `package: false` or `api: false`.
+    const switches = Object.entries({ package: packaged, api }).filter(([, value]) => (value ?? false) !== false)
+    const entry = { ...rest, ...Object.fromEntries(switches) }
+    let checked = checkEntry(name, entry, this.#registry)
     const needed = levelNeededBy(checked.server)
     if (needed !== null)
       await this.#registry.state.requireLevel(needed.level, `server "${name}": ${needed.keys.join(', ')}`)
+    const document = hasDocument(checked.server.api)
+      ? await this.#registry.documents?.().prepare(checked.server)
+      : undefined
+    if (document !== undefined) checked = checkEntry(name, withDigest(entry, document.digest), this.#registry)
     const registration = await toRegistration(checked, this.#registry)
-    const { config, warnings, written, server } = checked
-    return { registration, disabled: disabled === true || config.disabled, warnings, written, server }
+    const warnings = [...checked.warnings, ...(document?.warnings ?? [])]
+    const { config, written, server } = checked
+    return { registration, disabled: disabled === true || config.disabled, warnings, written, server, document }
   }
 
   async patched(name: string, given: Entry, flags: Flags): Promise<Revision> {
@@ -59,7 +67,7 @@ export class Revisions {
     const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
     const notes = patch === given ? [] : [endOfSpread]
     const edit = (stored: Entry): Entry => {
-      const patched = patchWithinLimit(stored, patch)
+      const patched = patchWithinLimit(stored, withDocumentReset(patch))
       if (flags.allowNamedHosts !== true || !patched['sandbox']) return patched
       const hosts = withNamedHosts(patched, this.#registry.config.registry, stored['sandbox'] ? stored : {})
       notes.push(...hosts.notes.map((note) => `this version ${note}`))
@@ -71,7 +79,7 @@ export class Revisions {
     if (redirected.length === 0) return { ...revision, patch, warnings }
     throw new OperatingError(
       'bad-request',
-      `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
+      `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer${revision.server.api ? ', or to other paths of an API' : ''}; repeat each value in this update, or set it to null`,
     )
   }
 
@@ -135,6 +143,7 @@ type Prepared = {
   warnings: readonly string[]
   written: Entry
   server: ConfiguredServer
+  document?: PreparedDocument | undefined
 }
 
 /**

@@ -95,10 +95,10 @@ const protocolWord =
 /**
  * Masks inside strings only, so the text stays JSON and every other byte is kept. Null if there is too much to mask.
  */
-export function maskJson(json: JsonText, secrets: KnownSecrets): JsonText | null {
+export function maskJson(json: JsonText, secrets: KnownSecrets, max = spansMax): JsonText | null {
   const spans = secrets.find(json)
   if (spans.length === 0) return json
-  if (spans.length > spansMax || spans.at(-1)?.end === json.length) return null
+  if (spans.length > max || spans.at(-1)?.end === json.length) return null
   return maskStrings(json, spans, () => secrets)
 }
 

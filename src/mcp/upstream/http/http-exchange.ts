@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import type { Controller, Sender } from '../../../net/http-client/sender.ts'
+import type { Controller, OutgoingRequest, Sender } from '../../../net/http-client/sender.ts'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { openFiles } from '../../../std/open-files.ts'
 import { TurnBudget } from '../../../std/turn-budget.ts'
@@ -22,7 +22,7 @@ import { parseObject } from '../../protocol/json-rpc.ts'
  */
 export type ExchangeRequest = {
   readonly target: ExchangeTarget
-  readonly method: 'POST' | 'GET' | 'DELETE'
+  readonly method: OutgoingRequest['method']
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Buffer | null
   readonly messageBytesMax: number
@@ -36,6 +36,8 @@ export type ExchangeRequest = {
   readonly explain?: (error: Error, isSent: boolean) => ExchangeEnd | undefined
   /** The head of a response has arrived. */
   readonly responded?: () => void
+  /** Reads the response in place of JSON-RPC, whatever its status. */
+  readonly readBody?: (status: number, headers: IncomingHttpHeaders) => Body
   /** Returns the target of a redirect that is to be followed. */
   readonly follow?: (from: ExchangeTarget, redirect: Redirect) => ExchangeTarget | null
 }
@@ -252,6 +254,10 @@ export class HttpExchange {
         drained: () => this.#isPaused || this.#controller?.resume(),
         failed: () => this.#breakOff({ kind: 'broken', reason: 'invalid compressed data' }),
       })
+    if (this.#request.readBody !== undefined) {
+      this.#body = this.#request.readBody(status, headers)
+      return
+    }
     if (status >= 300) {
       this.#refusalHeaders = headers
       const isJson = mediaType(headers) === 'application/json'

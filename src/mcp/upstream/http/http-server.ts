@@ -13,6 +13,7 @@ import {
   HttpExchange,
   type ExchangeEnd,
   type ExchangeEvents,
+  type ExchangeRequest,
   type ExchangeTarget,
   type HttpRefusal,
 } from './http-exchange.ts'
@@ -72,6 +73,13 @@ export type HttpRequestHead = {
   readonly cookies: SessionCookies
 }
 
+export type PlainRequest = Required<Pick<ExchangeRequest, 'method' | 'headers' | 'body' | 'readBody'>> & {
+  readonly path: string
+  readonly call: OutgoingCall | undefined
+  /** The path on the same origin at which to follow a redirect, or null. */
+  readonly redirect: (to: URL) => string | null
+}
+
 type PoolName = 'calls' | 'streams'
 
 export class HttpServer {
@@ -109,7 +117,6 @@ export class HttpServer {
     { method, body, headers, call, path, pool, cookies }: HttpRequestHead,
     events: ExchangeEvents,
   ): HttpExchange {
-    const { transit } = this.#options
     const accept = method === 'GET' ? 'text/event-stream' : 'application/json, text/event-stream'
     return new HttpExchange(
       {
@@ -127,12 +134,41 @@ export class HttpServer {
         messageBytesMax: this.#options.limits.messageBytesMax,
         refusalBytesMax: method === 'POST' ? this.#options.limits.refusalBytesMax : 0,
         cookies,
-        chargeArrival: call && transit && ((cut) => transit.arriving(holderOf(call.context), call, cut)),
-        // A stored login must neither replace a caller's own credential nor stand in for a missing one.
-        tokens: call && this.#forwardsAuthorization ? undefined : this.#options.tokens,
+        chargeArrival: this.#chargeFor(call),
+        tokens: this.#tokensFor(call),
         explain: this.#explain,
         responded: this.#responded,
         follow: (from, redirect) => this.#follow(pool, from, redirect),
+      },
+      events,
+    )
+  }
+
+  /** A request to a plain HTTP API. It has no cookies, and the entry's headers override its own. */
+  plainExchange(
+    { method, path, headers, body, call, readBody, redirect }: PlainRequest,
+    events: ExchangeEvents,
+  ): HttpExchange {
+    const origin = this.#origin
+    const ofCaller = call && callerHeaders(this.#options.server, call.context?.principal, call.forwardedHeaders)
+    return new HttpExchange(
+      {
+        target: { pool: this.#pool('calls', origin), origin, path },
+        method,
+        body,
+        headers: Object.assign({}, headers, this.#headers, ofCaller),
+        messageBytesMax: this.#options.limits.messageBytesMax,
+        refusalBytesMax: 0,
+        readBody,
+        chargeArrival: this.#chargeFor(call),
+        tokens: this.#tokensFor(call),
+        explain: this.#explain,
+        responded: this.#responded,
+        follow: (from, moved) => {
+          const to = redirectTarget(new URL(origin + from.path), moved)
+          const next = to && redirect(to)
+          return next === null ? null : { pool: this.#pool('calls', origin), origin, path: next }
+        },
       },
       events,
     )
@@ -188,6 +224,16 @@ export class HttpServer {
     await Promise.all(
       [...this.#pools.calls.values(), ...this.#pools.streams.values(), ...this.#retired].map((pool) => pool.destroy()),
     )
+  }
+
+  #chargeFor(call: OutgoingCall | undefined): ExchangeRequest['chargeArrival'] {
+    const { transit } = this.#options
+    return call && transit && ((cut) => transit.arriving(holderOf(call.context), call, cut))
+  }
+
+  /** A stored login must neither replace a caller's own credential nor stand in for a missing one. */
+  #tokensFor(call: OutgoingCall | undefined): TokenSource | undefined {
+    return call && this.#forwardsAuthorization ? undefined : this.#options.tokens
   }
 
   get #tlsUse(): TlsUse {

@@ -4,7 +4,7 @@ import type { LinkSource } from '../connection/link.ts'
 import type { HttpServerOptions } from '../http/http-server.ts'
 import { makeMask } from '../mask.ts'
 import type { StderrTail } from '../../../process/child/stderr-tail.ts'
-import type { Program, Programs } from '../programs.ts'
+import type { ApiLinks, Program, Programs } from '../programs.ts'
 import { withVolume, type ProcessVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
@@ -13,7 +13,8 @@ export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksW
   Pick<ConnectionCredentials, 'tokens'>
 
 /** What all connections of one server share. */
-export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens' | 'mask'> &
+export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens' | 'mask' | 'latest'> &
+  Pick<ServerOptions, 'latest'> &
   Pick<Program, 'confine' | 'locate'> & {
     readonly programs: Programs
     /** `owner` is set for the process that takes a principal's calls. */
@@ -21,18 +22,21 @@ export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens
     readonly stderr: readonly StderrTail[]
     /** Every process runs with one principal's credentials. */
     readonly isOwnAccount: boolean
+    /** Set for a plain HTTP API. */
+    readonly apiLinks?: ApiLinks | undefined
     /** Those of an in-process server. */
     readonly links: LinkSource | undefined
   }
 
 export function connectionOptions(
   { server, secrets, tokens }: ConnectionCredentials,
-  { programs, volume, stderr, links: given, isOwnAccount, ...host }: ConnectionHost,
+  { programs, volume, stderr, links: given, apiLinks, isOwnAccount, ...host }: ConnectionHost,
 ): ConnectionOptions {
   const { link, endpoints } = server
   const mask = makeMask(link, programs.env, {
     tokens: tokens && (() => tokens.secrets()),
     endpoints,
+    api: server.api,
     credentials: secrets,
   })
   const common = { ...host, server, mask, tokens }
@@ -45,7 +49,8 @@ export function connectionOptions(
       programs.stdio({ ...common, server: own, link: filled, onStderr })
     return withVolume(server, link, volume && (() => volume(owner)), start, programs)
   }
-  const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? programs.http({ ...common, link }) : given
+  const remote: ApiLinks = apiLinks ?? ((options) => programs.http(options))
+  const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? remote({ ...common, link }) : given
   assert(links !== undefined, 'an in-process server comes with its links')
   return { server, links, linksWith: linksOf, mask, tokens }
 }

@@ -208,7 +208,7 @@ export class MainConnection {
       log,
       clock,
       limits,
-      isRemote: server.link.kind === 'http',
+      isRemote: server.link.kind === 'http' && !server.api,
       isListed,
       ask: (method, params) => connection.ask(method, params),
       checkTrail: (trail) => this.#refuseLoop(connection, trail),

@@ -83,9 +83,10 @@ export class NamedCredentials implements RegistryCredentials {
   /** The digest is keyed, because the entry may hold secrets. */
   recipientOf(server: string, written: Entry): string {
     const keys = identityKeys.some((key) => written[key]) ? [...recipientKeys, ...identityKeys] : recipientKeys
-    // An entry without a package or `tls` keeps the digest that earlier releases gave it.
+    // An entry without a package, `tls` or `api` keeps the digest that earlier releases gave it.
     const parts = [...keys, ...(written['package'] ? ['package'] : [])].map((key) => written[key] ?? null)
     if (written['tls']) parts.push({ tls: written['tls'] })
+    if (written['api']) parts.push({ api: written['api'] })
     const identity = jsonIdentity(parts, () => undefined)
     return this.#ports.sealer.sign(identity, `recipient/${server}`)
   }
@@ -131,7 +132,7 @@ const identityKeys = ['forwardHeaders', 'identityHeaders']
 
 /** Whether the digest of a recipient covers this key of an entry. Stored approvals depend on the list. */
 export function isBoundKey(key: string): boolean {
-  return recipientKeys.includes(key) || identityKeys.includes(key) || key === 'package' || key === 'tls'
+  return recipientKeys.includes(key) || identityKeys.includes(key) || ['package', 'tls', 'api'].includes(key)
 }
 
 const registrationGraceMs = 60_000

@@ -13,20 +13,31 @@ export function redirectedCredentials(stored: Entry, updated: Entry, patch: Entr
       .map(([name]) => `${key}.${name}`)
   const clientSecret = kept('oauth').filter((field) => field === 'oauth.clientSecret')
   // A server receives the tokens that the client secret yields.
-  if (hasNew(serverOrigins)) return [...kept('headers'), ...clientSecret]
+  if (hasNew(serverOrigins) || hasNew(apiScopes)) return [...kept('headers'), ...clientSecret]
   return hasNew(issuerUrls) ? clientSecret : []
 }
 
 type Entry = Readonly<Record<string, unknown>>
 
-/** A Host header can select another server behind the same address, and a CA can vouch for another. */
-function serverOrigins(entry: Entry): string[] {
-  const hosts = Object.entries(section(entry, 'headers')).filter(([name]) => name.toLowerCase() === 'host')
+function serverUrls(entry: Entry): string[] {
   return [entry['url'], entry['endpoints']]
     .flat()
     .map((endpoint) => (isObject(endpoint) ? endpoint['url'] : endpoint))
     .filter((url) => typeof url === 'string')
-    .map((url) => JSON.stringify([originOf(url), hosts, section(entry, 'tls')['ca'] ?? null]))
+}
+
+/** A Host header can select another server behind the same address, and a CA can vouch for another. */
+function serverOrigins(entry: Entry): string[] {
+  const hosts = Object.entries(section(entry, 'headers')).filter(([name]) => name.toLowerCase() === 'host')
+  return serverUrls(entry).map((url) => JSON.stringify([originOf(url), hosts, section(entry, 'tls')['ca'] ?? null]))
+}
+
+/** Callers of an API reach the paths below its URL: those of its document, or without one, all of them. */
+function apiScopes(entry: Entry): string[] {
+  if (!entry['api']) return []
+  const { openapi, digest } = section(entry, 'api')
+  const scopes = (openapi ?? digest) ? ['operations'] : ['operations', 'all']
+  return serverUrls(entry).flatMap((url) => scopes.map((scope) => `${scope} ${url}`))
 }
 
 /** Whole URLs count, because the tenants of an issuer often differ only by path. */

@@ -1,0 +1,64 @@
+/** The `api` key, which makes a plain HTTP API a server. */
+import { z } from 'zod'
+import { headerNamePattern, isDocumentUrl, isProtectedHeader, type ApiSettings } from '../../model/http-api.ts'
+import { optionalText, structure, textList } from '../keys.ts'
+import type { ServerConfig } from '../server-schema.ts'
+import type { Source } from '../source.ts'
+import { valueAt } from '../values.ts'
+
+const headerNames = { expected: 'a list of header names', test: (name: string) => headerNamePattern.test(name) }
+
+const settings = z.strictObject({
+  openapi: optionalText({
+    about: 'OpenAPI or Swagger document whose operations become the tools',
+    expected: 'an http or https URL, or the path of a file',
+    test: (value) => (isDocumentUrl(value) ? URL.canParse(value) : value !== '' && !value.includes('://')),
+  }),
+  digest: optionalText({
+    about: 'the stored operations of that document; the node fills it in',
+    expected: 'the 64 hex digits that the upload of a document has returned',
+    test: (value) => /^[\da-f]{64}$/.test(value),
+  }),
+  requestHeaders: textList({ about: 'further headers that a caller may set', ...headerNames }),
+  responseHeaders: textList({ about: 'further headers that a caller may see', ...headerNames }),
+})
+
+const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)
+
+export const apiKey = structure(z.preprocess(fromFlag, settings.nullable()).default(null), {
+  about: 'url is a plain HTTP API instead of an MCP server',
+  expected: 'true, false or a map such as {openapi: https://example.org/openapi.json}',
+})
+
+/** Holds the tools for which an entry writes `readOnly: false`. The parsed entry cannot tell that from the default. */
+export const writingTools = Symbol('writingTools')
+
+export function checkApi(path: readonly string[], server: ServerConfig, source: Source): void {
+  const { api, type, protocol, tools } = server
+  if (api === null) return
+  const mcpOnly = 'applies only to an MCP server; remove it, or remove api'
+  if (type === 'sse') source.reject([...path, 'type'], `sse ${mcpOnly}`)
+  if (protocol !== 'auto') source.reject([...path, 'protocol'], mcpOnly)
+  for (const [index, name] of api.requestHeaders.entries())
+    if (isProtectedHeader(name))
+      source.reject(
+        [...path, 'api', 'requestHeaders', index],
+        `no caller may set ${name}, because it decides where a request goes or in whose name; set it in headers`,
+      )
+  for (const [index, name] of api.responseHeaders.entries())
+    if (/^(?:(?:set-)?cookie|authorization)$/i.test(name))
+      source.reject([...path, 'api', 'responseHeaders', index], `${name} holds a credential; remove it`)
+  server[writingTools] = Object.keys(tools).filter(
+    (name) => !tools[name]?.readOnly && valueAt(source.values, [...path, 'tools', name, 'readOnly']) !== undefined,
+  )
+}
+
+export function apiSettingsOf({ api, [writingTools]: writing = [] }: ServerConfig): ApiSettings | null {
+  if (api === null) return null
+  return {
+    ...api,
+    requestHeaders: api.requestHeaders.map((name) => name.toLowerCase()),
+    responseHeaders: api.responseHeaders.map((name) => name.toLowerCase()),
+    writingTools: writing,
+  }
+}

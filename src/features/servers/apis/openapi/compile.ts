@@ -1,0 +1,155 @@
+/**
+ * Compiles an OpenAPI 3 or Swagger 2 document to a table of operations. The document is untrusted: nothing in it is
+ * fetched, and it has no say in where a request goes. An operation that cannot be served is listed with the reason.
+ */
+import { upgradeFromTwoToThree } from '@scalar/openapi-upgrader/2.0-to-3.0'
+import { parse as parseYaml, YAMLParseError } from 'yaml'
+import { pathProblem, percentDecoded } from '../../../../mcp/upstream/api/paths.ts'
+import {
+  apiMethods,
+  type ApiOperation,
+  type OperationTable,
+  type SkippedOperation,
+} from '../../../../model/http-api.ts'
+import { decodeText } from '../../../../std/decode-text.ts'
+import { bodyOf, parametersOf, type Reading } from './inputs.ts'
+import { claimName, listOf, membersOf, resolved, textOf, Unsupported, type Members } from './references.ts'
+import { Schemas } from './schemas.ts'
+
+/** The table as JSON text, or a predicate about the document. It quotes nothing of a text that is no such document. */
+export type Compiled = { readonly text: string } | { readonly problem: string }
+
+const operationsMax = 10_000
+const tableLengthMax = 16 * 1024 * 1024
+const descriptionLengthMax = 1000
+const methods = ['get', 'put', 'post', 'patch', 'delete', 'head', 'options', 'trace', 'query']
+
+export function compileDocument(bytes: Uint8Array): Compiled {
+  try {
+    const document = upgraded(membersOf(parse(decodeText(bytes))))
+    if (document === null) return { problem: 'is neither OpenAPI 3 nor Swagger 2; name the JSON or YAML file itself' }
+    const table = tableOf(document)
+    const [first] = table.skipped
+    if (table.operations.length === 0)
+      return { problem: `has no operation${first ? ` that can be served, because ${first.reason}` : ''}` }
+    const text = JSON.stringify(table)
+    if (table.operations.length + table.skipped.length <= operationsMax && text.length <= tableLengthMax)
+      return { text }
+    return { problem: `exceeds ${operationsMax} operations, or ${tableLengthMax} bytes of them; remove unused paths` }
+  } catch (error) {
+    if (error instanceof YAMLParseError)
+      return { problem: `is neither valid JSON nor YAML (line ${error.linePos?.[0].line}); name the file itself` }
+    if (error instanceof RangeError) return { problem: 'is nested too deeply' }
+    // The converter and the YAML reader assume a valid structure.
+    return { problem: 'is malformed; check it with an OpenAPI validator' }
+  }
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return parseYaml(text, { merge: true, uniqueKeys: false, maxAliasCount: 10_000, logLevel: 'error' })
+  }
+}
+
+/** An unquoted version is a number in YAML. */
+function upgraded(document: Members): Members | null {
+  if (/^3(?:\.|$)/.test(String(document['openapi']))) return document
+  if (!/^2(?:\.|$)/.test(String(document['swagger']))) return null
+  // The converter edits in place, which would damage what YAML aliases share. It also has no style for tabs.
+  const copy = JSON.parse(JSON.stringify(document), (_, value: unknown) =>
+    membersOf(value)['collectionFormat'] === 'tsv' ? { ...membersOf(value), style: 'tabDelimited' } : value,
+  ) as Members
+  return upgradeFromTwoToThree({ ...copy, swagger: '2.0' })
+}
+
+function tableOf(document: Members): OperationTable {
+  const schemas = new Schemas(document)
+  const names = new Set<string>()
+  const operations: ApiOperation[] = []
+  const skipped: SkippedOperation[] = []
+  const definitions: Record<string, string> = {}
+  const orSkip = (subject: Subject, read: () => void): void => {
+    try {
+      read()
+    } catch (error) {
+      if (!(error instanceof Unsupported)) throw error
+      skipped.push({ ...subject, reason: error.message })
+    }
+  }
+  const readPath = (path: string, item: Members): void => {
+    for (const method of methods.filter((each) => each in item)) {
+      const own = membersOf(item[method])
+      const name = toolName(textOf(own['operationId']) || `${method} ${path}`, names)
+      const subject = { name, method: method.toUpperCase(), path }
+      const parameters = [item['parameters'], own['parameters']].flatMap(listOf)
+      orSkip(subject, () => {
+        const reading = { document, schemas, references: new Set<string>() }
+        const operation = operationOf(subject, { servers: item['servers'], ...own, parameters }, reading)
+        const reached = schemas.reachedBy(reading.references)
+        for (const [key, text] of reached) definitions[key] = text
+        operations.push({ ...operation, definitions: [...reached.keys()] })
+      })
+    }
+  }
+  for (const [path, item] of Object.entries(membersOf(document['paths'])))
+    if (!path.startsWith('x-')) orSkip({ name: path, method: '', path }, () => readPath(path, resolved(document, item)))
+  const basePath = (serverUrls(document)[0] ?? '').replace(/^[^/]*\/\/[^/]*/, '')
+  return { basePath: /^\/[\w./-]{1,200}$/.test(basePath) ? basePath : '', operations, skipped, definitions }
+}
+
+type Subject = Omit<SkippedOperation, 'reason'>
+
+/** A valid id stays as it is, such as FastAPI's `read_item_items__id__get`. */
+function toolName(id: string, taken: Set<string>): string {
+  if (!/^[A-Za-z\d][\w-]{0,127}$/.test(id) || taken.has(id)) return claimName(id, taken)
+  taken.add(id)
+  return id
+}
+
+function operationOf(subject: Subject, operation: Members, reading: Reading): Omit<ApiOperation, 'definitions'> {
+  const { document } = reading
+  const method = apiMethods.find((each) => each === subject.method)
+  if (method === undefined) throw new Unsupported(`the method ${subject.method} is not supported`)
+  // Documents add a fragment to give one path several operations.
+  const path = percentDecoded(subject.path.replace(/#[^=]*$/, '')) ?? ''
+  if (!path.startsWith('/') || /[?#;]/.test(path) || /%2f/i.test(subject.path) || pathProblem(path) !== null)
+    throw new Unsupported('the path is not a plain path below the base URL')
+  const own = serverUrls(operation)
+  const common = serverUrls(document)
+  if (own.length > 0 && common.length > 0 && !own.some((url) => common.includes(url)))
+    throw new Unsupported('the document names another server for the request')
+  // Stripe declares an optional, empty body for every GET.
+  if (method === 'GET' && resolved(document, operation['requestBody'])['required'] === true)
+    throw new Unsupported('a GET with a body is not supported')
+  return {
+    name: subject.name,
+    description: descriptionOf(operation) || `${method} ${path}`,
+    method,
+    path,
+    accept: acceptOf(operation),
+    parameters: parametersOf(path, listOf(operation['parameters']), reading),
+    body: method === 'GET' ? null : bodyOf(operation['requestBody'], reading),
+  }
+}
+
+function serverUrls({ servers }: Members): string[] {
+  return listOf(servers).map((server) => textOf(membersOf(server)['url']).replace(/\/$/, ''))
+}
+
+function descriptionOf({ summary, description, deprecated }: Members): string {
+  const parts = new Set([deprecated === true ? 'Deprecated.' : '', textOf(summary).trim(), textOf(description).trim()])
+  const text = [...parts].filter((part) => part !== '').join('\n\n')
+  if (text.length <= descriptionLengthMax) return text
+  // Half of a word could be half of a secret, which no mask would find.
+  return `${text.slice(0, descriptionLengthMax).replace(/[!-~]*$|[\uD800-\uDBFF]$/, '')}…`
+}
+
+/** Some APIs answer only a request for their own JSON type. */
+function acceptOf({ responses }: Members): string | null {
+  const types = Object.entries(membersOf(responses)).flatMap(([status, response]) =>
+    status.startsWith('2') ? Object.keys(membersOf(membersOf(response)['content'])) : [],
+  )
+  return types.includes('application/json') ? null : (types.find((type) => /^[ -~]+\+json[ -~]*$/.test(type)) ?? null)
+}

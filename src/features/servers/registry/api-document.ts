@@ -1,0 +1,47 @@
+/** How a registered entry refers to its OpenAPI document, and which changes read that document again. */
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { isDocumentUrl } from '../../../model/http-api.ts'
+import type { ServerPolicy } from '../../../model/server-policy.ts'
+import { isObject } from '../../../std/is-object.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+
+export type RegistryDocuments = {
+  /** Finds or compiles the entry's operations, and stores nothing. */
+  prepare(server: ConfiguredServer): Promise<PreparedDocument>
+  warningsOf(policy: ServerPolicy): Promise<readonly string[]>
+}
+
+export type PreparedDocument = {
+  readonly digest: string
+  readonly warnings: readonly string[]
+  /** Call it once the change is authorized, and before it is committed. */
+  readonly store: () => Promise<unknown>
+}
+
+function apiOf({ api }: Entry): Entry {
+  return isObject(api) ? api : {}
+}
+
+export function withDigest(entry: Entry, digest: unknown): Entry {
+  return { ...entry, api: { ...apiOf(entry), digest } }
+}
+
+/** A patch that names the document, or removes it, drops the stored operations. */
+export function withDocumentReset(patch: Entry): Entry {
+  const { openapi, digest } = apiOf(patch)
+  return openapi !== undefined && digest === undefined ? withDigest(patch, null) : patch
+}
+
+/** A whole entry keeps the stored operations while it names the same document, so an equal entry changes nothing. */
+export function withKeptDigest(entry: Entry, stored: Entry): Entry {
+  const { openapi, digest } = apiOf(entry)
+  const isKept = typeof openapi === 'string' && openapi === apiOf(stored)['openapi'] && digest === undefined
+  return isKept ? withDigest(entry, apiOf(stored)['digest']) : entry
+}
+
+/** For an export. Another cluster lacks the stored operations, and can download the document. */
+export function withoutDownloadedDigest(entry: Entry): Entry {
+  const { digest: _, ...api } = apiOf(entry)
+  return isDocumentUrl(String(api['openapi'])) ? { ...entry, api } : entry
+}

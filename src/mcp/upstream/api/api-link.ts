@@ -1,0 +1,125 @@
+/**
+ * Presents a plain HTTP API as an MCP server. It is a link like those to MCP servers, so everything above it applies
+ * unchanged: routing, filters, policies, accounts and the rules for repeating a call.
+ *
+ * The link answers the handshake, pings and lists itself, and sends one HTTP request for each tool call. A tool
+ * (method-tools.ts, operation-tools.ts) turns the arguments into a request, base-url.ts keeps that request below the
+ * entry's URL, and outcomes.ts judges the response. The link never repeats a request that may have been executed.
+ */
+import type { ApiDocument } from '../../../model/http-api.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { ChurningMap } from '../../../std/churning-map.ts'
+import { JsonLimitError } from '../../../std/json-budget.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { errorText, resultText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import type { Link, LinkEvents, LinkFailure, LinkSource, OutgoingCall } from '../connection/link.ts'
+import { notSent } from '../connection/unanswered.ts'
+import type { HttpExchange } from '../http/http-exchange.ts'
+import { ApiServer, type ApiOptions } from './api-server.ts'
+import { toolError } from './outcomes.ts'
+import { ArgumentError } from './tool.ts'
+
+export function apiLinks(options: ApiOptions, document: ApiDocument | null): LinkSource {
+  const api = new ApiServer(options, document)
+  return {
+    open: (events) => new ApiLink(api, events),
+    check: (...request) => api.http.check(...request),
+    close: () => api.http.close(),
+  }
+}
+
+class ApiLink implements Link {
+  readonly hasSession = false
+  readonly hasStreams = true
+  readonly #api: ApiServer
+  readonly #events: LinkEvents
+  readonly #exchanges = new ChurningMap<number, HttpExchange>()
+
+  constructor(api: ApiServer, events: LinkEvents) {
+    this.#api = api
+    this.#events = events
+  }
+
+  request(id: number, message: RawMessage, call?: OutgoingCall): void {
+    try {
+      this.#serve(id, wholeText(message), call)
+    } catch (error) {
+      if (error instanceof ArgumentError) this.#reply(id, toolError(`the request was not sent: ${error.message}`))
+      else if (error instanceof JsonLimitError) this.#refuse(id, rpcCodes.invalidParams, `the request ${error.message}`)
+      else if (error instanceof OperatingError) this.#reply(id, { kind: 'rejected', error })
+      else throw error
+    }
+  }
+
+  abandon(id: number): 'withdrawn' | 'sent' {
+    const exchange = this.#exchanges.get(id)
+    const isWithdrawn = exchange?.isSent === false
+    this.#exchanges.delete(id)
+    exchange?.abort()
+    return isWithdrawn ? 'withdrawn' : 'sent'
+  }
+
+  setHeld(id: number, isHeld: boolean): void {
+    this.#exchanges.get(id)?.setHeld(isHeld)
+  }
+
+  async close(): Promise<void> {
+    for (const [id] of Array.from(this.#exchanges.entries()))
+      if (this.abandon(id) === 'withdrawn')
+        this.#events.failed(id, notSent(this.#api.options.server.name, 'was stopped'))
+  }
+
+  // An API has no session, and sends no messages of its own.
+  async notify(): Promise<void> {}
+  async listen(): Promise<void> {}
+  answer(): void {}
+  release(): void {}
+  negotiated(): void {}
+
+  #serve(id: number, message: string, call: OutgoingCall | undefined): void {
+    switch (String(jsonScalarAt(message, 'method'))) {
+      case 'tools/call':
+        return this.#call(id, message, call)
+      case 'tools/list':
+        return this.#reply(id, this.#api.list())
+      case 'ping':
+        return this.#reply(id, toJsonText({}))
+      case 'initialize': {
+        const protocolVersion = jsonScalarAt(message, 'params', 'protocolVersion')
+        const serverInfo = { name: 'HTTP API', version: '1' }
+        // The list never changes by itself, and `listChanged` keeps the node from polling it.
+        const capabilities = { tools: { listChanged: true } }
+        return this.#reply(id, toJsonText({ protocolVersion, capabilities, serverInfo }))
+      }
+      default:
+        return this.#refuse(id, rpcCodes.methodNotFound, 'Method not found')
+    }
+  }
+
+  #call(id: number, message: string, call: OutgoingCall | undefined): void {
+    const name = String(jsonScalarAt(message, 'params', 'name'))
+    const tool = this.#api.tools.get(name)
+    if (tool === undefined) return this.#refuse(id, rpcCodes.invalidParams, `Unknown tool: ${name.slice(0, 200)}`)
+    const exchange = this.#api.exchange(tool, message, call, (outcome) => {
+      this.#exchanges.delete(id)
+      this.#deliver(id, outcome)
+    })
+    this.#exchanges.set(id, exchange)
+    exchange.start()
+  }
+
+  #deliver(id: number, outcome: JsonText | LinkFailure): void {
+    if (typeof outcome === 'string') this.#events.message(resultText(toJsonText(id), outcome), id)
+    else this.#events.failed(id, outcome)
+  }
+
+  /** As on other links, an answer comes after `request` has returned. */
+  #reply(id: number, outcome: JsonText | LinkFailure): void {
+    queueMicrotask(() => this.#deliver(id, outcome))
+  }
+
+  #refuse(id: number, code: number, message: string): void {
+    queueMicrotask(() => this.#events.message(errorText(toJsonText(id), rpcError(code, message)), id))
+  }
+}

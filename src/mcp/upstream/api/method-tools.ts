@@ -1,0 +1,73 @@
+/** The tools of an API without a document: one for each method, so that a role can grant reading alone. */
+import { apiMethods, type ApiMethod } from '../../../model/http-api.ts'
+import { requestPath, spellingOf } from './paths.ts'
+import { checkFields, type RequestRules } from './request-rules.ts'
+import { annotationsOf, ArgumentError, refuseUnknown } from './tool.ts'
+import type { ApiRequest, ApiTool, ApiTools, Arguments } from './tool.ts'
+import { fieldsOf, groupPairs, joinPairs, mapOf } from './values.ts'
+
+export function methodTools(rules: RequestRules): ApiTools {
+  return new Map(apiMethods.map((method) => [method.toLowerCase(), methodTool(method, rules)]))
+}
+
+const bodyProperties = {
+  body: { description: 'A value to send as JSON. Give at most one of body, form and text.' },
+  form: { type: 'object', description: 'Fields to send as application/x-www-form-urlencoded.' },
+  text: { type: 'string', description: 'Text to send as it is. Name its type in the content-type header.' },
+}
+
+function methodTool(method: ApiMethod, rules: RequestRules): ApiTool {
+  const name = method.toLowerCase()
+  const properties = {
+    path: {
+      type: 'string',
+      description:
+        'Added to the base URL, such as /issues/7. Do not percent-encode it. Omit it for the base URL itself.',
+    },
+    query: { type: 'object', description: 'Query parameters. A list repeats its name.' },
+    headers: { type: 'object', description: `Any of: ${rules.callerHeaders.join(', ')}.` },
+    ...(method !== 'GET' && bodyProperties),
+  }
+  const known = Object.keys(properties)
+  return {
+    method,
+    definition: () =>
+      JSON.stringify({
+        name,
+        description: `Sends a ${method} request to this HTTP API, which is already authenticated. Returns status, headers, body and next: null, or the arguments that fetch the next page.`,
+        inputSchema: { type: 'object', properties, additionalProperties: false },
+        annotations: annotationsOf(name, method, rules.settings),
+      }),
+    request(given, bodyText) {
+      refuseUnknown(given, known)
+      return {
+        // A null path is probably a missing value, and must not address the whole collection.
+        path: given['path'] === undefined ? '' : requestPath(given['path']),
+        query: fieldsOf(mapOf('query', given['query'] ?? {})),
+        headers: rules.readHeaders(given['headers']),
+        accept: null,
+        body: bodyOf(given, bodyText),
+      }
+    },
+    argumentsFor(next, given) {
+      if (next.path.includes(';')) throw new ArgumentError('its path has parameters after ";"')
+      const path = spellingOf(next.path)
+      if (method !== 'GET' && path !== (given['path'] ?? ''))
+        throw new ArgumentError(`it would send the ${method} to another path`)
+      const query = [...groupPairs(next.query)].map(([key, values]) => [key, values.length === 1 ? values[0] : values])
+      return { ...given, path, query: Object.fromEntries(query) }
+    },
+  }
+}
+
+function bodyOf({ body = null, form = null, text = null }: Arguments, bodyText = ''): ApiRequest['body'] {
+  if ([body, form, text].filter((each) => each !== null).length > 1)
+    throw new ArgumentError('give only one of body, form and text')
+  checkFields(body ?? form)
+  if (body !== null) return { mediaType: 'application/json', text: bodyText }
+  if (form !== null)
+    return { mediaType: 'application/x-www-form-urlencoded', text: joinPairs(fieldsOf(mapOf('form', form))) }
+  if (text === null) return null
+  if (typeof text !== 'string') throw new ArgumentError('text must be a string; to send JSON, use body')
+  return { mediaType: 'text/plain; charset=utf-8', text }
+}

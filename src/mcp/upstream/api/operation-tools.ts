@@ -1,0 +1,190 @@
+/** The tools of an API with a document: one for each operation. A caller can send only what its operation declares. */
+import type { ApiDocument, ApiMethod, ApiOperation, ApiParameter, OperationTable } from '../../../model/http-api.ts'
+import { parseExact } from '../../../std/exact-json.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import { encodePath, pathProblem } from './paths.ts'
+import { checkFields, headerValue, type RequestRules } from './request-rules.ts'
+import { placeholder, Routes } from './routes.ts'
+import { annotationsOf, ArgumentError, quoted, refuseUnknown } from './tool.ts'
+import type { ApiRequest, ApiTool, ApiTools, Arguments, Pair, Target } from './tool.ts'
+import { encode, fieldsOf, groupPairs, inlineText, isMap, joinPairs, mapOf, pairsOf, splitPairs } from './values.ts'
+
+/** A personal server has tools for each user, which share these. */
+const routesByTable = new WeakMap<OperationTable, Routes>()
+
+export function operationTools(document: ApiDocument, rules: RequestRules): ApiTools {
+  const { table } = document
+  const routes = routesByTable.get(table) ?? new Routes(table)
+  routesByTable.set(table, routes)
+  const context = { ...document, rules, routes }
+  return new Map(table.operations.map((operation) => [operation.name, new OperationTool(operation, context)]))
+}
+
+type Context = ApiDocument & { readonly rules: RequestRules; readonly routes: Routes }
+
+class OperationTool implements ApiTool {
+  readonly method: ApiMethod
+  readonly #operation: ApiOperation
+  readonly #context: Context
+  /** Without those that the entry sets. */
+  readonly #parameters: readonly ApiParameter[]
+
+  constructor(operation: ApiOperation, context: Context) {
+    const { rules } = context
+    this.method = operation.method
+    this.#operation = operation
+    this.#context = context
+    this.#parameters = operation.parameters.filter(({ name, in: place }) =>
+      place === 'header' ? !rules.setsHeader(name) : place === 'path' || !rules.base.setsParameter(name),
+    )
+  }
+
+  definition(): string {
+    const { name, description, body, definitions } = this.#operation
+    const { table, rules } = this.#context
+    const required = this.#parameters.filter(({ isRequired }) => isRequired).map(({ argument }) => argument)
+    if (body?.isRequired) required.push('body')
+    const text = JSON.stringify({
+      name,
+      description,
+      annotations: annotationsOf(name, this.method, rules.settings),
+      inputSchema: {
+        type: 'object',
+        properties: this.#properties(),
+        ...(required.length > 0 && { required }),
+        additionalProperties: false,
+      },
+    })
+    if (definitions.length === 0) return text
+    // The shared schemas are JSON text already, and become the last member of `inputSchema`.
+    const shared = definitions.map((each) => `"${each}":${table.definitions[each]}`)
+    return `${text.slice(0, -2)},"$defs":{${shared.join(',')}}}}`
+  }
+
+  request(given: Arguments, bodyText: string | undefined): ApiRequest {
+    refuseUnknown(given, Object.keys(this.#properties()))
+    const headers = this.#context.rules.readHeaders(given['headers'])
+    for (const [parameter, value] of this.#valuesIn('header', given)) {
+      const { name } = parameter
+      headers[name.toLowerCase()] = headerValue(name, inlineText(name, value, parameter, String))
+    }
+    const own = this.#targetOf(given)
+    const { path, query } = (given['nextPage'] ?? null) === null ? own : this.#verified(given['nextPage'], own)
+    return { path, query, headers, accept: this.#operation.accept, body: this.#bodyOf(given['body'], bodyText) }
+  }
+
+  /**
+   * Most links only change declared parameters. Others, such as GitHub's, have another path or an undeclared cursor.
+   * Those are signed together with the arguments, so that a caller can follow them and cannot invent one.
+   */
+  argumentsFor(next: Target, earlier: Arguments): Arguments {
+    const { nextPage: _, ...given } = earlier
+    const declared = this.#asParameters(next, given)
+    if (declared !== null) return declared
+    if (this.method !== 'GET') throw new ArgumentError("it does not fit the operation's parameters")
+    return { ...given, nextPage: this.#signed(next, this.#targetOf(given)) }
+  }
+
+  #properties(): Record<string, unknown> {
+    const { body } = this.#operation
+    return {
+      ...Object.fromEntries(this.#parameters.map(({ argument, schema }) => [argument, schema])),
+      ...(body && { body: body.schema }),
+      headers: { type: 'object' },
+      ...(this.method === 'GET' && { nextPage: { type: 'string', description: "Only from a result's next." } }),
+    }
+  }
+
+  #valuesIn(place: ApiParameter['in'], given: Arguments): [ApiParameter, unknown][] {
+    const values: [ApiParameter, unknown][] = []
+    for (const parameter of this.#parameters) {
+      if (parameter.in !== place) continue
+      const { argument, isRequired, types, style } = parameter
+      const value = Object.hasOwn(given, argument) ? given[argument] : null
+      if (value === null && isRequired) throw new ArgumentError(`the argument ${quoted(argument)} is required`)
+      const takesMap = types.includes('object') || style === 'json' || style === 'deepObject'
+      const takesList = types.includes('array') || types.length === 0
+      if ((isMap(value) && !takesMap) || (Array.isArray(value) && !takesList))
+        throw new ArgumentError(`the argument ${quoted(argument)} must be of type ${types.join(' or ') || 'string'}`)
+      if (value !== null) values.push([parameter, value])
+    }
+    return values
+  }
+
+  #targetOf(given: Arguments): Target {
+    const texts = new Map(this.#valuesIn('path', given).map(([each, value]) => [each.name, pathText(each, value)]))
+    // Splitting at a group alternates between literal text and names.
+    const parts = this.#operation.path.split(placeholder)
+    const path = parts.map((part, at) => (at % 2 === 0 ? encodePath(part) : texts.get(part))).join('')
+    const rival = texts.size > 0 ? this.#context.routes.rivalOf(this.#operation, decodeURIComponent(path)) : undefined
+    if (rival !== undefined) throw new ArgumentError(`these arguments give the path of the operation ${rival}`)
+    return { path, query: this.#valuesIn('query', given).flatMap(([each, value]) => this.#pairsOf(each, value)) }
+  }
+
+  /** The members of an exploded map become parameters, and must not pass for another argument. */
+  #pairsOf(parameter: ApiParameter, value: unknown): Pair[] {
+    const pairs = pairsOf(parameter.name, value, parameter)
+    if (!isMap(value)) return pairs
+    const names = new Set(pairs.map(([name]) => decodeURIComponent(name).toLowerCase()))
+    const other = this.#parameters.find((each) => each !== parameter && names.has(each.name.toLowerCase()))
+    if (other === undefined) return pairs
+    throw new ArgumentError(`give ${quoted(other.argument)} as an argument, not within ${quoted(parameter.argument)}`)
+  }
+
+  #bodyOf(value: unknown = null, bodyText = ''): ApiRequest['body'] {
+    const { body } = this.#operation
+    if (value === null && body?.isRequired) throw new ArgumentError('the argument "body" is required')
+    if (value === null || body === null) return null
+    checkFields(value)
+    const { kind, mediaType, styles } = body
+    if (kind === 'json') return { mediaType, text: bodyText }
+    if (kind === 'form') return { mediaType, text: joinPairs(fieldsOf(mapOf('body', value), styles)) }
+    if (typeof value !== 'string') throw new ArgumentError(`body must be a string of type ${mediaType}`)
+    return { mediaType, text: value }
+  }
+
+  /** Null unless declared parameters give exactly that target. */
+  #asParameters(next: Target, given: Arguments): Arguments | null {
+    const wanted = groupPairs(next.query)
+    const present = groupPairs(this.#targetOf(given).query)
+    const changed = { ...given }
+    for (const { name, argument, types, in: place } of this.#parameters) {
+      const values = place === 'query' ? wanted.get(name) : undefined
+      if (values === undefined || sameValue(values, present.get(name))) continue
+      changed[argument] = types.includes('array') ? values : typed(values[0] ?? '', types)
+    }
+    const { path, query } = this.#targetOf(changed)
+    const isSameQuery = sameValue(Object.fromEntries(groupPairs(query)), Object.fromEntries(wanted))
+    return path === next.path && isSameQuery ? changed : null
+  }
+
+  #signed(next: Target, own: Target): string {
+    const link = `${next.path}?${joinPairs(next.query)}`
+    const subject = [this.#operation.name, own.path, own.query.map((pair) => pair.join('=')).toSorted(), link]
+    return `${link}#${this.#context.sign(JSON.stringify(subject))}`
+  }
+
+  #verified(nextPage: unknown, own: Target): Target {
+    const text = typeof nextPage === 'string' ? nextPage : ''
+    const [, path = '', query = ''] = /^([^?]*)\?([^#]*)#/.exec(text) ?? []
+    const next = { path, query: splitPairs(query) }
+    // Comparing hashes takes a time that says nothing about the signature.
+    if (sha256Hex(this.#signed(next, own)) === sha256Hex(text)) return next
+    throw new ArgumentError("nextPage does not belong to these arguments; pass a result's next unchanged")
+  }
+}
+
+function pathText(parameter: ApiParameter, value: unknown): string {
+  const text = inlineText(parameter.name, value, parameter, encode)
+  const problem = pathProblem(`/${decodeURIComponent(text)}/`)
+  if (problem === null) return text
+  throw new ArgumentError(`${quoted(parameter.argument)} is part of the path, which must not have ${problem}`)
+}
+
+/** A policy refuses an argument whose type differs from the schema's. */
+function typed(text: string, types: readonly string[]): unknown {
+  const isNumber = (types.includes('integer') || types.includes('number')) && /^-?(?:0|[1-9]\d*)(?:\.\d+)?$/.test(text)
+  const isBoolean = types.includes('boolean') && (text === 'true' || text === 'false')
+  return isNumber || isBoolean ? parseExact(text) : text
+}

@@ -1,0 +1,50 @@
+/** What a link needs from the tools of an API, whether they are the five methods or a document's operations. */
+import type { ApiMethod, ApiSettings } from '../../../model/http-api.ts'
+import { suggestion } from '../../../std/suggestion.ts'
+import { shortList } from '../../../std/short-list.ts'
+
+export type Arguments = Readonly<Record<string, unknown>>
+
+/** A name and a value of a query or form, both percent-encoded. */
+export type Pair = readonly [name: string, value: string]
+
+/** A place below the base URL. `path` is percent-encoded, and is empty or starts with a slash. */
+export type Target = { readonly path: string; readonly query: readonly Pair[] }
+
+export type ApiRequest = Target & {
+  /** By lower-case name. */
+  readonly headers: Readonly<Record<string, string>>
+  readonly accept: string | null
+  readonly body: { readonly mediaType: string; readonly text: string } | null
+}
+
+export type ApiTool = {
+  readonly method: ApiMethod
+  /** Its entry in `tools/list`, as JSON text. */
+  definition(): string
+  /** `bodyText` is the argument `body` as the caller wrote it. Throws ArgumentError. */
+  request(given: Arguments, bodyText: string | undefined): ApiRequest
+  /** The arguments that request the target of a next link. Throws ArgumentError if there are none. */
+  argumentsFor(next: Target, given: Arguments): Arguments
+}
+
+export type ApiTools = ReadonlyMap<string, ApiTool>
+
+/** The request is not sent, and the caller gets the message as a tool error. */
+export class ArgumentError extends Error {}
+
+export const quoted = (text: string): string => JSON.stringify(text.slice(0, 200))
+
+/** An ignored argument could be a misspelt filter, and the request would then affect too much. */
+export function refuseUnknown(given: Arguments, known: readonly string[]): void {
+  const unknown = Object.keys(given).find((name) => !known.includes(name))
+  if (unknown === undefined) return
+  const taken = known.length === 0 ? 'none' : shortList(known, 30)
+  throw new ArgumentError(`unknown argument ${quoted(unknown)}; the tool takes ${taken}${suggestion(unknown, known)}`)
+}
+
+/** The router repeats the calls of an API's tool that has `readOnlyHint`. */
+export function annotationsOf(name: string, method: ApiMethod, { writingTools }: ApiSettings): object {
+  if (method === 'GET' && !writingTools.includes(name)) return { readOnlyHint: true }
+  return { readOnlyHint: false, destructiveHint: true }
+}

@@ -1,0 +1,95 @@
+/** A plain HTTP API as a server: its settings, and the table of operations that an OpenAPI document compiles to. */
+
+export type ApiSettings = {
+  /** The URL or file of the document. A policy holds only its hash, because a URL may contain a secret. */
+  readonly openapi: string | null
+  /** Names the stored operation table. */
+  readonly digest: string | null
+  /** In lower case. */
+  readonly requestHeaders: readonly string[]
+  readonly responseHeaders: readonly string[]
+  /** The tools for which the entry writes `readOnly: false`. Any other GET is read-only. */
+  readonly writingTools: readonly string[]
+}
+
+export const apiMethods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
+export type ApiMethod = (typeof apiMethods)[number]
+
+export const documentBytesMax = 32 * 1024 * 1024
+
+export function hasDocument(api: ApiSettings | null | undefined): boolean {
+  return Boolean(api?.openapi ?? api?.digest)
+}
+
+export function isDocumentUrl(openapi: string): boolean {
+  return /^https?:\/\//i.test(openapi)
+}
+
+/** Headers that frame a request, carry its credential, or change its method or target. No caller may set one. */
+export function isProtectedHeader(name: string): boolean {
+  return protectedHeaders.test(name.replaceAll('_', '-'))
+}
+
+const protectedHeaders =
+  /^(?:authorization|cookie|host|connection|content-(?:length|encoding)|expect|keep-alive|te|trailer|transfer-encoding|upgrade|forwarded|proxy-.*|x-(?:forwarded|original|rewrite)-.*|x-(?:http-)?method(?:-override)?)$/i
+
+export const headerNamePattern = /^[\w!#$%&'*+.^`|~-]{1,128}$/
+
+/** Whether a configured header's value may appear in results. Masking a media type or a date would damage data. */
+export function isPublicHeader(name: string, { responseHeaders }: ApiSettings): boolean {
+  return (
+    /^(?:accept(?:-.*)?|content-type|user-agent|host|prefer|cache-control|.*-version)$/i.test(name) ||
+    responseHeaders.includes(name.toLowerCase())
+  )
+}
+
+/** The stored form of a document. It holds nothing of an entry, so servers can share it. */
+export type OperationTable = {
+  /** The path of the document's first server. It only serves a warning. */
+  readonly basePath: string
+  readonly operations: readonly ApiOperation[]
+  readonly skipped: readonly SkippedOperation[]
+  /** The schemas that operations refer to as `#/$defs/NAME`, as JSON text. */
+  readonly definitions: Readonly<Record<string, string>>
+}
+
+export type SkippedOperation = Readonly<Record<'name' | 'method' | 'path' | 'reason', string>>
+
+export type ApiOperation = {
+  readonly name: string
+  readonly description: string
+  readonly method: ApiMethod
+  /** With `{name}` for each path parameter. */
+  readonly path: string
+  readonly accept: string | null
+  readonly parameters: readonly ApiParameter[]
+  readonly body: ApiBody | null
+  /** The definitions that its schemas reach. */
+  readonly definitions: readonly string[]
+}
+
+export type ApiParameter = {
+  /** The tool's argument. It differs from `name` if that is taken, or has characters that models refuse. */
+  readonly argument: string
+  readonly name: string
+  readonly in: 'path' | 'query' | 'header'
+  readonly isRequired: boolean
+  /** The JSON types that its schema allows. Empty if it does not say. */
+  readonly types: readonly string[]
+  readonly schema: unknown
+} & ValueStyle
+
+/** OpenAPI's `style` and `explode`. The style `json` stands for a parameter with JSON `content`. */
+export type ValueStyle = { readonly style: string; readonly explode: boolean }
+
+export type ApiBody = {
+  readonly kind: 'json' | 'form' | 'text'
+  readonly mediaType: string
+  readonly isRequired: boolean
+  readonly schema: unknown
+  /** By field of a form. */
+  readonly styles: Readonly<Record<string, ValueStyle>>
+}
+
+/** What a replica needs to serve a document. `sign` gives the same result on every node. */
+export type ApiDocument = { readonly table: OperationTable; readonly sign: (text: string) => string }

@@ -1,0 +1,208 @@
+/** HTTP APIs on two real nodes. The servers run on n1, and clients use n2. */
+import { execFile } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { reply, startApi } from '../../mcp/upstream/api/api-under-test.ts'
+import { modernRequest } from '../modern-client.ts'
+import { answers, apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+const upload = { operationId: 'attach', requestBody: { content: { 'multipart/form-data': {} } } }
+const documentWith = (...names) => ({
+  openapi: '3.1.0',
+  paths: {
+    '/files': { post: upload },
+    ...Object.fromEntries(names.map((operationId) => [`/${operationId}`, { get: { operationId } }])),
+  },
+})
+let published = documentWith('list')
+const api = await startApi()
+const docs = await startApi((response) => reply(200, published)(response))
+const url = `${api.url}/v1`
+const token = 'token-of-the-team'
+const common = {
+  url,
+  placement: { where: { node: 'n1' } },
+  circuitBreaker: { enabled: false },
+  rollout: { healthyMs: 0 },
+}
+const config = {
+  auth: {
+    apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', ada: 'reader' }),
+    roles: { reader: { tools: ['*__get'] } },
+  },
+  registry: { allowHosts: [api.url, docs.url].map((each) => new URL(each).host) },
+  policies: [{ name: 'p', tools: ['plain__*'], when: 'has(arguments.path) && arguments.path == "/admin"', deny: 'No' }],
+}
+const servers = { filed: { ...common, api: { openapi: docs.url } } }
+let cluster, node
+
+const admin = (route, body?) => send(node, 'admin', route, body)
+const call = (tool, given = {}, who = 'admin') => send(node, who, `POST /tools/${tool}/call`, { arguments: given })
+const breaks = (response) => response.destroy()
+const cli = (...args) =>
+  promisify(execFile)(process.execPath, [builtCli, ...args], {
+    env: { ...process.env, QUORATE_URL: node.url, QUORATE_API_KEY: keyOf('admin') },
+  }).then(({ stdout, stderr }) => ({ stdout, all: stdout + stderr }))
+
+async function offers(server, names) {
+  const own = ({ tools }) => tools?.flatMap(({ name }) => name.split(`${server}__`)[1] ?? []).toSorted()
+  await sendUntil(node, 'admin', 'GET /tools', (body) => own(body)?.join(' ') === names)
+  await sendUntil(node, 'admin', `GET /servers/${server}`, ({ status, updating }) => status === 'ready' && !updating)
+}
+
+async function run(step) {
+  expect(await admin('PUT /workflows/w', { name: 'w', steps: { step } })).toMatchObject({ body: { warnings: [] } })
+  const { id } = (await admin('POST /workflows/w/runs', {})).body
+  const hasStopped = ({ finishedAt, steps }) => finishedAt ?? steps.step.status === 'unknown'
+  return (await sendUntil(node, 'admin', `GET /runs/${id}`, hasStopped)).steps.step
+}
+
+beforeAll(async () => {
+  cluster = await startLocalCluster({ nodes: 2, config, servers })
+  node = cluster.node('n2')
+  await offers('filed', 'list')
+  await admin('PUT /credentials/team', { value: token })
+  const flags = ['--set', 'allow=[get, post]', '--set', 'circuitBreaker.enabled=false', '--where', 'node=n1']
+  await cli('server', 'add', 'plain', url, '--api', '-H', 'Authorization: Bearer ${credential:team}', ...flags)
+  await offers('plain', 'get post')
+  if (api.requests.length > 0) throw new Error('a start has sent a request')
+})
+beforeEach(() => api.answer())
+afterAll(() => Promise.all([cluster?.stop(), api.stop(), docs.stop()]))
+
+it('applies roles and policies, and hides the credential', async () => {
+  api.answer(reply(200, `{\n"token": "${token}"\n}`))
+  const headers = { authorization: `Bearer ${keyOf('ada')}` }
+  const { result } = await modernRequest(node.mcpUrl, 'tools/call', { name: 'plain__get' }, { headers })
+  expect(result.structuredContent).toMatchObject({ body: { token: '[redacted]' }, masked: true })
+  expect((await call('plain__post', {}, 'ada')).status).toBe(403)
+  expect((await call('plain__get', { path: '/admin' }, 'ada')).text).toContain('No')
+  expect(api.requests).toMatchObject([{ headers: { authorization: `Bearer ${token}` } }])
+})
+
+it('repeats a broken request only if it is a GET, or its tool is marked', async () => {
+  const tools = { get: { readOnly: false }, put: { idempotent: true } }
+  await admin('POST /servers', { name: 'marked', ...common, api: true, tools, allow: ['get', 'put'] })
+  await offers('marked', 'get put')
+  const seen = []
+  for (const tool of ['plain__get', 'filed__list', 'marked__put', 'plain__post', 'marked__get']) {
+    api.answer(breaks)
+    seen.push(`${(await call(tool)).status} after ${api.requests.length}`)
+  }
+  expect(seen).toEqual(['200 after 2', '200 after 2', '200 after 2', '504 after 1', '504 after 1'])
+})
+
+it('lets a step wait after a 429, and leaves its broken write unknown', async () => {
+  api.answer(reply(429, {}, { 'retry-after': 1 }), breaks)
+  expect((await run({ tool: 'plain__post', retry: { maxAttempts: 3 } })).status).toBe('unknown')
+  expect(api.requests).toHaveLength(2)
+})
+
+it.each(['plain__get', 'filed__list'])('reads all pages of %s, or fails', async (tool) => {
+  const pages = { while: 'output.next != null', next: '${{ output.next }}', items: 'output.body' }
+  api.answer(reply(200, [1], { link: '</v1/more?c=2>; rel=next' }), reply(200, [2]))
+  expect((await run({ tool, pages })).output).toEqual([1, 2])
+  expect(api.requests[1].url).toBe('/v1/more?c=2')
+  api.answer(reply(200, [1], { link: '</v2>; rel=next' }))
+  expect((await run({ tool, pages })).error.message).toContain('cannot be followed')
+})
+
+it('reads a document again only when asked, and rolls back to the earlier one', async () => {
+  const { body } = await admin('POST /servers', { name: 'doc', ...common, api: { openapi: docs.url } })
+  expect(body.warnings).toEqual([expect.stringContaining('no tool for attach')])
+  await offers('doc', 'list')
+  published = documentWith('list', 'more')
+  docs.answer()
+  await admin('PATCH /servers/doc', { timeoutMs: 50_000 })
+  const { stdout } = await cli('export')
+  expect(stdout).not.toContain('digest')
+  writeFileSync(`${cluster.dir}/all.yaml`, stdout)
+  await cli('apply', `${cluster.dir}/all.yaml`, '--yes')
+  expect([docs.requests, (await admin('GET /servers/doc')).body.version]).toEqual([[], 2])
+  await cli('server', 'update', 'doc', '--openapi', docs.url)
+  await offers('doc', 'list more')
+  await cli('server', 'rollback', 'doc')
+  await offers('doc', 'list')
+  await cli('server', 'restart', 'filed')
+  await offers('filed', 'list more')
+})
+
+it('refuses too many tools with advice, and follows a change of allow', async () => {
+  const large = documentWith('userA', 'userB', 'repoA')
+  for (const { get = {} } of Object.values(large.paths))
+    get.parameters = [{ name: 'q', in: 'query', description: 'x'.repeat(700_000) }]
+  writeFileSync(`${cluster.dir}/large.json`, JSON.stringify(large))
+  await expect(cli('server', 'add', 'large', url, '--openapi', `${cluster.dir}/large.json`)).rejects.toThrow(
+    /only 2 of .*allow.*user\* \(2\), repo\* \(1\)/,
+  )
+  const mcpServers = { large: { ...common, api: { openapi: 'large.json' }, allow: ['userA'] } }
+  writeFileSync(`${cluster.dir}/team.json`, JSON.stringify({ mcpServers }))
+  await cli('apply', `${cluster.dir}/team.json`, '--yes')
+  await offers('large', 'userA')
+  expect((await admin('PATCH /servers/large', { allow: null })).status).toBe(400)
+  await admin('PATCH /servers/large', { allow: ['repo*'] })
+  await offers('large', 'repoA')
+})
+
+it("guards a document's download, and reads no file of the node", async () => {
+  const unlisted = await startApi()
+  onTestFinished(unlisted.stop)
+  const add = (openapi) => admin('POST /servers', { name: 'x', url, headers: { key: token }, api: { openapi } })
+  docs.answer(reply(302, {}, { location: unlisted.url }))
+  for (const openapi of [docs.url, unlisted.url]) expect((await add(openapi)).text).toContain('registry.allowHosts')
+  expect((await add(`${cluster.dir}/large.json`)).text).toContain('expected a URL')
+  expect([unlisted.requests, docs.requests[0].headers.key]).toEqual([[], undefined])
+})
+
+it("lets no operator send other requests with an admin's secret", async () => {
+  const described = { api: { openapi: docs.url }, disabled: true }
+  await admin('POST /servers', { name: 'header', url, headers: { Authorization: token }, ...described })
+  await admin('POST /servers', { name: 'query', url: `${url}?token=${token}`, disabled: true })
+  published = documentWith('list', 'keys')
+  for (const [name, patch, status] of [
+    ['plain', { api: { requestHeaders: ['Sudo'] } }, 403],
+    ['plain', { url: api.url, headers: { Authorization: 'Bearer ${credential:team}' } }, 403],
+    ['header', { api: { openapi: docs.url } }, 403],
+    ['header', { api: true }, 400],
+    ['header', { url: api.url }, 400],
+    ['query', { api: true }, 403],
+    ['header', { timeoutMs: 1000 }, 200],
+  ] as const)
+    expect([patch, (await send(node, 'ops', `PATCH /servers/${name}`, patch)).status]).toEqual([patch, status])
+  expect(answers.join()).not.toContain(token)
+})
+
+it('hides a credential that the document quotes', async () => {
+  const parameters = [{ name: 'q', in: 'query', schema: { default: token } }]
+  published = { openapi: '3.1.0', paths: { '/': { get: { summary: `Use ${btoa(token)}`, parameters } } } }
+  const headers = { 'X-Own': '${credential:team}' }
+  await admin('POST /servers', { name: 'quoting', ...common, headers, api: { openapi: docs.url } })
+  await offers('quoting', 'get')
+  const { result } = await modernRequest(
+    node.mcpUrl,
+    'tools/list',
+    {},
+    { headers: { authorization: `Bearer ${keyOf('ada')}` } },
+  )
+  const { description, inputSchema } = result.tools.find(({ name }) => name === 'quoting__get')
+  expect([description, inputSchema.properties.q.default]).toEqual(['Use [redacted]', '[redacted]'])
+})
+
+it('serves the operations from a backup, without the document', async () => {
+  const dir = `${cluster.dir}/restored`
+  docs.answer()
+  await cli('snapshot', 'save', `${cluster.dir}/backup`)
+  await cli('snapshot', 'restore', `${cluster.dir}/backup`, '--data-dir', `${dir}/n1/data`, '--node-id', 'n1')
+  const env = { QUORATE_CLUSTER_SECRET_FILE: `${cluster.dir}/secret` }
+  const restored = await startLocalCluster({ nodes: 1, dir, env, config, servers })
+  onTestFinished(() => restored.stop())
+  node = restored.nodes[0]
+  await offers('doc', 'list')
+  await offers('filed', 'list more')
+  expect([(await call('doc__list')).status, docs.requests]).toEqual([200, []])
+})

@@ -1,0 +1,122 @@
+/** From an OpenAPI document to tools and their requests. */
+import { Ajv2020 } from 'ajv/dist/2020.js'
+import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest'
+import { compile, linkTo, reply, startApi, tableOf } from './api-under-test.ts'
+
+const api = await startApi()
+afterAll(api.stop)
+beforeEach(() => api.answer())
+
+function open(document, entry = {}) {
+  const link = linkTo({ url: api.url, ...entry }, { document })
+  onTestFinished(link.close)
+  return link
+}
+
+const single = (operation, path = '/a', method = 'get') => ({
+  openapi: '3.0.3',
+  paths: { [path]: { [method]: { operationId: 'op', ...operation } } },
+})
+
+it.each([
+  ['query', undefined, undefined, ['a', 'b c'], '/a?p=a&p=b%20c'],
+  ['query', 'form', false, ['a,b', 'c'], '/a?p=a%2Cb,c'],
+  ['query', 'form', true, { r: 1, g: false }, '/a?r=1&g=false'],
+  ['query', 'pipeDelimited', undefined, [1, 2], '/a?p=1%7C2'],
+  ['query', 'deepObject', true, { r: [1] }, '/a?p%5Br%5D%5B0%5D=1'],
+  ['path', undefined, undefined, 'x/y', '/a/x%2Fy'],
+  ['path', 'simple', true, { r: 1, g: 2 }, '/a/r=1,g=2'],
+  ['path', 'label', true, [1, 2], '/a/.1.2'],
+  ['path', 'matrix', false, [1, 2], '/a/;p=1,2'],
+])('writes a %s parameter of style %s, explode %s', async (place, style, explode, p, url) => {
+  const parameters = [{ name: 'p', in: place, style, explode, schema: { type: Array.isArray(p) ? 'array' : typeof p } }]
+  await open(single({ parameters }, place === 'path' ? '/a/{p}' : '/a')).call('op', { p })
+  expect(api.requests[0].url).toBe(url)
+})
+
+it('reads Swagger 2 as YAML, renames what collides, and hides credentials', async () => {
+  const link = open(`
+swagger: 2.0
+securityDefinitions: { sudo: { type: apiKey, in: query, name: sudo } }
+consumes: [application/x-www-form-urlencoded]
+paths:
+  /a/{id}:
+    parameters: [{ name: id, in: path, type: integer }]
+    put: { parameters: [&ids { name: id, in: query, type: array, items: { type: string } }] }
+    post:
+      operationId: things/create
+      parameters:
+        - *ids
+        - { name: $top, in: query, type: array, collectionFormat: tsv }
+        - { name: sudo, in: query, type: string }
+        - { name: token, in: header, type: string, required: true }
+        - { name: X-Trace, in: header, type: string }
+        - { name: title, in: formData, type: string }`)
+  expect((await link.list()).tools.map(({ name }) => name)).toEqual(['put_a_id', 'things_create'])
+  const given = { id: 1, query_id: ['a', 'b'], top: [1, 2], 'X-Trace': 't', body: { title: 'x' } }
+  await link.call('things_create', given)
+  expect((await link.call('things_create', { id: 1, sudo: 'x' })).text).toContain('unknown argument "sudo"')
+  expect((await link.call('things_create', { id: 1, top: { sudo: 'x' } })).text).toContain('must be of type array')
+  expect((await link.call('things_create')).text).toContain('"id" is required')
+  expect(api.requests).toMatchObject([
+    { url: '/a/1?id=a,b&%24top=1%092', body: 'title=x', headers: { 'x-trace': 't' } },
+  ])
+})
+
+it('gives a cyclic 3.0 schema its meaning in JSON Schema', async () => {
+  const self = { $ref: '#/components/schemas/A%20node' }
+  const properties = {
+    id: { readOnly: true },
+    nullable: { type: 'string', enum: ['a'], nullable: true, pattern: '(?i)a', required: true },
+    size: { type: 'number', minimum: 0, exclusiveMinimum: true },
+    child: self,
+  }
+  const link = open({
+    ...single({ requestBody: { content: { '*/*': { schema: self } } } }, '/a', 'post'),
+    components: { schemas: { 'A node': { type: 'object', required: ['id'], properties } } },
+  })
+  const accepts = new Ajv2020().compile((await link.list()).tools[0].inputSchema)
+  expect([1, 0].map((size) => accepts({ body: { child: { child: { nullable: null, size } } } }))).toEqual([true, false])
+})
+
+it('names each operation that it cannot serve', () => {
+  const item = {
+    get: {},
+    put: { parameters: [{ $ref: 'other.yaml#/a' }] },
+    post: { requestBody: { content: { 'multipart/form-data': {} } } },
+    patch: { parameters: [{ $ref: '#/loop' }] },
+    delete: { servers: [{ url: '/other' }] },
+    trace: {},
+  }
+  const { skipped } = tableOf({
+    openapi: '3.1.0',
+    servers: [{ url: '/' }],
+    loop: { $ref: '#/loop' },
+    paths: { '/a': item },
+  })
+  expect(skipped.map(({ name, reason }) => `${name} ${reason}`).join('\n')).toMatch(
+    /put_a .*another file.*\npost_a multipart.*\npatch_a .*itself\ndelete_a .*another server.*\ntrace_a .*TRACE/,
+  )
+})
+
+it.each([
+  ['<html>private</html>', 'neither OpenAPI'],
+  ['{"private": ', 'neither valid JSON nor YAML'],
+  ['openapi: 3.1.0', 'no operation'],
+  ['{openapi: 3.1.0, paths: {/a: {get: {parameters: [{in: query, schema: &a {items: *a}}]}}}}', 'too deeply'],
+])('refuses %s', (text, problem) => {
+  expect(compile(text).problem).toContain(problem)
+  expect(compile(text).problem).not.toContain('private')
+})
+
+it('pages by declared parameters, or else by a link that is bound to the arguments', async () => {
+  const link = open(single({ parameters: [{ name: 'page', in: 'query', schema: { type: 'integer' } }] }, '/r/{name}'))
+  api.answer(...['/r/a?page=2', '/ids/7?after=x%3D'].map((to) => reply(200, [], { link: `<${to}>; rel=next` })))
+  const second = (await link.call('op', { name: 'a' })).output.next
+  expect(second).toEqual({ name: 'a', page: 2 })
+  const third = (await link.call('op', second)).output.next
+  expect((await link.call('op', third)).output.next).toBeNull()
+  for (const change of [{ name: 'b' }, { nextPage: third.nextPage.replace('7', '8') }])
+    expect((await link.call('op', { ...third, ...change })).text).toContain('does not belong')
+  expect(api.requests.map(({ url }) => url)).toEqual(['/r/a', '/r/a?page=2', '/ids/7?after=x%3D'])
+})
