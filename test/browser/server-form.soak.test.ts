@@ -1,11 +1,12 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import type { Locator } from 'playwright-core'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
 import { fixture } from '../e2e/server-api.ts'
 import { zipOf } from '../features/servers/packages/archives.ts'
+import { reply, startApi } from '../mcp/upstream/api/api-under-test.ts'
 import { inspector } from '../sandbox/helpers.ts'
 import { button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
 import { keyOf, request, sandbox } from './cluster.ts'
@@ -210,4 +211,29 @@ it('offers to deny a host for which no call has failed', async () => {
   await expect
     .poll(async () => (await api('servers/chatty')).definition.sandbox)
     .toEqual({ denyHosts: ['metrics.test'] })
+})
+
+it('adds an HTTP API with some operations of its document, and changes the document', async () => {
+  const tracker = await startApi((response, { url: at }) =>
+    reply(200, { openapi: '3.1.0', paths: { [at]: { get: {}, post: {} } } })(response),
+  )
+  onTestFinished(tracker.stop)
+  const tools = async () =>
+    JSON.stringify(await api('tools'))
+      .match(/tracker__\w+/g)
+      ?.at(-1)
+  const page = await visit('servers')
+  const dialog = page.getByRole('dialog')
+  await button(page, 'Add server').click()
+  await fill(dialog, { Name: 'tracker', Service: 'true', URL: tracker.url })
+  await fill(dialog, { 'OpenAPI document': `${tracker.url}/one`, 'Allowed tools': 'get*' })
+  await expectAccessible(page, 'server-api')
+  await button(dialog, 'Add server').click()
+  await expect.poll(tools, { timeout: 60_000 }).toBe('tracker__get_one')
+  await button(page, 'Edit').click()
+  await fill(dialog, { 'OpenAPI document': `${tracker.url}/two` })
+  await button(dialog, 'Preview').click()
+  await button(dialog, 'Apply').click()
+  await expect.poll(tools, { timeout: 60_000 }).toBe('tracker__get_two')
+  await api('servers/tracker', 'DELETE')
 })

@@ -36,6 +36,9 @@ const switched: Codec = {
 const codecs = {
   url: text,
   headers: pairs('Headers', ': '),
+  api: { ...switched, toText: (value) => (value ? 'true' : '') },
+  'api.openapi': text,
+  'allow.tools': lines,
   'tls.cert': text,
   'tls.key': text,
   'tls.ca': text,
@@ -79,7 +82,9 @@ export function fieldsOf(entry: JsonObject): Fields {
 
 /** Whether a field has a meaning, given the others. The form shows only those that do. */
 export function applies(name: FieldName, fields: Fields, isCommand: boolean): boolean {
-  if (name === 'url' || name === 'headers' || name.startsWith('tls.')) return !isCommand
+  if (name === 'api.openapi') return !isCommand && fields.api !== ''
+  if (name === 'allow.tools') return !isCommand
+  if (name === 'url' || name === 'headers' || name === 'api' || name.startsWith('tls.')) return !isCommand
   const isOfUsers = fields.volume !== '' && fields['volume.per'] !== ''
   if (name === 'isolation') return !isCommand || !fields.volume
   if (name === 'placement.replicas') return !isCommand || !fields.volume || isOfUsers
@@ -108,6 +113,8 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureL
     entry = withValue(entry, name.split('.'), name === 'volume.home' ? value || undefined : value)
   }
   if (isObject(entry['tls']) && Object.keys(entry['tls']).length === 0) entry = withValue(entry, ['tls'], undefined)
+  // The stored operations are those of the earlier document.
+  if (typed['api.openapi'] !== shown['api.openapi']) entry = withValue(entry, ['api', 'digest'], undefined)
   if (hasUserVolumesKey(entry) && !hasUserVolumesKey(before)) {
     const { volume, ...keys } = userVolumeKeys(entry)
     return { ...entry, ...keys, ...(typed['volume.home'] === '' && { volume }) }

@@ -101,9 +101,29 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
   if (!isCommand)
     return (
       <>
+        {field('api', { label: 'Service', options: { '': 'An MCP server', true: 'A plain HTTP API' } })}
         {!('endpoints' in before) &&
-          field('url', { label: 'URL', isRequired: true, placeholder: 'https://mcp.example.org/mcp' })}
+          field('url', {
+            label: 'URL',
+            isRequired: true,
+            placeholder: fields.api ? 'https://git.example.org/api/v1' : 'https://mcp.example.org/mcp',
+          })}
         {field('headers', { label: 'Headers', isList: true, hint: 'One per line, as Name: value.' })}
+        {fields.api && (
+          <Columns>
+            {field('api.openapi', {
+              label: 'OpenAPI document',
+              placeholder: 'https://git.example.org/openapi.json',
+              hint: 'Each operation becomes a tool. Without it, the tools are get, post, put, patch and delete.',
+            })}
+            {field('allow.tools', {
+              label: 'Allowed tools',
+              isList: true,
+              placeholder: 'all',
+              hint: 'One name or pattern per line, such as issue*.',
+            })}
+          </Columns>
+        )}
         <Columns>{[replicas, isolation]}</Columns>
         <details>
           <summary>Certificates</summary>
