@@ -27,6 +27,9 @@ if [ -z "${PUBLISHED_ONLY:-}" ] && [ ! -d "$PUBLISHED_DIR/workflows/done" ]; the
   install sqlite mcp-server-sqlite==2025.4.25 'mcp<2'
   mkdir "$PUBLISHED_DIR/workflows/done"
 fi
+if [ -z "${PUBLISHED_ONLY:-}" ] && [ ! -x "$PUBLISHED_DIR/gitea/bin/gitea" ]; then
+  micromamba create -y -q -p "$PUBLISHED_DIR/gitea" -c conda-forge gitea=1.25.5
+fi
 [ -z "${PUBLISHED_ONLY:-}" ] || set -- servers.test "$@"
 # The test gives its stand-ins their names in the hosts file. Debian's Chromium stands in for Chrome, which browser servers expect.
 export PUBLISHED_HOSTS=$(mktemp)
