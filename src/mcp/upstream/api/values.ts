@@ -4,6 +4,7 @@ import { ExactNumber, stringifyExact } from '../../../std/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { percentDecoded } from './paths.ts'
 import { ArgumentError, quoted, type Arguments, type Pair } from './tool.ts'
+import { checkValue } from '../../../std/json-budget.ts'
 
 export function isMap(value: unknown): value is Arguments {
   return isObject(value) && !(value instanceof ExactNumber)
@@ -58,6 +59,7 @@ export function groupPairs(pairs: readonly Pair[]): Map<string, string[]> {
 /** Without a style, a list of scalars repeats its name, and anything nested gets brackets. Null is left out. */
 export function pairsOf(name: string, value: unknown, how?: ValueStyle): Pair[] {
   if (value === null) return []
+  if (isCollection(value)) refuseLarge(value)
   if (how?.style === 'json') return [[encode(name), encode(stringifyExact(value))]]
   if (!isCollection(value) || how?.style === 'deepObject') return bracketed(name, value)
   if (how?.explode === false) {
@@ -71,6 +73,7 @@ export function pairsOf(name: string, value: unknown, how?: ValueStyle): Pair[] 
 
 /** The pairs of a whole query or form. */
 export function fieldsOf(map: Arguments, styles: Readonly<Record<string, ValueStyle>> = {}): Pair[] {
+  refuseLarge(map)
   return Object.entries(map).flatMap(([name, value]) =>
     pairsOf(name, value, Object.hasOwn(styles, name) ? styles[name] : undefined),
   )
@@ -107,6 +110,11 @@ function bracketed(name: string, value: unknown): Pair[] {
 }
 
 const nameLengthMax = 256
+const valuesMax = 10_000
+
+function refuseLarge(collection: object): void {
+  if (checkValue(collection) > valuesMax) throw new ArgumentError(`a query or form is limited to ${valuesMax} values`)
+}
 
 function itemsOf(name: string, value: unknown, explode: boolean, escape: (text: string) => string): string[] {
   const text = (item: unknown): string => escape(scalarText(name, item))

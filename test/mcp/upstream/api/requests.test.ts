@@ -85,6 +85,12 @@ it.each([
   expect(api.requests).toHaveLength(1)
 })
 
+it('refuses a form whose repeated names would multiply its size', async () => {
+  expect((await open().call('post', { form: { a: Array.from({ length: 20_000 }, () => 1) } })).text).toContain(
+    '10000 values',
+  )
+})
+
 it('knows that a request without a connection was not sent', async () => {
   const stopped = await startApi()
   await stopped.stop()
