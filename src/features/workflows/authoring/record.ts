@@ -5,6 +5,7 @@
 import type { TurnReply } from '../../../model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
+import { unreachable } from '../../../std/assert.ts'
 import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonIdentity } from '../../../std/json-identity.ts'
@@ -123,16 +124,33 @@ function durationOf({ spec, run }: MaskedRun, task: Task, { timeoutMs }: Action)
 function resultOf(run: MaskedRun, key: string, task: Task, action: Action): GivenResult | null {
   const { status, result, error } = task
   if (action.kind === 'tool') return action.model === undefined ? callResult(run, task) : turnResult(run, task)
-  if (action.kind === 'sleep' || action.kind === 'value' || status === 'skipped') return null
-  const output = status === 'succeeded' && result !== undefined ? run.read(result) : undefined
-  if (action.kind === 'signal') return output === undefined ? null : { output }
-  if (action.kind === 'approval') {
-    if (!isObject(output)) return error?.code === 'rejected' ? { error: error.message } : null
-    const { by, comment, data } = output as Pick<GivenResult, 'by' | 'comment' | 'data'>
-    return { approved: true, by: by ?? undefined, comment: comment ?? undefined, data }
+  if (status === 'skipped') return null
+  const readOutput = (): unknown => (status === 'succeeded' && result !== undefined ? run.read(result) : undefined)
+  switch (action.kind) {
+    case 'signal': {
+      const output = readOutput()
+      return output === undefined ? null : { output }
+    }
+    case 'approval': {
+      const output = readOutput()
+      if (!isObject(output)) return error?.code === 'rejected' ? { error: error.message } : null
+      const { by, comment, data } = output as Pick<GivenResult, 'by' | 'comment' | 'data'>
+      return { approved: true, by: by ?? undefined, comment: comment ?? undefined, data }
+    }
+    case 'workflow':
+      if (error === undefined) return parseTaskKey(key).isCompensation ? {} : { output: readOutput() }
+      return {
+        error: { code: error.code, message: error.message.replace(/^child run \S+ ended as [\w-]+(?:: )?/, '') },
+      }
+    case 'sleep':
+    case 'value':
+    case 'block':
+    case 'pages':
+    case 'model':
+      return null
+    default:
+      return unreachable(action)
   }
-  if (error === undefined) return parseTaskKey(key).isCompensation ? {} : { output }
-  return { error: { code: error.code, message: error.message.replace(/^child run \S+ ended as [\w-]+(?:: )?/, '') } }
 }
 
 function failedResult(error: Failure | undefined): GivenResult {

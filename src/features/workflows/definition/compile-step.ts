@@ -3,13 +3,14 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { amount } from '../../../config/keys.ts'
+import { unreachable } from '../../../std/assert.ts'
 import { compileFiles } from '../files/core/compile.ts'
 import { limits } from '../limits.ts'
 import { lineageOf, pathIn, type PartName } from '../state/task-key.ts'
 import { noteNeed, variableLevels, type LevelNeeds, type Variable } from './level-needs.ts'
 import { DefinitionError, suggest, type Path, type Report } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'
-import { checkItemName, checkOptions } from './step-options.ts'
+import { checkItemName, checkOptions, kindKeysOf } from './step-options.ts'
 import type { Action, Common, InputAction, ModelAction, Once, PagesAction, Step, ToolAction } from './step.ts'
 import { compileTemplate, type Template } from './template.ts'
 import { compileKey } from './key.ts'
@@ -207,17 +208,29 @@ export function compileStep(
   }
 
   function action(): Action {
-    if (source.steps !== undefined) return blockAction(source.steps)
-    if (source.model !== undefined) return modelAction(source.model)
-    if (source.pages !== undefined) return pagesAction(source.pages)
-    const { approval, signal, value, sleepMs, workflow } = source
-    if (approval !== undefined) return inputAction('approval')
-    if (signal !== undefined) return inputAction('signal')
-    if (value !== undefined) return { kind: 'value', ...common(source, template(value, ['value'])) }
-    if (sleepMs !== undefined) return { kind: 'sleep', ...common(source, template(sleepMs, ['sleepMs'])) }
-    if (workflow === undefined) return toolAction(source, [])
-    const key = source.inputs === undefined ? 'arguments' : 'inputs'
-    return { kind: 'workflow', workflow, ...common(source, template(source[key] ?? {}, [key])) }
+    // A step with no kind, or with several, has been reported. It is compiled to find its other problems.
+    const kind = kindKeysOf(source).findLast((key) => source[key] !== undefined) ?? 'tool'
+    switch (kind) {
+      case 'tool':
+        return source.pages === undefined ? toolAction(source, []) : pagesAction(source.pages)
+      case 'approval':
+      case 'signal':
+        return inputAction(kind)
+      case 'sleepMs':
+        return { kind: 'sleep', ...common(source, template(source.sleepMs, [kind])) }
+      case 'value':
+        return { kind, ...common(source, template(source.value, [kind])) }
+      case 'workflow': {
+        const key = source.inputs === undefined ? 'arguments' : 'inputs'
+        return { kind, workflow: source.workflow ?? '', ...common(source, template(source[key] ?? {}, [key])) }
+      }
+      case 'model':
+        return modelAction(source.model ?? { prompt: '' })
+      case 'steps':
+        return blockAction(source.steps ?? {})
+      default:
+        return unreachable(kind)
+    }
   }
 
   const readsItem = ({ variables }: Template): boolean => ownVariables.some((variable) => variables.has(variable))

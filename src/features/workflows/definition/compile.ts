@@ -3,6 +3,7 @@ import { ValueError } from '../../../expressions/budget.ts'
 import type { SyntaxLevel } from '../../../expressions/functions/definition.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
+import { unreachable } from '../../../std/assert.ts'
 import { limits } from '../limits.ts'
 import { pathIn } from '../state/task-key.ts'
 import { compileStep, templateCompiler, type StepContext } from './compile-step.ts'
@@ -101,11 +102,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
   if (problems.length > 0) throw new DefinitionError(problems)
   const all = [...steps.values()]
   const tools = new Set(toolsCalledBy(all))
-  // The rollback of a model step undoes nothing, but lists its calls.
-  const isReversible = all.some(
-    ({ compensate, action }) =>
-      compensate !== null || action.kind === 'workflow' || (action.kind === 'model' && action.tools.length > 0),
-  )
+  const isReversible = all.some(needsRollback)
   return {
     definition,
     steps,
@@ -120,6 +117,27 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     checkInputs,
     webhook,
     needs,
+  }
+}
+
+function needsRollback({ action, compensate }: Step): boolean {
+  if (compensate !== null) return true
+  switch (action.kind) {
+    case 'workflow':
+      return true
+    case 'model':
+      // Its rollback undoes nothing, but lists its calls.
+      return action.tools.length > 0
+    case 'tool':
+    case 'pages':
+    case 'block':
+    case 'approval':
+    case 'signal':
+    case 'sleep':
+    case 'value':
+      return false
+    default:
+      return unreachable(action)
   }
 }
 

@@ -15,7 +15,7 @@ const commonOptions = [
   'compensate',
   'timeoutMs',
   'continueOnError',
-]
+] as const
 const optionsByKind = {
   tool: ['arguments', 'retry', 'resources', 'idempotent', 'onUnknown', 'until', 'files', 'failWhen', 'pages'],
   approval: [],
@@ -25,17 +25,24 @@ const optionsByKind = {
   workflow: ['inputs', 'arguments', 'retry'],
   model: ['retry', 'onUnknown'],
   steps: ['outputs'],
-}
+} as const
+
+type Option = (typeof commonOptions)[number] | (typeof optionsByKind)[keyof typeof optionsByKind][number]
+/** Every key of the schema that is no option names a kind of step. So a new key does not compile until it is listed. */
+export type KindKey = Exclude<keyof StepDefinition, Option>
+
+const kindKeys = Object.keys(optionsByKind) as KindKey[]
+
+/** A valid step has exactly one. */
+export const kindKeysOf = (source: StepDefinition): KindKey[] => kindKeys.filter((key) => key in source)
 
 export function checkOptions(source: StepDefinition, isFinally: boolean, report: Report): void {
-  const [first, second] = Object.entries(optionsByKind).filter(([kind]) => kind in source)
-  if (first === undefined || second !== undefined)
-    return report(
-      [],
-      'a step needs exactly one of "tool", "approval", "signal", "sleepMs", "value", "workflow", "model" and "steps"',
-    )
-  const [kind, options] = first
-  const allowed = [kind, ...options, ...commonOptions]
+  const [kind, second] = kindKeysOf(source)
+  if (kind === undefined || second !== undefined) {
+    const names = kindKeys.map((key) => `"${key}"`)
+    return report([], `a step needs exactly one of ${names.slice(0, -1).join(', ')} and ${names.at(-1)}`)
+  }
+  const allowed: string[] = [kind, ...optionsByKind[kind], ...commonOptions]
   for (const key of Object.keys(source)) if (!allowed.includes(key)) report([key], `cannot be combined with "${kind}"`)
   if ('inputs' in source && 'arguments' in source) report(['arguments'], 'cannot be combined with "inputs"')
   for (const key of ['concurrencyMax', 'as'])

@@ -106,3 +106,23 @@ export function canUndo({ action, compensate, parts, isFinally }: Step): boolean
       return unreachable(action)
   }
 }
+
+/** The tools that the action may call. Those of a block's steps, or of a child run, are not its own. */
+export function toolsOf(action: Action): readonly string[] {
+  switch (action.kind) {
+    case 'tool':
+    case 'pages':
+      return action.tool === '' ? [] : [action.tool]
+    case 'model':
+      return action.tools
+    case 'workflow':
+    case 'block':
+    case 'approval':
+    case 'signal':
+    case 'sleep':
+    case 'value':
+      return []
+    default:
+      return unreachable(action)
+  }
+}

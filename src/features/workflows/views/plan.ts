@@ -1,5 +1,6 @@
 /** The plan of a workflow: stages, critical path and estimated duration. */
-import type { Step } from '../definition/step.ts'
+import { unreachable } from '../../../std/assert.ts'
+import type { Action, Step } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { criticalPath, stagesOf } from '../definition/graph.ts'
 import { sourceOf } from '../definition/uses.ts'
@@ -16,14 +17,31 @@ export type Observations = {
 export function outlineOf({ edges, blocks }: CompiledWorkflow, { name, action, isFinally }: Step): StepOutline {
   const within = enclosingOf(name)
   const siblings = within === '' ? edges[isFinally ? 'finally' : 'steps'] : blocks.get(within)
-  const isTurn = action.kind === 'tool' && action.model !== undefined
   return {
-    kind: isTurn ? 'model' : action.kind === 'pages' ? 'tool' : action.kind,
-    tool: ('tool' in action && action.tool) || undefined,
-    workflow: action.kind === 'workflow' ? action.workflow : undefined,
+    ...targetOf(action),
     dependsOn: siblings?.get(localNameOf(name))?.map((other) => pathIn(within, other)) ?? [],
     within: within || undefined,
     finally: isFinally,
+  }
+}
+
+function targetOf(action: Action): Pick<StepOutline, 'kind' | 'tool' | 'workflow'> {
+  switch (action.kind) {
+    case 'tool':
+      return action.model === undefined ? { kind: 'tool', tool: action.tool || undefined } : { kind: 'model' }
+    case 'pages':
+      return { kind: 'tool', tool: action.tool }
+    case 'workflow':
+      return { kind: 'workflow', workflow: action.workflow }
+    case 'model':
+    case 'block':
+    case 'approval':
+    case 'signal':
+    case 'sleep':
+    case 'value':
+      return { kind: action.kind }
+    default:
+      return unreachable(action)
   }
 }
 
@@ -45,12 +63,31 @@ export function planOf(workflow: CompiledWorkflow, observed: Observations): Omit
 }
 
 function estimate(workflow: CompiledWorkflow, step: Step, observed: Observations): number | null {
-  const { latencyOf, lastRun } = observed
   const { name, action, forEach } = step
-  const sleepMs = sourceOf(workflow.definition, name)?.sleepMs
-  if (typeof sleepMs === 'number' && forEach === null) return sleepMs
-  if (action.kind === 'approval' || action.kind === 'signal') return null
-  if (action.kind === 'value') return 0
+  switch (action.kind) {
+    case 'approval':
+    case 'signal':
+      return null
+    case 'value':
+      return 0
+    case 'sleep': {
+      const sleepMs = sourceOf(workflow.definition, name)?.sleepMs
+      return typeof sleepMs === 'number' && forEach === null ? sleepMs : observedMs(workflow, step, observed)
+    }
+    case 'tool':
+    case 'pages':
+    case 'model':
+    case 'workflow':
+    case 'block':
+      return observedMs(workflow, step, observed)
+    default:
+      return unreachable(action)
+  }
+}
+
+function observedMs(workflow: CompiledWorkflow, step: Step, observed: Observations): number | null {
+  const { latencyOf, lastRun } = observed
+  const { name, action } = step
   // The step's own history is the better guide: a tool's latency depends on its arguments.
   const { startedAt, finishedAt, callMs, attempts } = lastRun.get(name) ?? {}
   if (attempts === 1 && callMs !== undefined) return callMs
