@@ -70,9 +70,9 @@ const callMarkup =
   /[<[][\w:|｜]{0,16}(?:(?:tool|function)[_▁]?(?:call|use|request)|python_tag)[\w▁|｜]{0,20}[>\]](?![`'",.]| [a-z]+[ .,])|<function=|<invoke name=|```tool_(?:code|call)|\bto=functions\./i
 /** These forms are calls only if they name an offered tool: Python, XML and ReAct. */
 const namedCall =
-  /^[ \t]*(?:\[?([\w.-]+)\((?:\)|\{|\w+ ?=)|<([\w.-]+__[\w.-]+)[ >]|Action: ([\w.-]+)\s+Action Input:)/gm
+  /^[ \t]*(?:\[?([\w.-]+)(?:\((?:[){"']|\w+ ?=)| ?\{")|<([\w.-]+__[\w.-]+)[ >]|Action: ([\w.-]+)\s+Action Input:)/gm
 const nameMember = /["'](?:name|tool|tool_name|function|action)["']\s*:\s*["']([\w.-]+)["']/g
-export const argumentsMember = /["'](?:arguments|parameters|args|input|action_input)["']\s*:/
+export const argumentsMember = /["'](?:arguments|parameters|params|args|input|action_input)["']\s*:/
 
 function hasCall(text: string, tools: readonly string[]): boolean {
   if (tools.length === 0) return false

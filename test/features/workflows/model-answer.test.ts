@@ -47,6 +47,9 @@ it.each([
   '<|python_tag|>send()',
   'Sending:\n```json\n{"name":"s__send","parameters":{}}\n```',
   '[s__send(to="a")]',
+  'Calling:\ns__send("a")',
+  's__send{"to":"a"}',
+  '{"tool":"s__send","params":{}}',
 ])('sends %j back', (text) => {
   expect(failuresOf([text, 'Yes'], 'Yes')).toEqual([])
 })
@@ -66,6 +69,7 @@ it.each([
   'At first I thought {"n":1}, but it is two.',
   '{"n":1}\nWait, that is wrong.',
   'I cannot tell; see [1]',
+  '<analysis>\n{"n":1}\n</analysis>',
   '{"name":"s__send","arguments":{}}',
 ])('takes no JSON from %j', (text) => {
   expect(failuresOf([text, '{"n":2}'], { n: 2 }, { schema })).toEqual([])
@@ -78,4 +82,35 @@ it('accepts JSON with a remark once the model has repeated it', () => {
 it('accepts the description of a call if the schema asks for one', () => {
   const call = { name: 's__send', arguments: {} }
   expect(failuresOf([JSON.stringify(call)], call, { schema: { properties: { arguments: {} } } })).toEqual([])
+})
+
+it.each([
+  '```json\n{"n":2}\n```\nThe ticket names two items.',
+  '```json\n{"n":2}\n```\nSee [1].',
+  'Here you go {"n":2}',
+  '{"n":2}<|im_end|>',
+])('needs neither a further turn nor a further result for %j', (text) => {
+  expect(failuresOf([text], { n: 2 }, { schema, turnsMax: 1 })).toEqual([])
+})
+
+it('lets the model take back the value of its last turn, once', () => {
+  const texts = ['{"n":1}\nWait, it is 2.', '{"n":2}']
+  expect(failuresOf(texts, { n: 2 }, { schema, turnsMax: 1 })).toEqual([])
+  expect(failuresOf(['{"n":0}\nOr 1.', ...texts], { n: 2 }, { schema, turnsMax: 1 }).join()).toContain(
+    'no valid answer',
+  )
+})
+
+it.each(['At first I thought {"n":1}, but it is two.', '```json\n{"n":1}\n```\nCorrection: {"n":2}'])(
+  'takes no JSON from %j, however often it comes',
+  (text) => {
+    expect(failuresOf([text, text, '{"n":2}'], { n: 2 }, { schema })).toEqual([])
+  },
+)
+
+it("does not confirm one item's value with the result for the next", () => {
+  const steps = { a: { forEach: [1, 2], concurrencyMax: 1, model: { prompt: 'Hi', schema } } }
+  const workflow = compileWorkflow({ name: 'w', steps, outputs: 'steps.a.output' })
+  const results = { a: [{ text: '{"n":1}\nI counted.' }, { text: '{"n":2}' }] }
+  expect(runTest(workflow, { results, expect: { outputs: [{ n: 1 }, { n: 2 }] } }).failures).toEqual([])
 })

@@ -7,37 +7,53 @@ import { ValueReader } from './value-reader.ts'
 
 export type Answer = { readonly value: unknown } | { readonly problem: string }
 
+/** The problem of a valid value that the text around it may take back. */
+export const unconfirmed = 'there is text around the JSON; give only the final JSON'
+
 /** `previous` is the text of the turn before. */
 export function answerIn(text: string, previous: string, { checkAnswer, schema = {}, tools }: ModelAction): Answer {
-  const found = checkAnswer === null ? undefined : jsonIn(text)
+  const candidate = checkAnswer === null ? undefined : jsonIn(text)
+  // Where the schema allows text, a sentence that mentions JSON is itself the answer.
+  const found = candidate?.standing === 'mentioned' && !needsJson(schema) ? undefined : candidate
   // A schema may ask for the description of a call.
   const mayDescribeCall = found !== undefined && argumentsMember.test(JSON.stringify(schema))
   const unfinished = whyUnfinished(mayDescribeCall ? text.replace(found.json, '{}') : text, tools)
   if (unfinished !== null) return { problem: unfinished }
   if (checkAnswer === null) return { value: text }
-  // Without `type`, these keywords let any text pass.
-  if (found === undefined && !('type' in schema) && ['properties', 'required', 'items'].some((key) => key in schema))
-    return { problem: notJson }
+  // Without `type`, such a schema lets any text pass.
+  if (found === undefined && !('type' in schema) && needsJson(schema)) return { problem: notJson }
   try {
     if (found === undefined) return { value: checkAnswer(text.trim()) }
     const value = checkAnswer(new ValueReader().parse(found.json))
-    // A remark may take the value back, so the model has to confirm it.
-    const isFinal = !found.hasRemark || jsonIn(previous)?.json === found.json
-    return isFinal ? { value } : { problem: 'text follows the JSON; give only the final JSON' }
+    const isFinal =
+      found.standing === 'final' || (found.standing === 'remarked' && jsonIn(previous)?.json === found.json)
+    return isFinal ? { value } : { problem: unconfirmed }
   } catch (error) {
     if (!(error instanceof ValueError)) throw error
     return { problem: found === undefined ? `${notJson}, and as text: ${error.message}` : error.message }
   }
 }
 
+function needsJson(schema: Readonly<Record<string, unknown>>): boolean {
+  if ('type' in schema) return ![schema['type']].flat().includes('string')
+  return ['properties', 'required', 'items'].some((key) => key in schema)
+}
+
 const notJson = 'the answer is not JSON alone'
 const introductionEnd = /(?:^|[\n:：.!]|\bis|\bare|<\w+>)[ \t*`]*$/
 const sentenceStart = /^[*`]*(?:\.?[ \t\r]*(?:\n|$)|\.? +\p{Lu}|<\/)/u
-const closing = /^[\s.*`]*(?:<\/\w+>|(?:(?:I hope|Hope|Let me know)\b[^.!\n]*[.!]?\s*){1,2})?$/
+const closing =
+  /^[\s.*`]*(?:<\/(?:answer|json|output|result|response)>|(?:(?:I hope|Hope|Let me know)\b[^.!\n]*[.!]?\s*){1,2})?$/
 
-/** Finds JSON that stands alone, in one code fence, or between sentences. JSON within a sentence is only a mention. */
-function jsonIn(text: string): { readonly json: string; readonly hasRemark: boolean } | undefined {
-  if (isJson(text.trim())) return { json: text.trim(), hasRemark: false }
+/**
+ * - `final`: it stands alone, or follows an introduction.
+ * - `remarked`: other text may take it back, so it counts once the model has repeated it.
+ * - `mentioned`: its sentence goes on, or another value follows. It never counts.
+ */
+type Standing = 'final' | 'remarked' | 'mentioned'
+
+function jsonIn(text: string): { readonly json: string; readonly standing: Standing } | undefined {
+  if (isJson(text.trim())) return { json: text.trim(), standing: 'final' }
   const fenced = { start: text.indexOf('```'), end: text.lastIndexOf('```') + 3 }
   const bracketed = { start: text.search(/[[{]/), end: Math.max(text.lastIndexOf('}'), text.lastIndexOf(']')) + 1 }
   for (const range of [fenced, bracketed]) {
@@ -46,11 +62,15 @@ function jsonIn(text: string): { readonly json: string; readonly hasRemark: bool
       .slice(range.start, range.end)
       .replaceAll(/^```(?:json[c5]?|[a-z]+\n)?|```$/gi, '')
       .trim()
+    if (!isJson(json)) continue
     const before = text.slice(0, range.start)
     const after = text.slice(range.end).trimEnd()
     const isApart = range === fenced || (introductionEnd.test(before.slice(-100)) && sentenceStart.test(after))
-    if (isApart && isJson(json) && !/[[{]/.test(after))
-      return { json, hasRemark: after.length > 200 || !closing.test(after) }
+    if (isApart && after.length <= 200 && closing.test(after) && !/[[{]/.test(after)) return { json, standing: 'final' }
+    // A list at the end of a sentence may be a citation.
+    const endsText = json.startsWith('{') && !/\s/.test(after)
+    const hasOtherValue = after.includes(json.startsWith('[') ? '[' : '{')
+    return { json, standing: (isApart || endsText) && !hasOtherValue ? 'remarked' : 'mentioned' }
   }
   return undefined
 }

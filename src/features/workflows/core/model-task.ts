@@ -9,7 +9,7 @@ import type { ModelAction } from '../definition/step.ts'
 import type { Task } from '../state/records.ts'
 import { partKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
-import { answerIn } from './model-answer.ts'
+import { answerIn, unconfirmed } from './model-answer.ts'
 import { endWith, runPart, type Parts } from './parts.ts'
 import { ValueReader } from './value-reader.ts'
 
@@ -18,7 +18,8 @@ export type TurnInput = { readonly isLast: boolean; readonly correction?: string
 
 export function* converse(draft: Draft, ref: TaskRef<ModelAction>): Parts {
   // Each retry of the run grants the turns anew.
-  const turnsMax = ref.action.turnsMax * (draft.get(ref.key).attempts ?? 1)
+  const granted = ref.action.turnsMax * (draft.get(ref.key).attempts ?? 1)
+  let turnsMax = granted
   let correction: string | undefined
   let previous = ''
   for (let turns = 0, calls = 0; turns < turnsMax; turns++) {
@@ -31,6 +32,8 @@ export function* converse(draft: Draft, ref: TaskRef<ModelAction>): Parts {
       return draft.finish(ref, 'succeeded', { result: draft.ports.store(answer.value) })
     correction = answer?.problem
     previous = reply.text
+    // The answer was probably right, so one request to confirm it does not count.
+    if (correction === unconfirmed) turnsMax = granted + 1
 
     for (const chosen of reply.calls) {
       if ('refusal' in chosen) continue

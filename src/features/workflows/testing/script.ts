@@ -24,6 +24,12 @@ export class Script {
     return this.#nameFor(address) !== undefined
   }
 
+  /** Whether a list under exactly this address has a result left. */
+  listsMoreFor(address: string): boolean {
+    const given = this.#results.get(address)
+    return Array.isArray(given) && (this.#taken.get(address) ?? 0) < given.length
+  }
+
   /** Records a call, and returns its result if the test has one left. */
   take(address: string, input: unknown): GivenResult | undefined {
     if (++this.#callCount > callsMax)

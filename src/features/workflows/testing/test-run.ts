@@ -9,6 +9,8 @@ import { ModuleStore } from '../../../state/machine/module-store.ts'
 import type { InputOf } from '../../../state/machine/module.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
 import { RunEngine } from '../core/engine.ts'
+import { unconfirmed } from '../core/model-answer.ts'
+import type { TurnInput } from '../core/model-task.ts'
 import type { AttemptOutcome, Effect, EnginePorts, StepCall } from '../core/ports.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { signalTarget } from '../definition/signal-target.ts'
@@ -44,6 +46,7 @@ export class TestRun {
   readonly #asked = new Set<string>()
   /** The latest poll of each task, whose files a further attempt collects. */
   readonly #polls = new Map<string, AttemptOutcome>()
+  readonly #lastReplies = new Map<string, GivenResult>()
   /** The task of each child run, and for an unfinished child, the function that ends it. */
   readonly #children = new Map<string, { readonly task: string; readonly end?: (given: GivenResult) => void }>()
   #childCount = 0
@@ -165,10 +168,22 @@ export class TestRun {
     const collected = call.files?.isCollecting && this.#polls.get(task)
     if (collected) return report(collected)
     const input = this.#inputOf(call.model === undefined ? task : enclosingOf(task))
-    const given = this.#resultFor(task, input)
+    const given = call.model === undefined ? this.#resultFor(task, input) : this.#replyFor(task, input)
     const outcome = attemptOutcome(given, call, { filePrefix: filePrefix(this.#spec.id, task), input }, this.values)
     if (call.isPolled) this.#polls.set(task, outcome)
     this.#after('ms' in outcome ? outcome.ms : 0, () => report(outcome))
+  }
+
+  /** A model that is asked to confirm its value repeats its reply, unless the test gives another. */
+  #replyFor(turn: string, input: unknown): GivenResult {
+    const step = enclosingOf(turn)
+    const { correction } = this.#inputOf(turn) as TurnInput
+    const last = this.#lastReplies.get(step)
+    if (last !== undefined && correction === unconfirmed && !this.script.listsMoreFor(step))
+      return { ...last, afterMs: 0 }
+    const given = this.#resultFor(turn, input)
+    this.#lastReplies.set(step, given)
+    return given
   }
 
   #runChild(task: string, child: string): void {
