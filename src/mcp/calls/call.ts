@@ -131,8 +131,8 @@ export type Caller = {
  */
 export type Outcome =
   | ResultOutcome
-  /** The server's JSON-RPC error object, unchanged. */
-  | { readonly kind: 'error'; readonly error: JsonText }
+  /** The server's JSON-RPC error object, unchanged. Only the node that made the request knows of a wait. */
+  | { readonly kind: 'error'; readonly error: JsonText; readonly retryAfterMs?: number }
   /** Provably never reached a server. */
   | { readonly kind: 'not-sent'; readonly error: OperatingError }
   /** Refused before any work was done. */

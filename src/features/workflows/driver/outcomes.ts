@@ -36,6 +36,7 @@ export const lost = (message: string): AttemptOutcome => ({ kind: 'lost', error:
 
 /** What the server or the model has said about trying again. The node's own limits are not meant. */
 export function timingOf(outcome: Outcome): Timing | null {
+  if (outcome.kind === 'error' && outcome.retryAfterMs !== undefined) return { requestedWaitMs: outcome.retryAfterMs }
   if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected' && outcome.kind !== 'unknown') return null
   const { code, retryAfterMs = 0 } = outcome.error
   if (code === 'generation-failed') return retryAfterMs > 0 ? { requestedWaitMs: retryAfterMs } : null
@@ -48,8 +49,8 @@ export function timingOf(outcome: Outcome): Timing | null {
 }
 
 export function callEndOf(outcome: Outcome): CallEnd {
-  if (outcome.kind === 'result' || outcome.kind === 'error') return 'answered'
-  return timingOf(outcome)?.requestedWaitMs === undefined ? 'unanswered' : 'put-off'
+  if (timingOf(outcome)?.requestedWaitMs !== undefined) return 'put-off'
+  return outcome.kind === 'result' || outcome.kind === 'error' ? 'answered' : 'unanswered'
 }
 
 /** A large result goes to this node's disk, from where the owner fetches it. */

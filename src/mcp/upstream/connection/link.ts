@@ -64,8 +64,11 @@ export type RequestTransport = Pick<Link, 'abandon' | 'setHeld' | 'release' | 'c
 export type OutgoingCall = Pick<Call, 'modernHeaders' | 'context' | 'forwardedHeaders'>
 
 export type LinkEvents = {
-  /** `requestId` is the request whose stream carried the message, or null if the link cannot tell. */
-  message(message: RawMessage, requestId: number | null): void
+  /**
+   * `requestId` is the request whose stream carried the message, or null if the link cannot tell. `retryAfterMs` is the
+   * wait that came with an error.
+   */
+  message(message: RawMessage, requestId: number | null, retryAfterMs?: number): void
   /** The request will get no response. */
   failed(requestId: number, failure: LinkFailure): void
   /** Messages that belong to no request may have been missed. */

@@ -141,7 +141,7 @@ export class McpConnection {
     this.#malformedBudget = new LogBudget(clock, limits.logLinesPerSecond)
     this.tasks = new TaskOwners(limits.taskOwnersMax)
     this.#link = options.openLink({
-      message: (text, requestId) => this.#onText(text, requestId),
+      message: (text, requestId, retryAfterMs) => this.#onText(text, requestId, retryAfterMs),
       failed: (requestId, failure) => {
         this.refusal = refusalBy(failure.kind === 'session-lost' ? [] : [failure.status])
         const response = errorStatusIn(failure)
@@ -362,9 +362,9 @@ export class McpConnection {
     return detachJson(answer.result)
   }
 
-  #onText(text: RawMessage, requestId: number | null): void {
+  #onText(text: RawMessage, requestId: number | null, retryAfterMs?: number): void {
     for (const message of readServerMessages(text, requestId !== null))
-      this.#onMessage(this.#masked(message, requestId), text, requestId)
+      this.#onMessage(this.#masked(message, requestId), text, requestId, retryAfterMs)
   }
 
   #masked(message: ServerMessage, streamId: number | null): ServerMessage {
@@ -381,7 +381,7 @@ export class McpConnection {
     return forwarded?.length ? secrets?.with(forwarded) : secrets
   }
 
-  #onMessage(message: ServerMessage, text: RawMessage, requestId: number | null): void {
+  #onMessage(message: ServerMessage, text: RawMessage, requestId: number | null, retryAfterMs?: number): void {
     const on = requestId === null ? null : this.#requests.inFlight(requestId)
     switch (message.kind) {
       case 'result':
@@ -390,7 +390,11 @@ export class McpConnection {
         return
       case 'error':
         this.#responses += 1
-        this.#requests.answer(message.id, { kind: 'error', error: message.error })
+        this.#requests.answer(message.id, {
+          kind: 'error',
+          error: message.error,
+          ...(retryAfterMs !== undefined && { retryAfterMs }),
+        })
         return
       case 'bad-answer':
         this.#requests.badAnswer(message.id, message.excess)

@@ -98,7 +98,7 @@ class EraLink implements Link {
     this.#options = options
     this.#events = { ...events, ended: (end) => this.#end(end, events) }
     const common: Omit<LinkEvents, 'ended'> = {
-      message: (text, id) => this.#onMessage(text, id),
+      message: (text, id, retryAfterMs) => this.#onMessage(text, id, retryAfterMs),
       failed: (id, failure) => this.#onFailed(id, failure),
       putOff: events.putOff,
       missed: () => events.missed(),
@@ -275,14 +275,14 @@ class EraLink implements Link {
     }
   }
 
-  #onMessage(received: RawMessage, streamId: number | null): void {
+  #onMessage(received: RawMessage, streamId: number | null, retryAfterMs?: number): void {
     if (this.#internal.receive(received, streamId)) return
     if (typeof received !== 'string' && this.#isEstablished) return this.#events.message(received, streamId)
     const text = wholeText(received)
     if (streamId !== null && this.#modernIds.has(streamId) && text.length < 1024 && refusalPattern.test(text))
       this.#doubtModern()
     const mayRefuseEra = !this.#isEstablished || (text.length < 1024 && text.includes('-32022'))
-    if (!mayRefuseEra) return this.#events.message(text, streamId)
+    if (!mayRefuseEra) return this.#events.message(text, streamId, retryAfterMs)
     const report = (): void => this.#events.message(text, streamId)
     const [message] = readServerMessages(text, streamId !== null)
     if (message?.kind === 'result' && message.id === this.#initializeId) this.#initializeResult = message.result

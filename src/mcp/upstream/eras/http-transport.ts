@@ -90,7 +90,7 @@ export class ModernHttpTransport implements RequestTransport {
     const unknown = (clause: string): void => this.#events.failed(id, unknownOutcome(name, clause))
     if (end.kind === 'done') return this.#events.failed(id, withoutResult(name, end))
     if (end.kind === 'refused') {
-      if (isErrorFor(id, end, isCall)) return this.#events.message(end.body, id)
+      if (isErrorFor(id, end, isCall)) return this.#events.message(end.body, id, end.retryAfterMs)
       if (end.status >= 400 && end.status < 500) return this.#events.failed(id, this.#server.refusal(end, id))
       return this.#events.failed(id, failedWithStatus(name, end))
     }

@@ -293,7 +293,7 @@ export class HttpLink implements Link {
     const ping = needsCheck ? await this.#checkSession() : null
     if (ping !== null && wasRejectedUnread(id, end, ping))
       this.#events.failed(id, { kind: 'session-lost', status: end.status })
-    else if (isResponse) this.#events.message(end.body, id)
+    else if (isResponse) this.#events.message(end.body, id, end.retryAfterMs)
     else this.#events.failed(id, this.#refusal(id, end))
   }
 

@@ -20,11 +20,10 @@ export function confirmsLostSession(ping: HttpRefusal): boolean {
 
 /**
  * Whether the body is a JSON-RPC error that ends this request. The error of a call could come from a tool that has run,
- * so only a 429 that names a wait counts as an invitation to repeat it.
+ * so it ends the call even if the server asks to wait.
  */
 export function isErrorFor(id: number, refusal: HttpRefusal, isCall: boolean): boolean {
-  const isPutOff = isCall ? refusal.status === 429 && refusal.retryAfterMs !== undefined : asksToWait(refusal)
-  if (isPutOff) return false
+  if (!isCall && asksToWait(refusal)) return false
   // The caller needs the missing scopes, which only the challenge names.
   return errorIn(refusal)?.id === id && !refusal.challenge?.includes('insufficient_scope')
 }

@@ -87,7 +87,7 @@ export class InferredLink implements Link {
 
   #watched(): LinkEvents {
     return {
-      message: (text, requestId) => this.#events.message(text, requestId),
+      message: (text, requestId, retryAfterMs) => this.#events.message(text, requestId, retryAfterMs),
       failed: (id, failure) => {
         const response = errorStatusIn(failure)
         if (response !== null && asksToWait(response)) this.#events.failed(id, failure)

@@ -1,4 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest'
+import { timingOf } from '../../../../src/features/workflows/driver/outcomes.ts'
 import { modernCodes } from '../../../../src/mcp/protocol/modern.ts'
 import { modernRevision } from '../../../../src/mcp/protocol/revisions.ts'
 import { answerResult, listen, readMessage, sendEvent } from '../raw-http-server.ts'
@@ -59,10 +60,10 @@ it.each(['session', 'modern', 'sse'])('puts the wait of a %s server into the out
   const headers = { 'retry-after': '17' }
   const answers = [
     (response) => response.writeHead(429, headers).end(),
-    (response, id) => answerError(response, 429, id, { headers }),
+    (response) => answerError(response, 429, null, { headers }),
     (response) => response.writeHead(503, headers).end(),
   ]
-  const test = await start(kind, ({ id, method }, response) => method === 'tools/call' && answers.shift()(response, id))
+  const test = await start(kind, ({ method }, response) => method === 'tools/call' && answers.shift()(response))
   for (const outcome of ['rejected', 'rejected', 'unknown'])
     expect(await test.call('http', 't')).toMatchObject({ kind: outcome, error: { retryAfterMs: 17_000 } })
 })
@@ -83,3 +84,16 @@ it.each([400, 404])('names status %i if a new session does not help', async (sta
     error: { message: expect.stringContaining(`HTTP status ${status}`), details: { httpStatus: status } },
   })
 })
+
+it.each(['session', 'modern'])(
+  "takes a %s server's error with the call's id for its answer, and keeps the wait",
+  async (kind) => {
+    const headers = { 'retry-after': '17' }
+    const test = await start(
+      kind,
+      ({ id, method }, response) => method === 'tools/call' && answerError(response, 429, id, { headers }),
+    )
+    const outcome = await test.call('http', 't')
+    expect([outcome.kind, timingOf(outcome)]).toEqual(['error', { requestedWaitMs: 17_000 }])
+  },
+)
