@@ -79,6 +79,7 @@ export function startWorkflowEngine(
     admission: servers.admission,
     upstreams: servers.upstreams,
     isRemote: (server) => servers.policyOf(server)?.transport === 'http',
+    statePolicyOf: (server) => servers.policyOf(server as ServerName),
     isWorkflowServer: (server) => exposed.isServer(server),
     calls,
     nextCallId,

@@ -1,4 +1,4 @@
-/** `quorate run retry`. On a terminal, it asks before it repeats a write. */
+/** `quorate run retry`. On a terminal, it asks before it repeats a write or continues on a blank process. */
 import { runRetry } from '../../features/workflows/operations.ts'
 import type { NodeOptions } from '../command.ts'
 import type { Invocation } from '../node-command.ts'
@@ -17,7 +17,7 @@ export async function retry(
   const asks = !dryRun && !yes && !json && canAsk(terminal)
   const { warnings: shown = [] } = asks ? await client.call(runRetry, { ...input, dryRun: true }) : {}
   for (const warning of shown) warn(terminal, warning)
-  if (shown.length > 0) await requireConsent(terminal, options, 'Repeat these calls?')
+  if (shown.length > 0) await requireConsent(terminal, options, 'Retry anyway?')
 
   const retried = await client.call(runRetry, { ...input, dryRun })
   for (const warning of retried.warnings ?? []) if (!shown.includes(warning)) warn(terminal, warning)

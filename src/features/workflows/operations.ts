@@ -291,7 +291,10 @@ export const runRetry = defineOperation({
   output: run.extend({
     rerun: z.array(z.string()).describe('The steps or compensations that run again.'),
     repeats: z.array(repeat).optional().describe('The writes that were not undone, and can be made a second time.'),
-    warnings: z.array(z.string()).optional().describe('The entries of `repeats`, as sentences.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('The entries of `repeats` as sentences, and then any other warnings.'),
   }),
 })
 

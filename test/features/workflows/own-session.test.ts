@@ -3,7 +3,7 @@ import { principalOf } from '../../../src/features/security/access/core/policy.t
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 /** Each process remembers the page that it has opened. */
-async function startBrowser(roles) {
+async function startBrowser(roles, server = { isolation: 'session' }) {
   const used = []
   function behavior(process) {
     let page = 'blank'
@@ -14,7 +14,7 @@ async function startBrowser(roles) {
     }
     return { tools: { load, open: ({ url }) => (used.push(process), (page = url)), read: () => page } }
   }
-  const cluster = await startWorkflows({ roles, behavior, server: { isolation: 'session' } })
+  const cluster = await startWorkflows({ roles, behavior, server })
   // A process ends with its credential, so the caller needs that of a real key.
   cluster.as = () => ({ principal: principalOf(cluster.parts().access.policies.current.keys[0]) })
   return { used, cluster }
@@ -80,4 +80,51 @@ it.each([
   await cluster.advance(2000)
   used[0].exit(1)
   expect((await cluster.reach(id)).status).toBe(status)
+})
+
+const loadEach = { tool: 'load', forEach: [1, 2], idempotent: true }
+const notifying = { isolation: 'principal', lostState: 'notify' }
+const retrying = { ...steps, read: { ...steps.read, retry } }
+
+it.each([
+  ['succeeded', 'independent items', { isolation: 'principal' }, { loadEach }],
+  [
+    'failed',
+    'items before a reader',
+    { isolation: 'principal' },
+    { loadEach, z: { tool: 'read', dependsOn: 'loadEach' } },
+  ],
+  ['failed', 'a server that keeps state', { isolation: 'principal' }, retrying],
+  ['succeeded', 'lostState: notify', notifying, retrying],
+  ['succeeded', 'lostState: notify in a child', notifying, { a: { workflow: 'child', retry } }],
+])('ends as %s after a crash without ownSession: %s', async (status, _, server, given) => {
+  const { cluster, used } = await startBrowser(null, server)
+  await cluster.apply({ name: 'child', steps })
+  const id = await cluster.start({ steps: given })
+  await cluster.advance(2000)
+  used[0].exit(1)
+  const run = await cluster.reach(id)
+  expect([run.status, /set retry.when/.test(run.error?.message)]).toEqual([status, status === 'failed'])
+})
+
+const failingRead = { ...browsing, steps: { ...steps, read: { ...steps.read, failWhen: 'text != "blank"' } } }
+const blankWarning = (task) => [expect.stringContaining(`new process of server s, without the state that ${task} left`)]
+
+it.each([
+  [blankWarning('open'), failingRead],
+  [[], { ...failingRead, ownSession: false }],
+  [[], { ...browsing, steps: { ...steps, z: { value: '${{ fail("no") }}', dependsOn: 'read' } } }],
+  [[], { ...browsing, steps: { ...failingRead.steps, open: { ...steps.open, compensate: { tool: 'read' } } } }],
+])('warns only of a retry that would continue on a blank process (%#)', async (warnings, definition) => {
+  const { cluster } = await startBrowser(null)
+  const { id } = await cluster.run(definition)
+  expect((await cluster.call('run.retry', { id, dryRun: true })).warnings).toEqual(warnings)
+})
+
+it('does not resume a failed child run, whose process has ended with it', async () => {
+  const { cluster } = await startBrowser(null)
+  await cluster.apply({ ...failingRead, name: 'child' })
+  const { id, error } = await cluster.run({ steps: { a: { workflow: 'child', retry: { delayMs: 5000 } } } })
+  expect(error?.message).toContain("lost this session's state")
+  expect((await cluster.call('run.retry', { id, dryRun: true })).warnings).toEqual(blankWarning('a/open'))
 })

@@ -225,3 +225,13 @@ describe('a rollback to an earlier version', () => {
     ])
   })
 })
+
+it.each([
+  [{}, [{ step: 'a', effect: 'possible' }]],
+  [{ fail: true }, []],
+])('lists a call that only an outdated failWhen has failed (%j)', async (args, repeats) => {
+  const { cluster, retry } = await start()
+  const judgedBy = (failWhen) => ({ steps: { a: { tool: 'write', arguments: args, failWhen } } })
+  const { id } = await cluster.run(judgedBy('true'))
+  expect((await retry(id, { latest: judgedBy('false') })).repeats).toMatchObject(repeats)
+})

@@ -10,15 +10,21 @@ type Repeats = NonNullable<Output<'run.retry'>['repeats']>
 
 export function RetryDialog({ run: { id, status, version } }: { run: Run }): VNode {
   const [shown, setShown] = useState<Repeats>([])
+  const [warned, setWarned] = useState<readonly string[]>([])
+  const clear = (): void => {
+    setShown([])
+    setWarned([])
+  }
   const submit = async (values: FormValues): Promise<'stay' | void> => {
     const input: Input<'run.retry'> = {
       id,
       version: values.version === 'latest' ? 'latest' : undefined,
       keep: values.keep?.match(/[^\s,]+/g) ?? undefined,
     }
-    const { repeats = [] } = await call('run.retry', { ...input, dryRun: true })
+    const { repeats = [], warnings = [] } = await call('run.retry', { ...input, dryRun: true })
     setShown(repeats)
-    if (repeats.length > 0 && JSON.stringify(repeats) !== JSON.stringify(shown)) return 'stay'
+    setWarned(warnings)
+    if (warnings.length > 0 && JSON.stringify(warnings) !== JSON.stringify(warned)) return 'stay'
     await call('run.retry', input)
     toast.value = 'Retry started'
   }
@@ -37,13 +43,18 @@ export function RetryDialog({ run: { id, status, version } }: { run: Run }): VNo
           )}
         </Notice>
       ))}
+      {warned.slice(shown.length).map((warning) => (
+        <Notice key={warning} tone="warn">
+          Warning: {warning}.
+        </Notice>
+      ))}
       <p>
         {status === 'compensation-failed'
           ? 'The failed compensations run again.'
           : 'Steps that failed or were rolled back run again, and so do the steps that depend on them.'}
       </p>
       <Field label="Definition">
-        <select name="version" onChange={() => setShown([])}>
+        <select name="version" onChange={clear}>
           <option value="">Version {version}, which the run has used</option>
           <option value="latest">The latest version</option>
         </select>
@@ -54,7 +65,7 @@ export function RetryDialog({ run: { id, status, version } }: { run: Run }): VNo
           note="optional"
           hint="Finished steps that must not run again, separated by commas."
         >
-          <input name="keep" onInput={() => setShown([])} />
+          <input name="keep" onInput={clear} />
         </Field>
       )}
     </Dialog>

@@ -1,5 +1,7 @@
 /** Tasks that run another workflow, or roll such a child run back. */
+import { lostStatePhrase } from '../../../model/failure-phrases.ts'
 import type { ChildWorkflowAction } from '../definition/step.ts'
+import type { Failure } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import type { ChildOutcome } from './ports.ts'
@@ -59,8 +61,16 @@ export function recordChildOutcome(draft: Draft, ref: TaskRef, outcome: ChildOut
   else if (ref.isCompensation) draft.finish(ref, status === 'failed' ? 'skipped' : 'succeeded')
   else if (status === 'succeeded') draft.finish(ref, 'succeeded', { result: draft.ports.store(draft.read(outputs)) })
   else if (draft.isStopping) draft.finish(ref, 'cancelled', { error })
-  else if (!isUnrepeatable) retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
+  else if (!isUnrepeatable) retryChild(draft, ref, error)
   else if (isChildStopped)
     draft.fail(ref, { ...error, message: `child run ${child} timed out after ${ref.action.timeoutMs} ms` })
   else draft.fail(ref, error)
+}
+
+function retryChild(draft: Draft, ref: TaskRef, { code, message }: Failure): void {
+  const maxAttempts = ref.action.retry.maxAttempts ?? 1
+  const server = maxAttempts > 1 ? draft.ports.endedSessionOf?.(draft.get(ref.key).child ?? '') : undefined
+  const isNews = server !== undefined && !message.includes(lostStatePhrase)
+  const loss = isNews ? `; server ${server} ${lostStatePhrase} when the child ended` : ''
+  retryOrFail(draft, ref, { code, message: message + loss }, maxAttempts)
 }

@@ -41,6 +41,11 @@ export type EnginePorts = StoredValues & {
    */
   route(action: ToolAction, preferred: NodeId | undefined, mayStay: boolean): Route
   isIdempotent(tool: string): boolean
+  serverOf?(tool: string): string | undefined
+  /** Whether the server that has lost the state of this task, or of its child run, has `lostState: notify`. */
+  toleratesLostState?(task: Task): boolean
+  /** A server whose process has ended with the child run, although a retry of the child would need it. */
+  endedSessionOf?(child: string): string | undefined
   /** Whether every node reports its `Pace`. Otherwise all open items get an attempt at once. */
   queuesItems?(): boolean
   /** Why the run must stop, or null. */

@@ -2,8 +2,10 @@
  * Finds the writes that a retry would make a second time. It resets the tasks as the state machine will, so the list
  * cannot differ from what then happens.
  */
+import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
-import type { ToolAction } from '../definition/step.ts'
+import { toolsOf, type ToolAction } from '../definition/step.ts'
+import { sourceOf } from '../definition/uses.ts'
 import { isGroup, type Task } from '../state/records.ts'
 import { resetCompensation, resetSteps } from '../state/reset.ts'
 import { enclosingOf, lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
@@ -24,6 +26,8 @@ type PastRun = Pick<RetrySetup, 'tasks' | 'before'>
 export type WritePorts = {
   isReadOnly(tool: string): boolean
   isIdempotent(tool: string): boolean
+  /** Undefined unless the tool's server has `isolation: session`. */
+  readonly sessionServerOf: (tool: string) => string | undefined
   child(id: string): PastRun | null
   /** How the child would be retried in place. Null: it would not. */
   retryOfChild(id: string): { readonly setup: RetrySetup; readonly plan: PlannedRetry } | null
@@ -53,11 +57,26 @@ export function repeatedWrites(setup: RetrySetup, plan: PlannedRetry, ports: Wri
     if (call === null || next.isUnjudged) return []
     const isRepeatable = call.until !== null || (call.idempotent ?? ports.isIdempotent(call.tool))
     const hasSameKey = next.round === task.round && !plan.stale.includes(parseTaskKey(key).step)
-    return isRepeatable && hasSameKey ? [] : writesOf(setup, key, ports)
+    if (isRepeatable && hasSameKey) return []
+    if (mayBeMisjudged(setup, key) && !ports.isReadOnly(call.tool))
+      return [{ step: stepNameOf(key), task: key, tool: call.tool, effect: 'possible' as const }]
+    return writesOf(setup, key, ports)
   })
 }
 
-function resetTasks({ progress, tasks, before }: RetrySetup, plan: PlannedRetry): Map<string, Task | null> {
+/** Whether the call has failed only by a `failWhen` that has changed since. */
+function mayBeMisjudged({ tasks, before, after }: RetrySetup, key: string): boolean {
+  const { result, error } = tasks.get(key) as Task
+  if (error?.code !== 'tool-error' || result === undefined || effectOf(tasks, key) !== 'none') return false
+  if (typeof result === 'string' && jsonScalarAt(result, 'isError') === true) return false
+  const [old, latest] = [before, after].map(({ definition }) => {
+    const source = sourceOf(definition, stepNameOf(key))
+    return (parseTaskKey(key).isCompensation ? source?.compensate : source)?.failWhen
+  })
+  return old !== undefined && old !== latest
+}
+
+export function resetTasks({ progress, tasks, before }: RetrySetup, plan: PlannedRetry): Map<string, Task | null> {
   if (progress.status === 'compensation-failed')
     return new Map(plan.rerun.map((key) => [key, resetCompensation(key, tasks.get(key) as Task, plan)]))
   const repeatedFinally = progress.stop === undefined ? [] : [...before.edges.finally.keys()]
@@ -99,8 +118,7 @@ function targetsOf({ steps }: CompiledWorkflow, name: string): readonly string[]
   const action = steps.get(name)?.action
   if (action === undefined) return []
   if ('workflow' in action) return [`workflow ${action.workflow}`]
-  if ('tools' in action) return action.tools
-  return 'tool' in action ? [action.tool] : []
+  return toolsOf(action)
 }
 
 function withinChild(key: string, writes: readonly RepeatedWrite[]): RepeatedWrite[] {

@@ -38,6 +38,8 @@ export type PlannedRetry = ResetPlan & {
   readonly rerun: readonly string[]
   /** The paths of the steps that would run afresh if they were not kept. */
   readonly keptOutdated: ReadonlySet<string>
+  /** The names of the steps that run, again or for the first time. */
+  readonly running: ReadonlySet<string>
 }
 
 /** Throws `bad-request` or `conflict`. */
@@ -153,6 +155,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     ...plan,
     removed,
     keptOutdated,
+    running: kept.running,
     ...(continued.length > 0 && { continued }),
     ...(reopened.size > 0 && { reopened: [...reopened] }),
   }
@@ -194,7 +197,7 @@ function planRollback({ tasks, before, after, keep, isExact }: RetrySetup): Plan
     throw conflict(
       `"${stale[0]}" has been called, and has changed since; resolve it, or finish the cluster's upgrade first`,
     )
-  return { stale, settled: [], removed: [], rerun, keptOutdated: new Set() }
+  return { stale, settled: [], removed: [], rerun, keptOutdated: new Set(), running: new Set() }
 }
 
 /** The run went on after it. A failure counts only if both definitions continue on it. */

@@ -1,12 +1,12 @@
 /** Tasks that call a tool: attempts, retries, polls and unknown outcomes. */
 import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
-import { isLostState } from '../../../model/failure-phrases.ts'
 import type { RetryPolicy, ToolAction } from '../definition/step.ts'
 import { limits } from '../limits.ts'
 import { sizeOf, type Failure, type Payload, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
+import { losesEarlierWork, lostWorkAdvice } from './lost-work.ts'
 import type { AttemptOutcome, AttemptReport, NotSent, StoredFiles, Timing } from './ports.ts'
 import { growingDelayMs, type ServerWait } from './server-waits.ts'
 import { resultField, textOf } from './values.ts'
@@ -293,20 +293,14 @@ function finalError(draft: Draft, ref: TaskRef, error: Failure, attempt: number)
   try {
     if (!allows(error)) return error
     // The next attempt would succeed on a blank process, so the condition has to select this error by its message.
-    return losesEarlierWork(draft, ref, error) && allows({ ...error, message: '' }) ? error : null
+    if (!losesEarlierWork(draft, ref, error) || !allows({ ...error, message: '' })) return null
+    return error.message.includes(lostWorkAdvice)
+      ? error
+      : { ...error, message: `${error.message} (${lostWorkAdvice})` }
   } catch (cause) {
     if (!(cause instanceof ValueError)) throw cause
     return { ...error, message: `${error.message.slice(0, 1000)} (not retried; retry.when: ${cause.message})` }
   }
-}
-
-/** Whether the error reports the loss of a process that other calls of the run have used. A rollback goes on anyway. */
-function losesEarlierWork(draft: Draft, ref: TaskRef, error: Failure): boolean {
-  if (!isLostState(error) || ref.isCompensation) return false
-  const { server, polls, child } = draft.get(ref.key)
-  if (polls !== undefined || child !== undefined) return true
-  for (const [key, task] of draft.tasks) if (key !== ref.key && task.server === server) return true
-  return false
 }
 
 function backoffMs({ delayMs, factor, delayMaxMs }: RetryPolicy, failures: number): number {

@@ -1,6 +1,7 @@
 /** What the workflow runtime needs from its node. The simulation supplies its own. */
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { TurnReply, TurnRequest } from '../../../model/model-turn.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
@@ -108,6 +109,7 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   /** By the server's entry or its own annotation, as the caller's listing has it. */
   isReadOnly(tool: string, caller: RequestContext): boolean
   serverOf(tool: string): string | undefined
+  readonly statePolicyOf: (server: string) => Pick<ConfiguredServer, 'isolation' | 'lostState'> | undefined
   requires(tool: string): readonly string[]
   latencyOf(tool: string): number | null
   /** Lets this node's load balancing and breakers see an attempt on another node. Null: it was abandoned. */

@@ -39,7 +39,7 @@ import type { RuntimeOptions } from './options.ts'
 import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
 import { RunClock } from './run-clock.ts'
-import { prepareRetry } from './retries.ts'
+import { endedSessionOf, prepareRetry, toleratesLostState } from './retries.ts'
 import { ErrorMask } from './error-mask.ts'
 import type { RunMasks } from './run-masks.ts'
 import { quotaExceeded } from './run-quota.ts'
@@ -259,6 +259,9 @@ export class OwnedRun {
       marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
       queuesItems: () => options.state.featureLevel >= levelOf.itemQueues,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
+      serverOf: (tool) => options.tools.serverOf(tool),
+      toleratesLostState: (task) => toleratesLostState(this.#services, task),
+      endedSessionOf: (child) => endedSessionOf(this.#services, spec, child),
       quotaExceeded: (record) => this.#overQuota(record),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
       reopenChild: (child, kind) => this.#reopenChild(child, kind),

@@ -2,13 +2,25 @@
  * Builds the plan of a retry from the replicated state, for an operator's request and for a parent that retries its
  * child.
  */
+import { isLostState } from '../../../model/failure-phrases.ts'
 import { levelOf } from '../../../model/feature-level.ts'
+import { endedSessions, type EndedSession } from '../core/lost-work.ts'
 import type { WritePorts } from '../core/repeated-writes.ts'
 import { planRetry, type RetrySetup } from '../core/retry-plan.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import type { Definition } from '../definition/schema.ts'
 import type { Repeat } from '../schemas.ts'
-import { canRetry, isOneOff, tasksOf, type Payload, type RetryPlan, type Run, type RunSpec } from '../state/records.ts'
+import {
+  canRetry,
+  isGroup,
+  isOneOff,
+  tasksOf,
+  type Payload,
+  type RetryPlan,
+  type Run,
+  type RunSpec,
+  type Task,
+} from '../state/records.ts'
 import { repeatsOf, unlessRefused } from '../views/repeats.ts'
 import type { RunServices } from './owned-run.ts'
 
@@ -24,6 +36,7 @@ export type RetryOptions = {
 export type PreparedRetry = {
   readonly rerun: readonly string[]
   readonly repeats: () => Repeat[]
+  readonly endedSessions: () => EndedSession[]
   /** The inputs under the latest definition, which the caller stores. Undefined: the definition stays. */
   readonly inputs: unknown
   readonly plan: (inputs: Payload | undefined) => RetryPlan
@@ -39,10 +52,13 @@ export function prepareRetry(
   const isNewer = latest !== null && !isOneOff(spec) && definitions.find(spec.workflow).digest !== spec.digest
   const prepared = isNewer ? definitions.prepareRun(spec.workflow, latest.inputs, spec.context) : undefined
   const setup = { ...setupOf(services, { spec, run }, prepared && definitions.compiled(prepared.spec)), keep }
-  const { rerun, keptOutdated: _keptOutdated, ...steps } = planRetry(setup)
+  const planned = planRetry(setup)
+  const { rerun, keptOutdated: _keptOutdated, running: _running, ...steps } = planned
+  const ports = writePorts(services, spec, latest !== null)
   return {
     rerun,
-    repeats: () => repeatsOf(setup, writePorts(services, spec, latest !== null)),
+    repeats: () => repeatsOf(setup, ports),
+    endedSessions: () => endedSessions(setup, planned, ports),
     inputs: prepared?.inputs,
     plan(inputs = spec.inputs) {
       return {
@@ -89,6 +105,10 @@ export function writePorts(services: Services, { context }: RunSpec, followsLate
   return {
     isReadOnly: (tool) => options.tools.isReadOnly(tool, context),
     isIdempotent: (tool) => options.tools.isIdempotent(tool),
+    sessionServerOf(tool) {
+      const server = options.tools.serverOf(tool)
+      return server !== undefined && options.tools.statePolicyOf(server)?.isolation === 'session' ? server : undefined
+    },
     child(id) {
       const child = find(id)
       return child && setupOf(services, child)
@@ -107,4 +127,20 @@ export function writePorts(services: Services, { context }: RunSpec, followsLate
       })
     },
   }
+}
+
+export function endedSessionOf(services: Services, parent: RunSpec, child: string): string | undefined {
+  const ports = writePorts(services, parent, services.tables.runs.get(parent.id)?.followsLatest === true)
+  const retry = ports.retryOfChild(child)
+  return retry === null ? undefined : endedSessions(retry.setup, retry.plan, ports)[0]?.server
+}
+
+export function toleratesLostState(services: Services, { server = '', child }: Task): boolean {
+  if (child === undefined) {
+    const policy = services.options.tools.statePolicyOf(server)
+    return policy?.lostState === 'notify' && policy.isolation !== 'session'
+  }
+  const tasks = [...tasksOf(services.tables, child).values()]
+  const lost = tasks.filter((task) => !isGroup(task) && task.error !== undefined && isLostState(task.error))
+  return lost.length > 0 && lost.every((task) => toleratesLostState(services, task))
 }

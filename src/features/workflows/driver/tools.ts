@@ -36,6 +36,7 @@ export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining
   readonly nextCallId: () => CallId
   /** Whether the server is at a URL, so that every node reaches the same one. */
   readonly isRemote: (server: ServerName) => boolean
+  readonly statePolicyOf: Tools['statePolicyOf']
   /** Whether the server publishes the exposed workflows. */
   readonly isWorkflowServer: (server: string) => boolean
 }
@@ -179,6 +180,7 @@ export function makeTools(options: ToolsOptions): Tools {
   return {
     has: (tool) => find(tool) !== undefined,
     serverOf: (tool) => find(tool)?.server,
+    statePolicyOf: options.statePolicyOf,
     isIdempotent: (tool) => isRepeatable(toolPolicy(tool)),
     isReadOnly(tool, caller) {
       const entry = findTool(catalog(caller), tool)

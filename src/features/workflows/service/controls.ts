@@ -16,7 +16,7 @@ import { isAddressedBy, parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import { checkValue, textWithinBudget, type RunService } from './runs.ts'
 import { checkedData } from './signals.ts'
-import { repeatWarning } from '../views/repeats.ts'
+import { repeatWarning, sessionWarning } from '../views/repeats.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 import { rejectionText } from '../core/rejection.ts'
@@ -87,7 +87,8 @@ export class RunControls {
     const prepared = prepareRetry(this.#runtime, found, { keep, latest })
     const { rerun, inputs } = prepared
     const repeats = prepared.repeats()
-    const preview = { rerun, repeats, warnings: repeats.map(repeatWarning) }
+    const warnings = [...repeats.map(repeatWarning), ...prepared.endedSessions().map(sessionWarning)]
+    const preview = { rerun, repeats, warnings }
     if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), ...preview }
 
     const plan = prepared.plan(

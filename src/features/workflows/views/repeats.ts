@@ -1,5 +1,6 @@
 /** What a person sees before a retry: the writes that it repeats, and how to keep them. */
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { EndedSession } from '../core/lost-work.ts'
 import { repeatedWrites, type RepeatedWrite, type WritePorts } from '../core/repeated-writes.ts'
 import { planRetry, type RetrySetup } from '../core/retry-plan.ts'
 import type { Repeat } from '../schemas.ts'
@@ -41,6 +42,10 @@ export function repeatWarning({ step, tool, effect, calls, tasks, canKeep }: Rep
   const outcome = effect === 'certain' ? 'took effect' : 'may have taken effect'
   const what = `${calls === 1 ? 'a call' : `${calls} calls`} of ${tool} that ${outcome} (${tasks.join(', ')}${more})`
   return `the retry can repeat ${what}${canKeep ? `; to prevent that, keep the step with --keep ${step}` : ''}`
+}
+
+export function sessionWarning({ server, task }: EndedSession): string {
+  return `the retry gets a new process of server ${server}, without the state that ${task} left; if the remaining steps need that state, start a new run`
 }
 
 export function unlessRefused<Value>(work: () => Value): Value | null {
