@@ -80,6 +80,19 @@ describe('when the node of paced items is killed', () => {
     expect(await killAndResolve(cluster, id, seen.node, () => seen.items)).toBeLessThanOrEqual(unknownMax)
   })
 
+  it.each([
+    [1, 500, 10],
+    [20, 5000, 7],
+  ])('few are unknown if a call hangs after %i quick ones', async (quick, afterMs, unknownMax) => {
+    const cluster = await startWorkflows({ nodes: 3, server: { concurrencyMax: 1 } })
+    const ms = `\${{ item == ${quick} ? 20000 : 5 }}`
+    const id = await cluster.start(fanOut(50, { arguments: { item: '${{ item }}', ms } }))
+    await cluster.until(() => cluster.effects.length > quick)
+    await cluster.advance(afterMs)
+    const sent = () => cluster.effects.map(({ args }) => args.item)
+    expect(await killAndResolve(cluster, id, cluster.effects[0].node, sent)).toBeLessThanOrEqual(unknownMax)
+  })
+
   it("few are unknown behind a server's concurrencyMax", async () => {
     const cluster = await startWorkflows({ nodes: 3, server: { concurrencyMax: 1 } })
     const id = await cluster.start(fanOut(50, { arguments: { item: '${{ item }}', ms: 3000 } }))

@@ -48,7 +48,7 @@ export type Slot = {
 export const unpaced: Pace = { window: 1_000_000, attempts: 1_000_000 }
 
 const backlogMs = 2000
-/** One quick call says little about the next ones, so it multiplies the window by no more than this. */
+/** One quick call says little about the next ones, so it multiplies the window and the backlog by no more than this. */
 const growthMax = 8
 const throttledGrowthMax = 2
 /** Lets a call reach its handler before a ping, and lets a result arrive that was written together with the pong. */
@@ -69,7 +69,7 @@ export class ItemPacer {
     const lane =
       this.#lanes.get(target.key) ?? new Lane(target, known, this.#clock, () => this.#lanes.delete(target.key))
     this.#lanes.set(target.key, lane)
-    return lane.acquire(known)
+    return lane.acquire(target, known)
   }
 }
 
@@ -77,7 +77,8 @@ export class ItemPacer {
 type SentCall = { readonly sentAt: number; readonly depth: number }
 
 class Lane {
-  readonly #target: PacedTarget
+  /** Its `callsMax` is that of the latest call, because it can change during a run. */
+  #target: PacedTarget
   readonly #clock: Clock
   readonly #onEmpty: () => void
   readonly #emptied = new LightSignal()
@@ -90,6 +91,8 @@ class Lane {
   #backlog: number
   #throttledAt: number | null
   #isProbing = false
+  #isWatching = false
+  #endedCount = 0
   /** When the first ping since the last pong was sent. */
   #unansweredSince = Infinity
 
@@ -102,16 +105,18 @@ class Lane {
     this.#throttledAt = known?.isThrottled ? -Infinity : null
   }
 
-  acquire(known: Pace | undefined): Promise<Slot> {
+  acquire(target: PacedTarget, known: Pace | undefined): Promise<Slot> {
+    this.#target = { ...this.#target, callsMax: target.callsMax }
     return new Promise((resolve) => {
       this.#waiting.push({ known, resolve })
       this.#grant()
       if (!this.#isProbing) void this.#probe()
+      if (!this.#isWatching) void this.#watchForStall()
     })
   }
 
   #grant(): void {
-    for (const { resolve } of this.#waiting.splice(0, this.#window - this.#granted)) {
+    for (const { resolve } of this.#waiting.splice(0, this.#capacity - this.#granted)) {
       this.#granted += 1
       resolve(this.#newSlot(true))
     }
@@ -154,10 +159,12 @@ class Lane {
   #ended(call: SentCall, end: CallEnd): void {
     const now = this.#clock.monotonic()
     this.#inFlight.delete(call)
+    this.#endedCount += 1
     if (end === 'put-off') this.#throttle()
     else if (end === 'answered' && call.sentAt >= (this.#throttledAt ?? -Infinity)) {
       this.#window = Math.min(unpaced.window, this.#windowAfter(call))
-      this.#backlog = Math.floor((call.depth * backlogMs) / Math.max(1, now - call.sentAt))
+      const fitting = Math.floor((call.depth * backlogMs) / Math.max(1, now - call.sentAt))
+      this.#backlog = Math.min(fitting, Math.max(1, this.#backlog) * growthMax)
     }
     this.#handBackSurplus()
   }
@@ -169,7 +176,20 @@ class Lane {
   }
 
   get #needsProbe(): boolean {
-    return this.#waiting.length > 0 && this.#throttledAt === null
+    return this.#waiting.length > 0 && this.#throttledAt === null && this.#window < this.#target.callsMax
+  }
+
+  /** A call that hangs never reports that it is slow. */
+  async #watchForStall(): Promise<void> {
+    this.#isWatching = true
+    while (this.#waiting.length > 0) {
+      const before = this.#endedCount
+      await pause(backlogMs, { clock: this.#clock, signal: this.#emptied })
+      if (this.#endedCount > before) continue
+      this.#backlog = 0
+      this.#handBackSurplus()
+    }
+    this.#isWatching = false
   }
 
   /** Calls have become slower, so attempts that were committed at an earlier pace are now far from their turn. */
