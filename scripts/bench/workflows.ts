@@ -92,6 +92,17 @@ const single: Record<string, Measurement> = {
     )
     return [['apply and plan 1,000 steps, ms', ms, 'under 1000']]
   },
+  async poll(bed) {
+    const list = act({ ids: times(1000, (at) => `item-${at}`) })
+    await bed.apply('list', { list })
+    await bed.apply('poll', { list, post: { ...act(), forEach: 'steps.list.output.ids', once: 'item' } })
+    const firstMs = await timed(() => bed.run('poll'))
+    return [
+      ['a poll of 1,000 new keys, ms', firstMs],
+      ['a poll of 1,000 known keys, ms', median(await bed.load('poll', 1, { runs: 30 }))],
+      ['its listing step as a run alone, ms', median(await bed.load('list', 1, { runs: 30 }))],
+    ]
+  },
   async concurrency(bed) {
     await bed.apply('slow', chain([act({ sleepMs: 2000 }), act()]))
     const ms = await timed(() => Promise.all(times(Number(flags.concurrent), (at) => bed.run('slow', at))))
