@@ -38,11 +38,11 @@ it('reaches every page from the README', () => {
   expect(pages.filter((page) => page.startsWith('docs/') && !reached.has(page))).toEqual([])
 })
 
-it('ships a changelog that begins with this version, and checks it like every page', () => {
+it('ships a changelog whose newest release is this version, and checks it like every page', () => {
   const { version, files } = JSON.parse(read('package.json'))
   expect(pages).toContain('CHANGELOG.md')
   expect(files).toContain('CHANGELOG.md')
-  expect(captures(read('CHANGELOG.md'), /^## (.+)/gm)[0]).toBe(version)
+  expect(captures(read('CHANGELOG.md'), /^## (?!Unreleased$)(.+)/gm)[0]).toBe(version)
 })
 
 /** The two internal pages tell contributors how to add a level and how to test against a release. */
