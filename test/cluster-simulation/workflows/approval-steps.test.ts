@@ -112,7 +112,8 @@ it('keeps decisions, and shows their values only to the decider and the readers 
     await must('cy', `POST /runs/${id}/cancel`)
     await reach(id, 'cancelled')
 
-    const { approvals } = await must('fay', 'GET /approvals')
+    expect((await must('fay', 'GET /approvals')).approvals).toEqual([])
+    const { approvals } = await must('fay', 'GET /approvals?status=all')
     expect(Object.fromEntries(approvals.map(({ step, status }) => [step, status]))).toEqual({
       'each[0]': 'approved',
       'each[1]': 'rejected',
@@ -129,7 +130,7 @@ it('keeps decisions, and shows their values only to the decider and the readers 
       ])
     }
     const { key } = await cluster.admin('POST /keys', { name: 'flo', roles: ['finance'] })
-    for (const route of [first, second, '/approvals']) {
+    for (const route of [first, second, '/approvals?status=all']) {
       const ofColleague = (await cluster.send(key, `GET ${route}`)).text
       expect(ofColleague).toContain('key:fay')
       expect(ofColleague).not.toContain('planted')
@@ -142,7 +143,9 @@ it('lists no waiting step of a terminated run', () =>
     await must('ana', 'PUT /workflows/w', { steps: { a: { approval: {} } } })
     const { id } = await must('ana', 'POST /workflows/w/runs?wait=true')
     await must('ana', `POST /runs/${id}/terminate`)
-    expect((await must('ana', 'GET /approvals')).approvals).toMatchObject([{ status: 'cancelled', mayApprove: false }])
+    expect((await must('ana', 'GET /approvals?status=all')).approvals).toMatchObject([
+      { status: 'cancelled', mayApprove: false },
+    ])
   }))
 
 it('finds mistakes in a prefill', () =>

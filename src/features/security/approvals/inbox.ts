@@ -100,7 +100,8 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     return viewOf(options, withCurrentApprovers(options, after), { request })
   }
 
-  operations.register(approvalList, async ({ status, ...page }, { request, timeoutMs }) => {
+  operations.register(approvalList, async ({ status: given, ...page }, { request, timeoutMs }) => {
+    const status = given ?? 'all'
     await state.barrier(timeoutMs)
     const viewing = { request, lengthMax: listedLengthMax }
     const calls = approvals
@@ -109,7 +110,7 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
       .filter((each) => (status === 'all' || each.status === status) && rightsOf(options, each, request).maySee)
       .map((each): InboxEntry => ({ ...each, view: () => viewOf(options, each, viewing) }))
     const asked = steps
-      .list(request, { isPendingOnly: status === 'pending' })
+      .list(request, { isPendingOnly: given === undefined || given === 'pending' })
       .filter((each) => status === 'all' || each.status === status)
     const key = ({ createdAt, id }: InboxEntry): string => `${String(createdAt).padStart(15, '0')}-${id}`
     const { items, next } = pageOf([...calls, ...asked], page, { key, descending: true })

@@ -61,7 +61,13 @@ export const approvalList = defineOperation({
   description: 'Without the `read` permission, a principal sees its own and those that it may decide.',
   method: 'GET',
   path: '/v1/approvals',
-  input: z.strictObject({ status: z.enum([...approvalStatuses, 'all']).default('all'), ...pageInput }),
+  input: z.strictObject({
+    status: z
+      .enum([...approvalStatuses, 'all'])
+      .optional()
+      .describe('Default: all held calls, and the steps that wait.'),
+    ...pageInput,
+  }),
   output: z.object({ approvals: z.array(approval), ...namesOutput, ...pageOutput }),
   principals: {
     shownIn: ({ approvals }) =>
