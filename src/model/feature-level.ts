@@ -202,6 +202,8 @@ export const levelOf = {
   localRules: 8,
   /** Each workflow has a record that outlives its runs, and alert rules that read it. */
   workflowRecords: 8,
+  /** The owner of a run records when the run has ended. */
+  runEndTimes: 8,
   /** Servers with `api`, and their compiled OpenAPI documents. */
   httpApis: 8,
 } as const

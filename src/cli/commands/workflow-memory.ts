@@ -42,11 +42,10 @@ async function show({ terminal, client, options, report }: Invocation<Options>, 
       { title: 'STEP', text: (row) => row.task },
     ])
     const command = onward(terminal, options, `workflow memory ${name} --run ${newest.run}`)
-    say(
-      terminal,
-      'later runs skip these items, because a part of their work may be done; retry a failed run to finish it',
-    )
-    say(terminal, `to handle them anew: ${command} --forget`)
+    say(terminal, 'later runs skip these items, because a part of their work may be done')
+    if (newest.retry !== undefined)
+      say(terminal, `to finish them: ${onward(terminal, options, `run retry ${newest.retry}`)}`)
+    say(terminal, `to handle them anew, if a later run still meets them: ${command} --forget`)
     say(terminal, `if you have finished them by hand: ${command} --accept`)
   })
 }
@@ -59,5 +58,6 @@ async function change({ terminal, client, options, report }: Invocation<Options>
   const result = await client.call(workflowForget, { name, step, key, run, accept })
   const counted = (count: number): string => (count === 1 ? '1 key' : `${count} keys`)
   if (result.inUse > 0) warn(terminal, `a run is working on ${counted(result.inUse)}; try again when it has ended`)
+  for (const warning of result.warnings ?? []) warn(terminal, warning)
   report(result, `${accept ? 'accepted' : 'forgot'} ${counted(result.keys)}${isEverything ? ' and all values' : ''}`)
 }

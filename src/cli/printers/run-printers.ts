@@ -2,7 +2,7 @@
 import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/schemas.ts'
 import { stringifyExact } from '../../std/exact-json.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
-import type { Terminal } from './terminal.ts'
+import { say, type Terminal } from './terminal.ts'
 import { toleratedText } from './workflow-record.ts'
 
 export function durationText(ms: number | null | undefined): string {
@@ -60,7 +60,8 @@ export function leftUndoneLines({ leftUndone = [] }: RunView): string[] {
 }
 
 export function printRuns(terminal: Terminal, runs: readonly RunSummary[]): void {
-  // It goes last, so that the columns of a pipe keep their places.
+  // A pipe keeps its columns, and gets the notes on stderr.
+  const isTable = terminal.stdout.isTTY === true
   const note = {
     title: 'NOTE',
     text: (row: RunSummary) => (row.toleratedFailures ? toleratedText(row.toleratedFailures) : '-'),
@@ -72,8 +73,10 @@ export function printRuns(terminal: Terminal, runs: readonly RunSummary[]): void
     { title: 'STARTED', text: (row) => timeText(row.createdAt) },
     { title: 'DURATION', text: (row) => elapsedText(row.createdAt, row.finishedAt) },
     { title: 'OWNER', text: (row) => row.owner ?? '-' },
-    ...(runs.some((run) => run.toleratedFailures) ? [note] : []),
+    ...(isTable && runs.some((run) => run.toleratedFailures) ? [note] : []),
   ])
+  if (isTable) return
+  for (const run of runs) if (run.toleratedFailures) say(terminal, `run ${run.id} has ${note.text(run)}`)
 }
 
 export function printRun(terminal: Terminal, run: RunView): void {

@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { compileWorkflow } from '../../../src/features/workflows/definition/compile.ts'
+import { limits } from '../../cluster-simulation/world/cluster.ts'
+import { Budget } from '../../../src/std/budget.ts'
 import { testFileSchema } from '../../../src/features/workflows/testing/format.ts'
 import { runTest } from '../../../src/features/workflows/testing/run-test.ts'
 import { workflowWarnings } from '../../../src/features/workflows/warnings/warnings.ts'
@@ -27,7 +29,7 @@ async function start(definition, options = {}) {
     broken,
     begin,
     poll: async (ids, rest = {}) => cluster.reach(await begin(ids, rest)),
-    retry: (id) => cluster.call('run.retry', { id }).then(() => cluster.reach(id)),
+    retry: (id, request = {}) => cluster.call('run.retry', { id, ...request }).then(() => cluster.reach(id)),
     memory: (reader = {}) => cluster.call('workflow.memory', { name: 'w' }, reader),
     forget: (input) => cluster.call('workflow.forget', { name: 'w', ...input }),
     done: (name = 'send') =>
@@ -168,8 +170,151 @@ describe('once', () => {
     expect(warningsOf({ tool: 't', forEach: 'steps.post.output.filter(each, each != null)' })).toEqual([])
   })
 
+  it.each([
+    [{ once: 'item' }, 1],
+    [{ when: 'item > 0' }, 1],
+    [{ when: 'steps.review.output[index] != null' }, 0],
+  ])('warns if a skipped approval lets through a write with %j', (guard, count) => {
+    const pay = call('pay', { forEach: 'inputs.ids', dependsOn: 'review', ...guard })
+    const warnings = workflowWarnings(compileWorkflow({ name: 'w', steps: { review: { ...each, approval: {} }, pay } }))
+    expect(warnings).toEqual(Array(count).fill(expect.stringContaining('without an approval')))
+  })
+
+  it('fails a step at the limit of keys, and forgets none', async () => {
+    const { onceKeys } = limits
+    expect(new Budget(onceKeys.min).admits('w', 100_000)).toBe(true)
+    onTestFinished(() => void Object.assign(limits, { onceKeys }))
+    Object.assign(limits, { onceKeys: { min: 10, max: 10 } })
+    const { poll, done, forget } = await start(poller({ concurrencyMax: 1 }))
+    const ids = [1, 2, 3, 4, 5, 6, 7, 8, 9]
+    expect((await poll([...ids, 10])).error.message).toContain('limit of 10 keys')
+    expect((await poll(ids)).status).toBe('succeeded')
+    await forget({ key: '1' })
+    await poll([10])
+    expect(done()).toEqual([...ids, 10])
+  })
+
+  it('keeps the key of a model step that has written before it failed', async () => {
+    const model = { prompt: '${{ item }}', tools: ['write'], schema: { type: 'object' }, turnsMax: 2 }
+    const { cluster, poll, memory, done } = await start({ steps: { ask: { ...each, model, continueOnError: true } } })
+    cluster.useModel(({ messages: [{ text: id }, ...rest] }) => {
+      if (id !== 'idle' && rest.length === 0) return { toolCalls: [{ name: 'write', arguments: { id } }] }
+      return id === 'good' ? '{}' : 'no JSON'
+    })
+    await poll(['good', 'bad', 'idle'])
+    await poll(['good', 'bad', 'idle'])
+    expect([await memory(), done('write').length]).toMatchObject([{ keys: 2, failed: [{ task: 'ask[1]' }] }, 2])
+  })
+
+  it('forgets a list key that is written with spaces', async () => {
+    const { poll, forget } = await start(poller())
+    await poll([[1, 'a b']])
+    expect((await forget({ key: '[1, "a b"]' })).keys).toBe(1)
+  })
+
+  it.each([false, true])('repeats nothing in a run whose workflow is deleted (created again: %s)', async (isBack) => {
+    const definition = { steps: { list: { sleepMs: 3000 }, ...poller({ dependsOn: 'list' }).steps } }
+    const { cluster, poll, begin, done } = await start(definition)
+    await poll([1, 2])
+    const id = await begin([1, 2])
+    await cluster.call('workflow.delete', { name: 'w' })
+    if (isBack) await cluster.apply(definition)
+    const { error } = await cluster.reach(id)
+    expect([done(), error?.message]).toEqual([[1, 2], expect.stringContaining('was deleted')])
+  })
+
   it('needs feature level 8', async () => {
     await expect(start(poller(), { config: { cluster: { featureLevelMax: 7 } } })).rejects.toThrow('the key "once"')
+  })
+})
+
+describe('a retry of a run with done keys', () => {
+  const lock = { tool: 'lock', compensate: { tool: 'unlock' } }
+  const afterLock = (post) => ({ steps: { lock, post: { concurrencyMax: 1, dependsOn: 'lock', ...post } } })
+
+  async function failAtThird(definition) {
+    const started = await start({ steps: { a: { value: 1 } } })
+    await started.cluster.apply({ name: 'child', steps: { a: { tool: 'send', arguments: '${{ inputs }}' } } })
+    await started.cluster.apply(definition)
+    started.broken.add(3)
+    const { id } = await started.poll([1, 2, 3])
+    started.broken.clear()
+    return { ...started, id }
+  }
+
+  it.each([
+    ['a call', poller().steps.post],
+    ['a block', { ...each, steps: { a: call('send') } }],
+    ['a step in a block', { forEach: 'inputs.ids', steps: { a: call('send', { once: 'item' }) } }],
+    ['a child run', { ...each, workflow: 'child', inputs: { id: '${{ item }}' } }],
+  ])('does not repeat %s after a step that was undone', async (_, post) => {
+    const { cluster, id, retry, done, memory } = await failAtThird(afterLock(post))
+    const { repeats } = await cluster.call('run.retry', { id, dryRun: true })
+    expect([(await retry(id)).status, done(), repeats]).toEqual(['succeeded', [1, 2, 3], []])
+    expect(await memory()).toMatchObject({ keys: 3, failed: [] })
+  })
+
+  it('keeps the results of a step that was corrected', async () => {
+    const { cluster, id, retry, done } = await failAtThird(poller({ concurrencyMax: 1 }))
+    await cluster.apply({ ...poller({ arguments: { id: '${{ item }}', v: 2 } }), outputs: 'steps.post.output' })
+    const { outputs } = await retry(id, { version: 'latest' })
+    expect([done(), outputs]).toEqual([
+      [1, 2, 3],
+      [{ id: 1 }, { id: 2 }, { id: 3, v: 2 }],
+    ])
+  })
+
+  it('finishes only the half-done item of a block that was corrected', async () => {
+    const block = (b) => ({
+      steps: { post: { ...each, concurrencyMax: 1, steps: { a: call('create'), b: { ...b, dependsOn: 'a' } } } },
+    })
+    const { cluster, id, retry, done, memory } = await failAtThird(block(call('send')))
+    await cluster.apply(block(call('notify')))
+    await retry(id, { version: 'latest' })
+    expect([done('create'), done('notify'), (await memory()).failed]).toEqual([[1, 2, 3], [3], []])
+  })
+
+  it.each([
+    ['"alarm"', 1],
+    ['run.status', 2],
+  ])('runs a finally step once for each value of %s', async (once, count) => {
+    const { id, retry, done } = await failAtThird({ ...poller(), finally: { tell: { once, tool: 'notify' } } })
+    expect([(await retry(id)).status, done('notify').length]).toEqual(['succeeded', count])
+  })
+
+  it('handles a key that a repeated step has changed', async () => {
+    const post = call('send', { ...each, once: '[item, steps.lock.output.id]' })
+    const { steps } = afterLock(post)
+    const { id, retry, memory } = await failAtThird({
+      steps: { ...steps, lock: { ...lock, arguments: { id: '${{ now() }}' } } },
+    })
+    await retry(id)
+    expect((await memory()).keys).toBe(5)
+  })
+
+  it('fails each time if other items have taken the places of the done ones', async () => {
+    const { cluster, id, retry, poll, done } = await failAtThird(afterLock(poller().steps.post))
+    await cluster.apply(afterLock(poller({ forEach: '[4, 1, 2, 3]' }).steps.post))
+    expect((await retry(id, { version: 'latest' })).error?.message).toContain('start a new run')
+    expect((await retry(id)).error?.message).toContain('start a new run')
+    await poll([])
+    expect(done()).toEqual([1, 2, 4, 3])
+  })
+
+  it('carries no restricted approval over to new values', async () => {
+    const review = {
+      once: '"k"',
+      dependsOn: 'lock',
+      steps: { a: { approval: { roles: ['admin'] } }, b: { tool: 't' } },
+    }
+    const steps = { lock, review, ...poller({ dependsOn: 'review' }).steps }
+    const { cluster, begin, broken } = await start({ steps }, { roles: {} })
+    broken.add(1)
+    const id = await begin([1])
+    await cluster.call('run.approve', { id })
+    await cluster.reach(id)
+    await cluster.call('run.retry', { id })
+    expect((await cluster.reach(id, 'waiting')).steps['review.a'].status).toBe('waiting')
   })
 })
 
@@ -222,6 +367,29 @@ describe('remember', () => {
     await poll([])
     expect((await retry(id)).memory.notice).toContain('another run has stored')
     expect((await memory()).values).toEqual({ runs: 2 })
+  })
+
+  it('shares no values between a deleted workflow and its successor', async () => {
+    const definition = { ...counting(), steps: { nap: { sleepMs: 3000 } } }
+    const { cluster, begin, memory } = await start(definition)
+    const running = await begin([])
+    const queued = await begin([])
+    await cluster.call('workflow.delete', { name: 'w' })
+    await cluster.apply(definition)
+    expect((await cluster.reach(running)).memory.notice).toContain('was deleted')
+    expect((await cluster.reach(queued)).error.message).toContain('was deleted')
+    expect((await memory()).values).toEqual({})
+  })
+
+  it('says which ways out a failed key still has', async () => {
+    const { cluster, broken, poll, memory, forget } = await start({ ...counting(), ...twoWrites() })
+    broken.add(1)
+    const { id } = await poll([1])
+    expect((await memory()).failed).toMatchObject([{ retry: id }])
+    await poll([1])
+    await cluster.call('run.delete', { id })
+    expect((await memory()).failed).toMatchObject([{ retry: undefined }])
+    expect((await forget({ run: id })).warnings.join()).toContain('a cursor has passed')
   })
 
   it('takes back the values and keys of a child that its parent rolls back', async () => {

@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { limits } from '../../cluster-simulation/world/cluster.ts'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 
 const steps = { a: { tool: 't', arguments: { fail: '${{ has(inputs.fail) }}', text: 'private' } } }
@@ -86,6 +87,29 @@ describe('the record of a workflow', () => {
     expect(undone[0].lastAt - undone[0].firstAt).toBe((minutes - 2) * 60_000)
   })
 
+  it('reports a schedule that finds the cluster full, until it has room', async () => {
+    const { unfinishedRuns } = limits
+    onTestFinished(() => void Object.assign(limits, { unfinishedRuns }))
+    Object.assign(limits, { unfinishedRuns: 1 })
+    const cluster = await start()
+    const id = await cluster.start({ name: 'other', steps: { a: { signal: {} } } })
+    await cluster.apply({ schedule: '*/5 * * * * *', steps })
+    expect(await cluster.alerts()).toEqual({})
+    await cluster.skip(16 * 60_000)
+    expect((await cluster.alerts()).schedule_skipped).toContain('no room')
+    await cluster.call('run.cancel', { id })
+    expect(await cluster.alerts()).toEqual({})
+    expect((await cluster.record()).undone).toMatchObject([{ kind: 'missed' }])
+  })
+
+  it('reports a schedule whose run is invalid, until it is corrected', async () => {
+    const cluster = await start()
+    await cluster.apply({ schedule: everySecond, concurrency: { max: 1, key: '${{ inputs.absent }}' }, steps })
+    expect(await cluster.alerts()).toEqual({ schedule_skipped: expect.stringContaining('invalid') })
+    await cluster.apply({ schedule: everySecond, steps })
+    expect(await cluster.alerts()).toEqual({})
+  })
+
   it('reports the failed items of a scheduled run, but no single step with a fallback', async () => {
     const cluster = await start()
     await cluster.apply({ schedule: everySecond, steps: { a: { ...failing, forEach: '[1, 2]' } } })
@@ -106,6 +130,12 @@ describe('the record of a workflow', () => {
     await cluster.call('workflow.forget', { name: 'w', accept: true })
     expect(await cluster.alerts()).toEqual({})
   })
+})
+
+it('ends no run before its last step', async () => {
+  const cluster = await start()
+  const run = await cluster.run({ steps })
+  expect(run.finishedAt).toBeGreaterThanOrEqual(run.steps.a.finishedAt)
 })
 
 it.each([

@@ -101,6 +101,7 @@ export class RunEngine {
         error,
         outputs,
         remembered,
+        finishedAt: phase === 'done' && draft.ports.supports?.('runEndTimes') ? now : undefined,
       },
       wantsSlot,
       controlsHandled,

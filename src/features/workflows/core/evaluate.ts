@@ -8,6 +8,7 @@ import type { Template } from '../definition/template.ts'
 import { filesVariable } from '../files/core/values.ts'
 import { lineageOf, pathIn, stepNameOf, taskKey } from '../state/task-key.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
+import { lostMemoryText } from '../memory/state/tables.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { publicStatus, valueOf, type ResultField } from './values.ts'
 
@@ -99,7 +100,8 @@ function listOf(draft: Draft, step: string): unknown[] {
 
 /** Each name of `remember` is null until a run has stored it. */
 function memoryVariable(draft: Draft): unknown {
-  const { recalled } = draft.run
+  const { recalled, hasLostMemory } = draft.run
+  if (recalled === undefined && hasLostMemory) throw new ValueError(`${lostMemoryText}; start a new run`)
   const stored = new Map(Object.entries((recalled && draft.ports.memory.recall(recalled)) ?? {}))
   draft.weight += (recalled?.text.length ?? 0) / 64
   const names = Object.keys(draft.workflow.definition.remember ?? {})

@@ -30,7 +30,7 @@ export function checkKeptApprovals(setup: RetrySetup, kept: KeptSteps): void {
 }
 
 /** Whether the step is a restricted approval in either version, or runs a workflow that can reach one. */
-function needsRestrictedApproval({ before, after, definitionsOf }: RetrySetup, name: string): boolean {
+export function needsRestrictedApproval({ before, after, definitionsOf }: RetrySetup, name: string): boolean {
   const calls = new Set([before, after].flatMap(({ definition }) => sourceOf(definition, name) ?? []))
   const seen = new Set<string>()
   const addStepsOf = (definition: Definition): void => stepsOf(definition).forEach(({ call }) => calls.add(call))

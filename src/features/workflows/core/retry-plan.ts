@@ -4,16 +4,17 @@
  */
 import { canonicalize } from 'json-canonicalize'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { canUndo, withParts, type Step } from '../definition/step.ts'
+import { canUndo, isSameShape, withParts, type Step } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { sortTopologically, type Edges } from '../definition/graph.ts'
 import { hasSameEffect } from '../definition/key-effects.ts'
 import { suggest } from '../definition/problems.ts'
 import type { Definition } from '../definition/schema.ts'
 import { sourceOf } from '../definition/uses.ts'
+import { doneTasks } from '../memory/core/done-tasks.ts'
 import { isGroup, type Progress, type Task } from '../state/records.ts'
 import type { ResetPlan } from '../state/reset.ts'
-import { lineageOf, localNameOf, parseTaskKey, pathIn, stepNameOf } from '../state/task-key.ts'
+import { lineageOf, lineageWithSteps, localNameOf, parseTaskKey, pathIn, stepNameOf } from '../state/task-key.ts'
 import { isTolerable } from './draft.ts'
 import { effectOf } from './effect.ts'
 import { checkKeptApprovals } from './kept-approvals.ts'
@@ -151,7 +152,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
   )
   if (progress.stop === undefined && inEffect !== undefined)
     throw conflict(`step "${inEffect}" is still in effect and has changed or is gone; keep it, or start a new run`)
-  return {
+  const planned = {
     ...plan,
     removed,
     keptOutdated,
@@ -159,6 +160,10 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     ...(continued.length > 0 && { continued }),
     ...(reopened.size > 0 && { reopened: [...reopened] }),
   }
+  const done = doneTasks(setup, planned, { affected, running: kept.running })
+  if (done.size === 0) return planned
+  const rerun = plan.rerun.filter((path) => !lineageWithSteps(path).some((key) => done.has(key)))
+  return { ...planned, rerun, done: [...done] }
 }
 
 /** What a step inherits from its section or its block. */
@@ -252,12 +257,6 @@ function isEditedInside(setup: RetrySetup, { name, parts, action }: Step): boole
     outputsOf(before) !== outputsOf(after) ||
     parts.some((part) => hasChanged(setup, part.name) || isEditedInside(setup, part))
   )
-}
-
-function isSameShape(left: Step | undefined, right: Step | undefined): boolean {
-  if (left === undefined || right === undefined) return false
-  const isSameKind = left.action.kind === right.action.kind && left.isFinally === right.isFinally
-  return isSameKind && (left.forEach === null) === (right.forEach === null)
 }
 
 const conflict = (message: string): OperatingError => new OperatingError('conflict', message)

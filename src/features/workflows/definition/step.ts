@@ -126,3 +126,10 @@ export function toolsOf(action: Action): readonly string[] {
       return unreachable(action)
   }
 }
+
+/** Whether the tasks of one version of a step fit the other. */
+export function isSameShape(left: Step | undefined, right: Step | undefined): boolean {
+  if (left === undefined || right === undefined) return false
+  const isSameKind = left.action.kind === right.action.kind && left.isFinally === right.isFinally
+  return isSameKind && (left.forEach === null) === (right.forEach === null)
+}

@@ -19,7 +19,14 @@ export const workflowMemory = defineOperation({
     keys: z.int(),
     steps: z.array(z.object({ step: z.string(), keys: z.int(), failed: z.int() })),
     failed: z
-      .array(z.object({ run: z.string(), task: z.string(), at: timestamp }))
+      .array(
+        z.object({
+          run: z.string(),
+          task: z.string(),
+          at: timestamp,
+          retry: z.string().optional().describe('The run to retry, if one can be.'),
+        }),
+      )
       .describe('The 100 newest keys that a failure has kept.'),
   }),
   permission: 'read',
@@ -36,11 +43,15 @@ export const workflowForget = defineOperation({
   input: z.strictObject({
     name,
     step: z.string().min(1).max(256).optional(),
-    key: z.string().min(1).optional().describe('A list is written as JSON without spaces.'),
+    key: z.string().min(1).optional().describe('A list is written as JSON.'),
     run: z.string().min(1).max(256).optional().describe('Only the keys that a failure of this run has kept.'),
     accept: z.boolean().optional().describe('Drop nothing, and count the failed keys as done.'),
   }),
-  output: z.object({ keys: z.int(), inUse: z.int().describe('Keys that stay, because a run is working on them.') }),
+  output: z.object({
+    keys: z.int(),
+    inUse: z.int().describe('Keys that stay, because a run is working on them.'),
+    warnings: z.array(z.string()).optional(),
+  }),
   permission: 'operate',
   mutates: true,
 })

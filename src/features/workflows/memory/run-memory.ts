@@ -14,7 +14,7 @@ import { limits } from '../limits.ts'
 import { isPrivate } from '../service/private-values.ts'
 import { tasksOf, type RunSpec } from '../state/records.ts'
 import { openOrOmit } from '../views/run.ts'
-import { keyPrefix } from './state/tables.ts'
+import { keyPrefix, lostMemoryText } from './state/tables.ts'
 
 /** A key with its entries in the indexes. */
 const keyBytes = 512
@@ -31,6 +31,8 @@ export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask
     keyId: (step, text) => keyId(workflow, step, text),
     key: (id) => tables.onceKeys.get(id),
     refusalOfKey() {
+      if (tables.runs.get(spec.id)?.hasLostMemory)
+        return `${lostMemoryText}, so it cannot tell which keys are new; start a new run`
       const { min, max } = limits.onceKeys
       const limit = Math.max(min, Math.min(max, Math.floor(options.storedLimits('onceKeys') / keyBytes)))
       const { records } = tables.onceKeys.usage

@@ -7,9 +7,11 @@ import { redacted } from '../../../model/secrets.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import { parseExact } from '../../../std/exact-json.ts'
 import { shortList } from '../../../std/short-list.ts'
+import { keyText } from '../definition/key.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { withheld } from '../schemas.ts'
-import type { WorkflowTables } from '../state/records.ts'
+import { rootOf } from '../service/private-values.ts'
+import { canRetry, type WorkflowTables } from '../state/records.ts'
 import { openOrOmit } from '../views/run.ts'
 import type { workflowForget, workflowMemory } from './operations.ts'
 import { keyId } from './run-memory.ts'
@@ -38,8 +40,19 @@ export function showMemory(
       const range = { prefix: keyPrefix(name, step) }
       return { step, keys: tables.onceKeys.keys(range).length, failed: tables.failedKeys.keys(range).length }
     }),
-    failed: failed.sort((a, b) => b.at - a.at).slice(0, failedShownMax),
+    failed: failed
+      .sort((a, b) => b.at - a.at)
+      .slice(0, failedShownMax)
+      .map((key) => ({ ...key, retry: runToRetry(tables, key.run) })),
   }
+}
+
+/** A child is retried through its root. */
+function runToRetry(tables: WorkflowTables, id: string): string | undefined {
+  const spec = tables.specs.get(id)
+  const root = spec && rootOf(tables, spec).id
+  const runs = [id, root].map((each) => tables.runs.get(each ?? ''))
+  return runs.every((run) => run !== undefined && canRetry(run)) ? root : undefined
 }
 
 export async function forget(
@@ -49,15 +62,34 @@ export async function forget(
 ): Promise<View<typeof workflowForget.output>> {
   definitions.find(name)
   if (!accept && (step ?? key ?? run) === undefined) return state.propose('forgetMemory', name, { timeoutMs })
-  const steps = stepsWithKeys(tables, name)
-  const holders = steps.filter((each) => key !== undefined && tables.onceKeys.has(keyId(name, each, key)))
+  const idIn = (holder: string): string | undefined =>
+    spellingsOf(key)
+      .map((text) => keyId(name, holder, text))
+      .find((id) => tables.onceKeys.has(id))
+  const holders = stepsWithKeys(tables, name).filter((each) => idIn(each) !== undefined)
   if (step === undefined && holders.length > 1)
     throw new OperatingError('bad-request', `several steps have that key; name one of ${shortList(holders)}`)
-  const prefix = key === undefined ? keyPrefix(name, step) : keyId(name, step ?? holders[0] ?? '', key)
+  const holder = step ?? holders[0] ?? ''
+  const prefix = key === undefined ? keyPrefix(name, step) : (idIn(holder) ?? keyId(name, holder, key))
   const result = await state.propose(accept ? 'acceptKeys' : 'forgetKeys', { prefix, run }, { timeoutMs })
+  if (!accept && result.keys > 0 && tables.memories.get(name)?.run !== undefined) {
+    const warning =
+      'the remembered values stay, so no run meets these items again if a cursor has passed them; in that case, retry their run or handle them by hand'
+    return { ...result, warnings: [warning] }
+  }
   if (result.keys + result.inUse > 0) return result
   const kind = accept || run !== undefined ? 'failed key' : 'key'
   throw new OperatingError('not-found', `workflow "${name}" has no such ${kind}; see "quorate workflow memory ${name}"`)
+}
+
+/** What a person types can be a text, or a list in JSON with any spacing. */
+function spellingsOf(key: string | undefined): string[] {
+  if (key === undefined) return []
+  try {
+    return key.startsWith('[') ? [key, keyText(parseExact(key))] : [key]
+  } catch {
+    return [key]
+  }
 }
 
 /** Includes the steps of earlier versions. It reads one key of each step. */

@@ -1,6 +1,7 @@
 /** What a run shows of `remember`. */
 import type { RunView } from '../schemas.ts'
 import type { ReadValue, RunSnapshot } from '../views/run.ts'
+import { lostMemoryText } from './state/tables.ts'
 
 export function memoryView(snapshot: RunSnapshot, read: ReadValue | undefined): RunView['memory'] {
   const { run, workflow } = snapshot
@@ -20,5 +21,6 @@ function noticeOf({ spec, run }: RunSnapshot): string | undefined {
   const lead = 'the run has remembered nothing, because'
   if (spec.memory === undefined) return `${lead} its workflow is not stored`
   if (remembered !== undefined && 'failed' in remembered) return `${lead} of a failure in step ${remembered.failed}`
+  if (run.hasLostMemory) return `${lead} ${lostMemoryText}`
   return `${lead} another run has stored values since it began, or they were forgotten`
 }

@@ -67,7 +67,7 @@ export function answersAlike(policiesOf: PoliciesLookup, server: string): boolea
   return isShared(server) && fallbacks.every(isShared)
 }
 
-function rootOf(tables: WorkflowTables, spec: RunSpec): RunSpec {
+export function rootOf(tables: WorkflowTables, spec: RunSpec): RunSpec {
   const parent = spec.parent && tables.specs.get(spec.parent.run)
   return parent === undefined ? spec : rootOf(tables, parent)
 }

@@ -4,7 +4,7 @@ import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { limits } from '../limits.ts'
 import { acceptKeys, changeKey, forgetKeys } from '../memory/state/keys.ts'
-import { forgetMemory } from '../memory/state/values.ts'
+import { deleteMemory, forgetMemory } from '../memory/state/values.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
 import type { Context, Incarnation, NewRun, RetryPlan, RunUpdate, Workflow } from './records.ts'
 import { expireRuns } from './expire.ts'
@@ -162,7 +162,7 @@ function undefine(context: Context, name: string): boolean {
   context.tables.schedules.delete(name)
   context.tables.webhooks.delete(name)
   context.tables.records.delete(name)
-  forgetMemory(context, name)
+  deleteMemory(context, name)
   countDefinitionUse(context, workflow.digest, -1)
   return true
 }

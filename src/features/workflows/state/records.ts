@@ -198,6 +198,8 @@ export type Progress = {
   readonly outputs?: Payload | undefined
   /** Level 8. What the run stores if it succeeds, or the task whose failure prevents that. */
   readonly remembered?: RememberedValues | { readonly failed: string } | undefined
+  /** Level 8. By the owner's clock, like the times of its tasks. Log time can be a Raft tick behind those. */
+  readonly finishedAt?: number | undefined
   /** Level 3. */
   readonly isTerminated?: true | undefined
 }
@@ -218,6 +220,8 @@ export type Run = {
   readonly recalled?: Memory | undefined
   /** Level 8. Its `remembered` values became those of the workflow. */
   readonly hasStored?: true | undefined
+  /** Level 8. Its workflow was deleted, and the memory with it. */
+  readonly hasLostMemory?: true | undefined
   /** Level 8. When its workflow's record counted it as undone work. */
   readonly undoneAt?: number | undefined
   /** Level 3. It holds a place in its concurrency group. */
@@ -277,6 +281,8 @@ export type RetryPlan = {
   readonly reopened?: readonly string[] | undefined
   /** Level 8. Unfinished steps that keep their finished items and parts, although the block around them is stale. */
   readonly continued?: readonly string[] | undefined
+  /** Level 8. Tasks that stay as they are, with their parts, because their key of `once` is done. */
+  readonly done?: readonly string[] | undefined
   readonly followsLatest?: true | undefined
   readonly definition?: Omit<RunSpec, 'context'> | undefined
 }

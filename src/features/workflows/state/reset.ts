@@ -1,8 +1,8 @@
 /** What a retry makes of the tasks of a finished run. The state machine applies it, so released rules are frozen. */
 import type { RetryPlan, Task } from './records.ts'
-import { enclosingOf, lineageOf, parseTaskKey, stepNameOf, taskKey } from './task-key.ts'
+import { enclosingOf, lineageOf, lineageWithSteps, parseTaskKey, stepNameOf, taskKey } from './task-key.ts'
 
-export type ResetPlan = Pick<RetryPlan, 'stale' | 'settled' | 'removed' | 'reopened' | 'continued'>
+export type ResetPlan = Pick<RetryPlan, 'stale' | 'settled' | 'removed' | 'reopened' | 'continued' | 'done'>
 
 /**
  * Returns the tasks that change, with null for those that are deleted. Steps that did not finish run again under the
@@ -23,23 +23,25 @@ export function resetSteps(
   const blocksWithKeptSteps = new Set(
     [...settled, ...continued].flatMap((path) => lineageOf(enclosingOf(path))).map((key) => parseTaskKey(key).step),
   )
+  const done = new Set(plan?.done)
+  const aroundDone = new Set([...done].flatMap(lineageWithSteps))
   for (const step of stale) if (!tasks.has(step)) tasks.set(step, { status: 'pending' })
   for (const [key, task] of tasks) {
     const { step, item, isCompensation } = parseTaskKey(key)
     const compensation = tasks.get(taskKey(step, item, true))
     // A `forEach` step compares its new list with the earlier one.
-    const input = task.items === undefined ? undefined : task.input
+    const input = task.items === undefined && !aroundDone.has(key) ? undefined : task.input
     // What the plan says of a step also holds for its parts, down to one that is continued.
     const paths = lineageOf(key).map((each) => parseTaskKey(each).step)
     const isIn = (steps: ReadonlySet<string>): boolean =>
       steps.has(paths.find((path) => steps.has(path) || continued.has(path)) ?? '')
     if (isCompensation || removed.has(stepNameOf(key))) changes.set(key, null)
-    else if (isIn(settled) || settled.has(key)) continue
+    else if (isIn(settled) || settled.has(key) || lineageWithSteps(key).some((each) => done.has(each))) continue
     else if (isIn(stale))
       changes.set(key, {
         ...resetStale(task, compensation !== undefined || isIn(repeated)),
         ...withEarlierWrite(task),
-        ...(blocksWithKeptSteps.has(key) && { input }),
+        ...((blocksWithKeptSteps.has(key) || aroundDone.has(key)) && { input }),
       })
     // A child that rolled itself back is retried in place, so that its finished steps are kept.
     else if (compensation?.child !== undefined) changes.set(key, reset(task))

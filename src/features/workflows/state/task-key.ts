@@ -40,6 +40,11 @@ export function lineageOf(key: string): string[] {
   return key === '' ? [] : [key, ...lineageOf(enclosingOf(key))]
 }
 
+/** The lineage, and for each item in it also the task of its whole step. */
+export function lineageWithSteps(task: string): string[] {
+  return lineageOf(task).flatMap((key) => [key, parseTaskKey(key).step])
+}
+
 /** The calls that a step with `pages` or a `model` step makes one after another. */
 export type PartName = 'page' | 'turn' | 'call'
 

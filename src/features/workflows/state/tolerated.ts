@@ -1,6 +1,6 @@
 /** The failures that a run has continued after. */
 import { isGroup, type Task, type WorkflowTables } from './records.ts'
-import { lineageOf, parseTaskKey } from './task-key.ts'
+import { lineageWithSteps } from './task-key.ts'
 
 /** `isOfItem`: the task is an item of a `forEach`, or a part of one. */
 export type ToleratedFailure = { readonly step: string; readonly code: string | undefined; readonly isOfItem: boolean }
@@ -21,7 +21,7 @@ export function toleratedFailuresOf(tables: Pick<WorkflowTables, 'tasks'>, run: 
     if (ofChild.length === 0 && !isFailedWork(task)) continue
     const step = stored.slice(prefix.length)
     if (isGroup(task) && explained.has(step)) continue
-    const around = lineageOf(step).flatMap((key) => [key, parseTaskKey(key).step])
+    const around = lineageWithSteps(step)
     const isInItem = around.some((key) => tables.tasks.get(prefix + key)?.items !== undefined)
     for (const key of around) explained.add(key)
     if (ofChild.length === 0) failures.push({ step, code: task.error?.code, isOfItem: isInItem })

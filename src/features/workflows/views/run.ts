@@ -41,7 +41,8 @@ export type ReadValue = (payload: Payload | undefined, field?: 'output') => unkn
 
 export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): RunSummary {
   const { id, workflow, version, scheduledAt, createdAt } = spec
-  const { progress, updatedAt } = run
+  const { progress } = run
+  const updatedAt = Math.max(run.updatedAt, progress.finishedAt ?? 0)
   return {
     id,
     workflow,

@@ -21,8 +21,16 @@ export function* checkMemory(workflow: CompiledWorkflow, isReadOnly: (tool: stri
       yield { path: [...path, 'once'], message: 'the key is the same for every item, so only one item runs this step' }
     if (once?.key.variables.has('index'))
       yield { path: [...path, 'once'], message: "an item's position changes between runs; use its id as the key" }
-    const skippable = writesRegardless(step) ? skippableBefore(workflow, step) : undefined
-    if (skippable === undefined) continue
+    const earlier = withParts(step).some(mayWrite) ? skippableBefore(workflow, step) : []
+    // The step's own "once" does not help: a second run takes that key while the first one waits for the decision.
+    const gate = earlier.find((each) => withParts(each).some(({ action }) => action.kind === 'approval'))
+    if (gate !== undefined && !withParts(step).some(checksResults)) {
+      const message = `this step runs without an approval when "once" skips "${gate.name}"; put both into a block with that "once"`
+      yield { path, message }
+      continue
+    }
+    const [skippable] = earlier
+    if (skippable === undefined || !writesRegardless(step)) continue
     const message = `this step also runs when "once" skips "${skippable.name}"; put both into a block with that "once", or add a "when"`
     yield { path, message }
   }
@@ -30,6 +38,10 @@ export function* checkMemory(workflow: CompiledWorkflow, isReadOnly: (tool: stri
 
 function isConditional({ when, whenItem, once }: Step): boolean {
   return (when ?? whenItem ?? once) !== null
+}
+
+function checksResults({ when, whenItem }: Step): boolean {
+  return ((when ?? whenItem)?.steps.size ?? 0) > 0
 }
 
 function isInLoop(workflow: CompiledWorkflow, { name }: Step): boolean {
@@ -42,8 +54,8 @@ function variesByItem({ once }: Step): boolean {
   return steps?.size !== 0 || [...(variables ?? [])].some((name) => !['inputs', 'run', 'memory'].includes(name))
 }
 
-/** A step with `once` that this one waits for, directly or not. */
-function skippableBefore(workflow: CompiledWorkflow, step: Step): Step | undefined {
+/** The steps with `once` that this one waits for, directly or not. */
+function skippableBefore(workflow: CompiledWorkflow, step: Step): Step[] {
   const block = enclosingOf(step.name)
   const edges = workflow.blocks.get(block) ?? workflow.edges[step.isFinally ? 'finally' : 'steps']
   const withDependencies = (names: Iterable<string>): Set<string> => {
@@ -56,5 +68,5 @@ function skippableBefore(workflow: CompiledWorkflow, step: Step): Step | undefin
   return [...withDependencies(edges.get(localNameOf(step.name)) ?? [])]
     .filter((name) => !filtered.has(name))
     .flatMap((name) => withParts(workflow.steps.get(pathIn(block, name)) as Step))
-    .find(({ once }) => once !== null)
+    .filter(({ once }) => once !== null)
 }

@@ -6,7 +6,7 @@ import { evaluate, unexpected } from '../../core/evaluate.ts'
 import { evaluateKey, keyExpectation, keyText } from '../../definition/key.ts'
 import type { Once } from '../../definition/step.ts'
 import { knownItem, type Task } from '../../state/records.ts'
-import { lineageOf, parseTaskKey } from '../../state/task-key.ts'
+import { lineageWithSteps, parseTaskKey } from '../../state/task-key.ts'
 import { withKnownItem } from '../state/known-items.ts'
 import type { OnceKey } from '../state/tables.ts'
 import { failedTasksOf } from './remember.ts'
@@ -74,6 +74,3 @@ export function freeableKeys(draft: Draft): string[] {
   }
   return [...undone.values()]
 }
-
-/** A key may belong to one item, or to its whole step. */
-const lineageWithSteps = (task: string): string[] => lineageOf(task).flatMap((key) => [key, parseTaskKey(key).step])

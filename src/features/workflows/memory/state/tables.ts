@@ -61,5 +61,7 @@ export type Memory = RememberedValues & {
 
 export const emptyMemory: Memory = { text: '{}', revision: 0 }
 
+export const lostMemoryText = 'the workflow was deleted with its memory after this run began'
+
 export const keyPrefix = (workflow: string, step?: string): string =>
   step === undefined ? `${workflow}/` : `${workflow}/${step}/`
