@@ -24,6 +24,7 @@ export type RoutingPolicy = Pick<
   readonly spreadsUsers: boolean
   /** One stdio process may take the calls of several principals. */
   readonly sharesProcess: boolean
+  readonly isStdio: boolean
   readonly fallback: readonly ServerName[]
 }
 
@@ -52,6 +53,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   affinity: 'none',
   spreadsUsers: false,
   sharesProcess: false,
+  isStdio: false,
   fallback: [],
   isolation: 'auto',
 }
@@ -73,6 +75,7 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
     spreadsUsers: spreadsUsers(server),
+    isStdio: isStdio(server),
     sharesProcess: isStdio(server) && ['auto', 'shared'].includes(server.isolation) && !isPersonal(server),
     fallback: (server.fallback ?? []) as readonly ServerName[],
     isolation: server.isolation,

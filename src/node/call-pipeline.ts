@@ -32,6 +32,7 @@ import { startRecentCalls } from './recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 import { serveSessionServers } from '../mcp/calls/session-servers.ts'
 import { refuseSlowReaders } from '../mcp/calls/transit-limit.ts'
+import { SubscriptionOwners } from '../mcp/calls/subscription-owners.ts'
 
 /** The objects that exist only to provide stages. */
 type StageProviders = {
@@ -104,6 +105,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Metrics, recent calls and audit precede every refusal, so that they see it.
     observing(recordMetrics, parts),
     observing((end) => audit.callEnded(end), parts),
+    audit.recordStreams,
     // If so configured, no call runs while the audit log cannot be written.
     guarding(audit.refuseIfUnrecordable, waiting),
     // A drain also waits for a call that a later stage is holding.
@@ -162,8 +164,9 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // After admission, so that time in the queue is not attributed to the server.
     servers.measurements.measure,
     traceAttempts(parts),
-    // A server cannot tell principals apart, so the node hides each principal's tasks from the others.
+    // A server cannot tell principals apart, so the node hides each principal's tasks and subscriptions.
     checkTaskOwnership(),
+    new SubscriptionOwners((server) => servers.upstreams.definition(server), parts.clock).keepApart,
     servers.bindings.keepNearFiles,
   ]
   // The connection to the server follows.

@@ -174,7 +174,10 @@ export class Replica {
   #handle(event: Command | Observation): boolean {
     const { current: before } = this.state
     const effects = this.#lifecycle.handle(event, this.#options.clock.monotonic())
-    if (before !== null && this.state.current !== null && before !== this.state.current) this.mover.countUsersOf(before)
+    if (before !== null && this.state.current !== null && before !== this.state.current) {
+      this.mover.countUsersOf(before)
+      before.traffic.endStreams()
+    }
     this.#effects.push(...effects)
     if (this.#isPerforming) return false
     this.#isPerforming = true

@@ -2,7 +2,7 @@
 import { isBound } from '../mcp/calls/affinity.ts'
 import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { resultTypeOf } from '../mcp/protocol/modern.ts'
-import { resultOutline } from '../mcp/protocol/results.ts'
+import { emptyResult, resultOutline } from '../mcp/protocol/results.ts'
 import type { Connections, Users } from '../mcp/upstream/server/connections.ts'
 import { isPassive } from '../mcp/upstream/server/passive-calls.ts'
 import { ProcessTable } from '../mcp/upstream/server/process-table.ts'
@@ -13,6 +13,10 @@ import { assert } from '../std/assert.ts'
 import type { Clock } from '../std/clock.ts'
 import { LightSignal, type Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
+import { eventStreamsMax, isEventStream } from '../mcp/calls/event-streams.ts'
+import { Budget } from '../std/budget.ts'
+import { holderOf } from '../model/caller.ts'
+import { refusalOfSlot } from '../model/over-share.ts'
 
 export type TrafficOptions = {
   readonly clock: Clock
@@ -38,6 +42,9 @@ export class Traffic {
   isLockedOut = false
   readonly #instance: Instance
   readonly #options: TrafficOptions
+  /** Each signal ends one event stream. */
+  readonly #streams = new Set<LightSignal>()
+  readonly #streamSlots = new Budget(eventStreamsMax)
   #inFlight = 0
   #startsInAdvance = 0
   /** Whether users who have a process here may still be calling another node. Null once they no longer can. */
@@ -66,7 +73,8 @@ export class Traffic {
 
   /** When it will have been unused for that long. Waiting for users counts as use, up to the check that ends it. */
   idleAt(idleMs: number): number {
-    if (this.#startsInAdvance > 0 || this.#expectsUsers !== null) this.#usedAt = this.#options.clock.monotonic()
+    if (this.#startsInAdvance > 0 || this.#streams.size > 0 || this.#expectsUsers !== null)
+      this.#usedAt = this.#options.clock.monotonic()
     if (this.#expectsUsers?.() === false) this.#expectsUsers = null
     return Math.max(this.#usedAt + idleMs, this.#unfinishedUntil)
   }
@@ -85,12 +93,18 @@ export class Traffic {
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
     assert(this.connections !== null, 'only a connected instance takes calls')
+    if (isEventStream(call)) return this.#stream(this.connections, call, listener, cancelled)
     if (call.origin !== null) this.sessions.add(call.origin.session)
     this.#inFlight += 1
     const outcome = this.connections.call(call, listener, cancelled)
     const onEnded = this.#options.maySleep() ? (ended: Outcome) => this.#used(call, ended) : this.#ended
     outcome.then(onEnded, this.#ended)
     return outcome
+  }
+
+  /** Their clients subscribe again, and so reach the instance that has replaced this one. */
+  endStreams(): void {
+    for (const stream of this.#streams) stream.abort()
   }
 
   /** The session is pinned to this node. */
@@ -108,6 +122,29 @@ export class Traffic {
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
     for (const session of this.sessions.size === 0 ? [] : ended) this.sessions.delete(session)
     this.table.sessionsEnded(ended)
+  }
+
+  /** A stream keeps the instance awake, but does not delay its stop. */
+  async #stream(connections: Connections, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    if (cancelled.aborted) return { kind: 'cancelled' }
+    const holder = holderOf(call.context)
+    const what = `event streams open to server ${call.server}`
+    const error = refusalOfSlot(this.#streamSlots, holder, { limit: 'eventStreams', what })
+    if (error !== undefined) return { kind: 'rejected', error }
+    const ended = new LightSignal()
+    const cancel = (): void => ended.abort(cancelled.reason)
+    cancelled.addEventListener('abort', cancel)
+    this.#streams.add(ended)
+    this.#streamSlots.charge(holder)
+    try {
+      const outcome = await connections.call(call, listener, ended)
+      return outcome.kind === 'cancelled' && !cancelled.aborted ? emptyResult : outcome
+    } finally {
+      cancelled.removeEventListener('abort', cancel)
+      this.#streams.delete(ended)
+      this.#streamSlots.release(holder)
+      this.#usedAt = this.#options.clock.monotonic()
+    }
   }
 
   #used(call: Call, outcome: Outcome): void {

@@ -3,7 +3,7 @@ import type { Draining } from '../../features/cluster/drain/draining.ts'
 import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import { authenticated, contextOf, type AuthenticationOptions } from './authentication.ts'
-import { listenMethod } from '../../mcp/protocol/modern.ts'
+import { isEndless } from '../../mcp/protocol/events.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Transit } from '../../std/transit.ts'
 import { chargeTo } from '../../std/response-writer.ts'
@@ -45,8 +45,8 @@ export function makeHttpFront({
     // Close the connection, or the client would send its next request here too.
     if (draining.phase !== 'serving') res.setHeader('Connection', 'close')
     if (!gateway.serves(path)) return admin(req, res)
-    // A GET or a listen request is an endless stream. API routes count their own requests.
-    const isWork = req.method !== 'GET' && req.method !== 'HEAD' && req.headers['mcp-method'] !== listenMethod
+    // A GET, a listen request and an event stream never end. API routes count their own requests.
+    const isWork = req.method !== 'GET' && req.method !== 'HEAD' && !isEndless(req.headers['mcp-method'])
     if (isWork) traffic.beginUntilClosed(res)
     // A drain ends streams, and can no longer tell their clients then that the connection must not be used again.
     else res.setHeader('Connection', 'close')

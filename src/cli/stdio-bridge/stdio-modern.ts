@@ -18,6 +18,7 @@ import { pause } from '../../std/pause.ts'
 import type { Delivered, Deliveries, OutgoingMessage } from './stdio-delivery.ts'
 import { calledTool, type ClientRequest } from './stdio-lines.ts'
 import type { NodeExchange } from './stdio-nodes.ts'
+import { isEndless, isSubscriptionMethod } from '../../mcp/protocol/events.ts'
 
 /**
  * Carries the stateless requests of `quorate stdio`: adds their HTTP headers and moves listen streams between nodes.
@@ -26,7 +27,10 @@ export class ModernRequests {
   readonly #deliveries: Deliveries
   readonly #write: (line: RawMessage) => void
   readonly #open = new Map<OpenRequest, Promise<void>>()
-  readonly #headerParams = new Map<unknown, readonly HeaderParam[]>()
+  readonly #headerParams: Record<NamedList, Map<unknown, readonly HeaderParam[]>> = {
+    tools: new Map(),
+    events: new Map(),
+  }
 
   constructor(deliveries: Deliveries, write: (line: RawMessage) => void) {
     this.#deliveries = deliveries
@@ -35,7 +39,7 @@ export class ModernRequests {
 
   /** The requests that will end by themselves. */
   get pending(): Promise<void>[] {
-    return [...this.#open].filter(([{ method }]) => method !== listenMethod).map(([, done]) => done)
+    return [...this.#open].filter(([{ method }]) => !isEndless(method)).map(([, done]) => done)
   }
 
   /** Returns false for a request of the legacy era. */
@@ -43,7 +47,7 @@ export class ModernRequests {
     const params = objectAt(text, 'params') ?? emptyObject
     if (method !== 'server/discover' && !hasEnvelope(params)) return false
     const request: OpenRequest = { id, method, text, large, params, isCancelled: false, exchange: null }
-    if (this.#open.size >= requestsMax)
+    if (this.#isFull(method))
       this.#write(errorText(id, rpcError(rpcCodes.overloaded, `${requestsMax} requests are already in flight`)))
     else this.#open.set(request, this.#relay(request))
     return true
@@ -57,6 +61,12 @@ export class ModernRequests {
     }
   }
 
+  /** Streams and other requests are counted separately. */
+  #isFull(method: string): boolean {
+    if (this.#open.size < requestsMax) return false
+    return (isEndless(method) ? this.#open.size - this.pending.length : this.pending.length) >= requestsMax
+  }
+
   async #relay(request: OpenRequest): Promise<void> {
     const delivered = await (request.method === listenMethod ? this.#listen(request) : this.#call(request))
     this.#open.delete(request)
@@ -65,31 +75,30 @@ export class ModernRequests {
 
   async #call(request: OpenRequest): Promise<Delivered> {
     const delivered = await this.#deliver(request, this.#write)
+    const list = listNamedBy(request.method)
     if (
-      request.method !== 'tools/call' ||
+      list === undefined ||
       delivered.kind !== 'failed' ||
       errorCodeOf(delivered.error) !== modernCodes.headerMismatch
     )
       return delivered
-    // The tool mirrors arguments in headers. The call was refused before it ran.
-    await this.#learnHeaderParams(request)
+    // The tool or event type mirrors arguments in headers. The call was refused before it ran.
+    await this.#learnHeaderParams(request, list)
     return this.#deliver(request, this.#write)
   }
 
-  async #learnHeaderParams(call: OpenRequest, cursor?: JsonText): Promise<void> {
+  async #learnHeaderParams(call: OpenRequest, list: NamedList, cursor?: JsonText): Promise<void> {
+    const method = `${list}/list`
     const params = patched(emptyObject, { _meta: textAt(call.params, '_meta'), cursor })
     let page = emptyObject
-    await this.#deliver(
-      { ...call, method: 'tools/list', params, text: requestText(0, 'tools/list', params), large: undefined },
-      (text) => {
-        page = objectAt(wholeText(text), 'result') ?? page
-      },
-    )
-    const tools = textAt(page, 'tools') ?? '[]'
-    for (const tool of jsonElements(tools).map((range) => sliceJson(tools, range)))
-      this.#headerParams.set(jsonScalarAt(tool, 'name'), headerParamsOf(tool))
+    await this.#deliver({ ...call, method, params, text: requestText(0, method, params), large: undefined }, (text) => {
+      page = objectAt(wholeText(text), 'result') ?? page
+    })
+    const entries = textAt(page, list) ?? '[]'
+    for (const entry of jsonElements(entries).map((range) => sliceJson(entries, range)))
+      this.#headerParams[list].set(jsonScalarAt(entry, 'name'), headerParamsOf(entry))
     const next = textAt(page, 'nextCursor')
-    if (next !== undefined) await this.#learnHeaderParams(call, next)
+    if (next !== undefined) await this.#learnHeaderParams(call, list, next)
   }
 
   /** Once acknowledged, the stream is reopened until the client cancels it or a node refuses it. */
@@ -116,7 +125,8 @@ export class ModernRequests {
   #deliver(request: OpenRequest, hear: OutgoingMessage['hear']): Promise<Delivered> {
     const { method, params, text, large } = request
     const revision = jsonScalarAt(params, '_meta', metaKeys.protocolVersion)
-    const declared = method === 'tools/call' ? this.#headerParams.get(jsonScalarAt(params, 'name')) : undefined
+    const list = listNamedBy(method)
+    const declared = list && this.#headerParams[list].get(jsonScalarAt(params, 'name'))
     const mirrored = large && declared?.length ? (objectAt(large.text, 'params') ?? params) : params
     return this.#deliveries.deliver({
       text: large ?? text,
@@ -137,10 +147,18 @@ type OpenRequest = Pick<ClientRequest, 'id' | 'method' | 'text' | 'large'> & {
   exchange: NodeExchange | null
 }
 
+type NamedList = 'tools' | 'events'
+
+/** The list whose entry says which arguments of the request are mirrored in headers. */
+function listNamedBy(method: string): NamedList | undefined {
+  if (method === 'tools/call') return 'tools'
+  return isSubscriptionMethod(method) ? 'events' : undefined
+}
+
 const requestsMax = 512
 const reopenDelayMs = 100
 const repeatable =
-  /^(?:server\/discover|subscriptions\/listen|tasks\/get|(?:tools|prompts|resources(?:\/templates)?)\/list)$/
+  /^(?:server\/discover|subscriptions\/listen|tasks\/get|(?:tools|prompts|events|resources(?:\/templates)?)\/list)$/
 const outageCodes: ReadonlySet<unknown> = new Set([rpcCodes.unavailable, rpcCodes.outcomeUnknown])
 
 /** Anything in the acknowledged filter may have changed while no stream was open. */

@@ -47,6 +47,7 @@ import { NodeSandboxHost } from './registry/sandbox-host.ts'
 import type { SessionServers } from '../../mcp/calls/session-servers.ts'
 import type { Transit } from '../../std/transit.ts'
 import type { RegistryDocuments } from './registry/api-document.ts'
+import { isEventStream } from '../../mcp/calls/event-streams.ts'
 
 /**
  * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued
@@ -273,7 +274,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     notificationQueues,
     releaseSessions,
     serve: {
-      call: (call, caller) => traffic.during(() => serve.call(call, caller)),
+      call: (call, caller) =>
+        isEventStream(call) ? serve.call(call, caller) : traffic.during(() => serve.call(call, caller)),
       resume: (ref, caller) => traffic.during(() => serve.resume(ref, caller)),
     },
     servedActive: () => serve.counters.active,

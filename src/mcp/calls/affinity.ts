@@ -6,6 +6,7 @@ import { jsonMember, mayContain } from '../../std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { isIsolated, type Isolation } from '../../model/isolation.ts'
 import { isListingPing, type Call, type Outcome } from './call.ts'
+import { isLeaseMethod } from '../protocol/events.ts'
 
 /** Why a call belongs on a particular replica. */
 export type CallAffinity = Affinity & {
@@ -60,6 +61,21 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
   }
   const pin = principal.pin ?? (route.isolation === 'principal' ? undefined : session.pin)
   return { ...principal, pin, isOnConnection, session }
+}
+
+/**
+ * A cursor may be valid only in the process that issued it, so every node sends a server's event subscriptions to the
+ * same replica, unless the caller belongs on another. All replicas of an HTTP server reach the same subscriptions, so
+ * there one node must see every poll (see `SubscriptionOwners`).
+ */
+export function subscriptionAffinity(
+  call: Call,
+  route: Stickiness & Pick<ServerRoute, 'policy'>,
+  ports: AffinityPorts,
+): CallAffinity {
+  const own = affinityOf(call, route, ports)
+  if (own !== null && (own.isOnConnection || route.policy.isStdio || !isLeaseMethod(call.method))) return own
+  return { key: call.server, pin: undefined, keepsState: false, isOnConnection: false, session: null, principal: null }
 }
 
 /** The affinity of a call whose node is chosen in advance. `run` names the workflow run that it belongs to. */

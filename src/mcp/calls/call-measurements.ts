@@ -2,6 +2,7 @@ import type { ServerName } from '../../model/ids.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Execute } from './stages.ts'
+import { isEventStream } from './event-streams.ts'
 
 /**
  * Counts the calls that each server on this node handled, whichever node they came through. A call that never reached
@@ -22,6 +23,7 @@ export class CallMeasurements {
     const outcome = await next(call, listener, cancelled)
     const { kind } = outcome
     if (kind !== 'result' && kind !== 'error' && kind !== 'unknown') return outcome
+    if (isEventStream(call)) return outcome
     const nowMs = this.#clock.monotonic()
     this.#count(call.server, { isFailed: kind !== 'result', tookMs: nowMs - startedAtMs })
     if (call.method === 'tools/call') this.#noteBusy(call.server, startedAtMs, nowMs)

@@ -12,6 +12,7 @@ import {
   affinityOf,
   plannedAffinity,
   rejoinPrincipal,
+  subscriptionAffinity,
   updatePins,
   withAffinity,
   type CallAffinity,
@@ -23,6 +24,8 @@ import { awaitPinnedNode, passPinOn, pinAwayError, unroutedOutcome, type PinOpti
 import { verdictOf } from './verdict.ts'
 import type { Delivery, Receive } from './stages.ts'
 import type { WaitingCalls } from './waiting-calls.ts'
+import { isEventStream } from './event-streams.ts'
+import { isSubscriptionMethod } from '../protocol/events.ts'
 
 /** What dispatch needs to reach a replica on this node or another. */
 export type DispatchOptions = PinOptions & {
@@ -164,7 +167,9 @@ export class Dispatch implements Calls {
     attempts.hasFallback = attempts.policy.fallback.length > 0 && mayFallBack(call)
     // A call that names its node is not routed by the server's affinity.
     const currentAffinity = (): CallAffinity | null =>
-      affinityOf(call, attempts.only === null ? route : noAffinity, this.#options)
+      isSubscriptionMethod(call.method)
+        ? subscriptionAffinity(call, route, this.#options)
+        : affinityOf(call, attempts.only === null ? route : noAffinity, this.#options)
     route.budget.deposit(attempts.policy.retry.budgetPercent)
     let awaitedPin: NodeId | undefined
     for (let isFirst = true; !caller.cancelled.aborted; isFirst = false) {
@@ -248,6 +253,8 @@ export class Dispatch implements Calls {
   }
 
   #begin(target: NodeTarget, call: Call, attempts: Attempts): (outcome: Outcome) => void {
+    // A stream is no load, and would never end its turn as the probe of a breaker.
+    if (isEventStream(call)) return () => undefined
     const { clock, view } = this.#options
     const { route, policy, affinity, tool, configuredMs, isFollowUp } = attempts
     const begunAt = clock.monotonic()

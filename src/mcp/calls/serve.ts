@@ -4,6 +4,7 @@ import type { Call, Caller, CallRef, Calls, Outcome, Resumable } from './call.ts
 import { holderOf } from '../../model/caller.ts'
 import { refusalOfSlot } from '../../model/over-share.ts'
 import { Budget } from '../../std/budget.ts'
+import { isEventStream } from './event-streams.ts'
 
 /**
  * Accepts a call that another node forwarded, or rejects it before any work is done. A resumed call was accepted
@@ -44,6 +45,7 @@ export class Serve implements Calls, Resumable {
       return Promise.resolve({ kind: 'rejected', error: refusal })
     }
     this.#served += 1
+    if (isEventStream(call)) return this.#options.here.call(call, caller)
     return this.#during(holderOf(call.context), this.#options.here.call(call, caller))
   }
 

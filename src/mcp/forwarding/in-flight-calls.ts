@@ -7,7 +7,10 @@ import { Budget } from '../../std/budget.ts'
  * share both.
  */
 export class InFlightCalls<T> {
-  readonly #calls = new ChurningMap<CallId, { readonly call: T; readonly bytes: number; readonly holder: string }>()
+  readonly #calls = new ChurningMap<
+    CallId,
+    { readonly call: T; readonly bytes: number; readonly holder: string | null }
+  >()
   readonly #count: Budget
   readonly #bytes: Budget
 
@@ -20,9 +23,11 @@ export class InFlightCalls<T> {
     return this.#calls.get(id)?.call
   }
 
-  add(id: CallId, call: T, bytes: number, holder: string): void {
+  /** `holder` is null for an event stream, which has limits of its own. */
+  add(id: CallId, call: T, bytes: number, holder: string | null): void {
     this.delete(id)
     this.#calls.set(id, { call, bytes, holder })
+    if (holder === null) return
     this.#count.charge(holder)
     this.#bytes.charge(holder, bytes)
   }
@@ -30,9 +35,10 @@ export class InFlightCalls<T> {
   delete(id: CallId): void {
     const known = this.#calls.get(id)
     if (known === undefined) return
+    this.#calls.delete(id)
+    if (known.holder === null) return
     this.#count.release(known.holder)
     this.#bytes.release(known.holder, known.bytes)
-    this.#calls.delete(id)
   }
 
   entries(): [CallId, T][] {
@@ -51,7 +57,7 @@ export class InFlightCalls<T> {
     const admits = (budget: Budget, amount: number): boolean =>
       holder === null || holder === '' ? budget.hasRoom(amount) : budget.admits(holder, amount)
     if (!admits(this.#count, 1)) return `${this.#count.limit} calls`
-    if (this.#calls.size > 0 && !admits(this.#bytes, bytes)) return `${this.#bytes.limit} bytes of calls`
+    if (this.#count.used > 0 && !admits(this.#bytes, bytes)) return `${this.#bytes.limit} bytes of calls`
     return null
   }
 }

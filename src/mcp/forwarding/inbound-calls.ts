@@ -13,6 +13,7 @@ import type { CallLimits } from './in-flight-calls.ts'
 import type { CallSender } from './call-sender.ts'
 import { crowdedOut } from '../calls/transit-limit.ts'
 import { holderOf } from '../../model/caller.ts'
+import { isEventStream } from '../calls/event-streams.ts'
 
 /**
  * The calls that this node executes for peers. Each request gets exactly one outcome while its link is open. When a
@@ -45,7 +46,9 @@ export class InboundCalls {
       return true
     }
     const ref = origin === null ? null : { id, session: origin.session }
-    this.#perform(peer, { id, what, holder, ref, bytes }, (caller) => this.#options.serve.call(call, caller))
+    this.#perform(peer, { id, what, holder, ref, bytes, isStream: isEventStream(call) }, (caller) =>
+      this.#options.serve.call(call, caller),
+    )
     return true
   }
 
@@ -141,7 +144,7 @@ export class InboundCalls {
       readChars: 0,
       held: null,
     }
-    served.add(id, each, bytes, request.holder)
+    served.add(id, each, bytes, request.isStream ? null : request.holder)
     const caller: Caller = {
       onEvent: (event, flow) => {
         if (each.isSilent) return
@@ -260,6 +263,7 @@ type InboundRequest = {
   readonly holder: string
   readonly ref: Omit<CallRef, 'after'> | null
   readonly bytes: number
+  readonly isStream?: boolean
 }
 
 /** A call that this node executes for a peer. */

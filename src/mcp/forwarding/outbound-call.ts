@@ -104,6 +104,7 @@ export type CallRequest = {
   readonly what: string
   /** The caller whose share of the link it uses. Empty if that is unknown. */
   readonly holder: string
+  readonly isStream?: boolean
   /** Null if the call cannot be resumed. */
   readonly ref: Omit<CallRef, 'after'> | null
   /** Null without a session, and for a resumed call, whose executing node matches cancellations itself. */

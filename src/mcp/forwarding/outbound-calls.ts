@@ -13,6 +13,7 @@ import { LinkWaits } from './link-waits.ts'
 import type { LinkWaitsOptions } from './link-waits.ts'
 import { holderOf } from '../../model/caller.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
+import { isEventStream } from '../calls/event-streams.ts'
 
 /**
  * The calls that this node forwards to peers. A call is started at most once. Its events arrive exactly once, in order,
@@ -42,6 +43,7 @@ export class OutboundCalls implements Peers {
       id,
       what: `${method} on ${server}`,
       holder: holderOf(call.context),
+      isStream: isEventStream(call),
       ref: null,
       requestId: null,
       after: 0,
@@ -178,7 +180,7 @@ export class OutboundCalls implements Peers {
   #track(node: NodeId, request: CallRequest, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
     return new Promise((resolve) => {
       const each = new OutboundCall({ node, request, caller }, this.#owner, resolve)
-      this.#inFlight(node).add(request.id, each, bytes, request.holder)
+      this.#inFlight(node).add(request.id, each, bytes, request.isStream ? null : request.holder)
       each.watch()
     })
   }

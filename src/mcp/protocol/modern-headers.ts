@@ -4,6 +4,7 @@ import { jsonMembers, jsonScalar, jsonScalarAt, type JsonRange, type JsonText } 
 import { parseObject } from './json-rpc.ts'
 import { taskMethods } from './modern.ts'
 import { modernRevision } from './revisions.ts'
+import { isSubscriptionMethod } from './events.ts'
 
 /** The HTTP headers that mirror parts of a modern request's body. */
 export type MirrorHeaders = Readonly<Record<string, string>>
@@ -18,7 +19,7 @@ export function nameMemberOf(method: string): string | undefined {
 }
 
 export function standardHeaders(method: string, params: JsonText, revision = modernRevision): MirrorHeaders {
-  const member = nameMemberOf(method)
+  const member = nameMemberOf(method) ?? (isSubscriptionMethod(method) ? 'name' : undefined)
   const name = member === undefined ? undefined : jsonScalarAt(params, member)
   return {
     'mcp-protocol-version': encodeHeader(revision),

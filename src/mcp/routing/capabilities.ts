@@ -1,6 +1,7 @@
 import { isObject } from '../../std/is-object.ts'
 import { appsExtension } from '../protocol/apps.ts'
 import { tasksExtension } from '../protocol/modern.ts'
+import { eventsExtension } from '../protocol/events.ts'
 
 /**
  * The capabilities in a scope's `initialize` result. A single server's are passed through. For several servers, they
@@ -25,17 +26,21 @@ export function serverCapabilities(own: Capabilities | null): Capabilities {
 
 /**
  * Declares every list from the start, because servers can be added during a session. With `routesMethods`, it also
- * declares the custom extensions of the only server that has any, since their methods can then go to that server. The
- * skills of several servers are merged.
+ * declares the unknown extensions of the only server that has any, since their methods can then go to that server. The
+ * skills and the events of several servers are merged.
  */
 export function sharedCapabilities(servers: readonly Capabilities[], { routesMethods = true } = {}): Capabilities {
   const extended = routesMethods ? servers.filter((own) => customExtensionsOf(own).length > 0) : []
   const apps = servers.map((own) => extensionsOf(own)[appsExtension]).find(isObject)
   const skills = extended.map((own) => extensionsOf(own)[skillsExtension]).filter(isObject)
   const readsDirectories = skills.every(({ directoryRead }) => directoryRead === true)
+  const unknown = extended.map(unknownExtensionsOf).filter((each) => each.length > 0)
+  const hasEvents = extended.some((own) => isObject(extensionsOf(own)[eventsExtension]))
   const extensions = [
+    ...(hasEvents ? [[eventsExtension, {}] as const] : []),
     ...(skills.length === 0 ? [] : [[skillsExtension, readsDirectories ? { directoryRead: true } : {}] as const]),
     ...(apps === undefined ? [] : [[appsExtension, apps] as const]),
+    ...(unknown.length === 1 ? unknown.flat() : []),
     ...(extended.length === 1 ? extended.flatMap(customExtensionsOf) : []),
   ]
   const subscribes = servers.some(({ resources }) => isObject(resources) && resources['subscribe'] === true)
@@ -56,6 +61,11 @@ export function extensionsOf({ extensions }: Capabilities): Capabilities {
 }
 
 /** The extensions whose methods Quorate does not know. */
+export function unknownExtensionsOf(own: Capabilities): [string, unknown][] {
+  return customExtensionsOf(own).filter(([name]) => name !== skillsExtension && name !== eventsExtension)
+}
+
+/** The extensions whose methods are forwarded to a server. */
 export function customExtensionsOf(own: Capabilities): [string, unknown][] {
   return Object.entries(extensionsOf(own)).filter(
     ([name, settings]) => name !== appsExtension && name !== tasksExtension && isObject(settings),

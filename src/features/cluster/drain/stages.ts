@@ -5,9 +5,11 @@ import type { Invoke } from '../../../operations/registry.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Draining } from './draining.ts'
 import type { ActiveWork } from './traffic.ts'
+import { isEventStream } from '../../../mcp/calls/event-streams.ts'
 
 export function countCalls(traffic: Pick<ActiveWork, 'during'>): Stage<Receive> {
-  return (next) => (call, caller, delivery) => traffic.during(() => next(call, caller, delivery))
+  return (next) => (call, caller, delivery) =>
+    isEventStream(call) ? next(call, caller, delivery) : traffic.during(() => next(call, caller, delivery))
 }
 
 /** Applies each operation's `drain` declaration. */

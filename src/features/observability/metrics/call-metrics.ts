@@ -1,5 +1,6 @@
 import type { CallEnd } from '../../../mcp/calls/stages.ts'
 import type { Metrics } from '../../../std/metrics.ts'
+import { isEventStream } from '../../../mcp/calls/event-streams.ts'
 
 /** Returns the function that counts and times a call that this node received. */
 export function addCallMetrics(metrics: Metrics): (end: CallEnd) => void {
@@ -13,7 +14,7 @@ export function addCallMetrics(metrics: Metrics): (end: CallEnd) => void {
     if (labelled.size < labelledServersMax) labelled.add(call.server)
     const server = labelled.has(call.server) ? call.server : 'other'
     calls.inc({ server, outcome: outcome.kind })
-    seconds.observe({ server }, durationMs / 1000)
+    if (!isEventStream(call)) seconds.observe({ server }, durationMs / 1000)
   }
 }
 

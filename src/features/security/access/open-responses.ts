@@ -6,6 +6,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import type { Identity } from './authenticator.ts'
 import type { PolicyStore } from './policy-store.ts'
 import type { StalenessGate } from './staleness-gate.ts'
+import { isEndless } from '../../../mcp/protocol/events.ts'
 
 /**
  * Closes responses that outlive their credential. A revocation or a removal closes all of them. An expired token, a
@@ -73,7 +74,7 @@ export class OpenResponses {
     if (current === undefined || policy.isRemoved(principal)) return true
     if (policy.barredIdOf(identity) !== undefined) return true
     if (issuer !== undefined && principal !== null && !isInRealm(principal, policy.jwt)) return true
-    if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
+    if (req.method !== 'GET' && !isEndless(req.headers['mcp-method'])) return false
     if (this.#staleness.isClosed) return true
     // The token's claims are gone, so only a new request can show its roles.
     if (issuer !== undefined && !issued && jwt !== policy.jwt && !sameValue(roleRules(jwt), roleRules(policy.jwt)))

@@ -1,7 +1,7 @@
 import type { AuditConfig } from '../../../config/sections/audit.ts'
 import { outcomeNameOf, outcomeNameOfCode } from '../../../mcp/calls/outcome-name.ts'
-import type { Call } from '../../../mcp/calls/call.ts'
-import type { CallEnd, CallGuard } from '../../../mcp/calls/stages.ts'
+import type { Call, Caller } from '../../../mcp/calls/call.ts'
+import type { CallEnd, CallGuard, Delivery, Receive } from '../../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -17,6 +17,8 @@ import type { AuditEvent } from './operations.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { AuditFields } from '../../../operations/operation.ts'
 import { wholeParams } from '../../../mcp/calls/large-params.ts'
+import { isEventStream } from '../../../mcp/calls/event-streams.ts'
+import { emptyResult } from '../../../mcp/protocol/results.ts'
 
 /** Turns calls, operations and denials into audit events. Results and error messages are never recorded. */
 export class AuditRecorder {
@@ -44,7 +46,22 @@ export class AuditRecorder {
   readonly recordOperations: Stage<Invoke> = (next) => (invocation) =>
     this.#options.isWatching() ? this.#invoke(invocation, next) : next(invocation)
 
-  callEnded({ call, tool, outcome, durationMs, node }: CallEnd): void {
+  /** An event stream may stay open for days, so it is also recorded when its first message arrives. */
+  readonly recordStreams: Stage<Receive> = (next) => (call, caller, delivery) =>
+    next(call, isEventStream(call) ? this.#recordingOpen(call, caller, delivery) : caller, delivery)
+
+  #recordingOpen(call: Call, caller: Caller, delivery: Delivery): Caller {
+    const onEvent: Caller['onEvent'] = (event, flow) => {
+      if (event.seq === 1) {
+        const durationMs = this.#options.clock.monotonic() - delivery.startedAt
+        this.callEnded({ ...delivery, call, outcome: emptyResult, durationMs }, 'opened')
+      }
+      caller.onEvent(event, flow)
+    }
+    return { onEvent, routed: (node) => caller.routed?.(node), cancelled: caller.cancelled, left: caller.left }
+  }
+
+  callEnded({ call, tool, outcome, durationMs, node }: CallEnd, code?: string): void {
     const { server, method, params, context } = call
     const error = outcome.kind !== 'error' && 'error' in outcome ? outcome.error : undefined
     const isDenial = outcome.kind === 'rejected' && denialCodes.has(outcome.error.code)
@@ -57,7 +74,7 @@ export class AuditRecorder {
       server,
       replica: node ?? undefined,
       outcome: outcomeNameOf(outcome),
-      code: error?.code,
+      code: error?.code ?? code,
       policy: ownDetail(error, 'policy'),
       approval: call.approval ?? ownDetail(error, 'approval'),
       durationMs: Math.round(durationMs),

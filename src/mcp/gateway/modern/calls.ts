@@ -98,10 +98,10 @@ export class ModernCalls {
       return exchange.fail(modernError(target.error))
     }
     if (request.requestState !== undefined)
-      return this.#retry(exchange, request.requestState, target.kind === 'call' ? [target] : target.calls)
+      return this.retry(exchange, request.requestState, target.kind === 'call' ? [target] : target.calls)
     if (target.kind === 'search') return this.#search(exchange, target)
-    const call = this.#callOf(exchange, target)
-    return this.#settle(exchange, call, await calls.call(call, exchange), target.result)
+    const call = this.callOf(exchange, target)
+    return this.settle(exchange, call, await calls.call(call, exchange), target.result)
   }
 
   async task(exchange: Exchange, lists: CatalogScope): Promise<void> {
@@ -118,7 +118,7 @@ export class ModernCalls {
     return this.call(exchange, true)
   }
 
-  async #retry(exchange: Exchange, state: string, targets: readonly Destination[]): Promise<void> {
+  async retry(exchange: Exchange, state: string, targets: readonly Destination[]): Promise<void> {
     const ticket = this.#tickets.openState(exchange, state)
     if (ticket === 'expired')
       return exchange.rejectParams('requestState has expired; send the request again without it')
@@ -147,7 +147,7 @@ export class ModernCalls {
     params: JsonText,
   ): Promise<void> {
     const callWith = (continuation: Continuation): Call => ({
-      ...this.#callOf(exchange, { server, params }),
+      ...this.callOf(exchange, { server, params }),
       continuation,
     })
     let call = callWith({ node, endpoint, suspended, round })
@@ -159,14 +159,14 @@ export class ModernCalls {
         outcome = await this.#options.calls.call(call, exchange)
       }
     }
-    this.#settle(exchange, call, outcome)
+    this.settle(exchange, call, outcome)
   }
 
   async #search(exchange: Exchange, { calls, notFound }: Extract<Target, { kind: 'search' }>): Promise<void> {
     const { clock, limits } = this.#options
-    let chosen = this.#callOf(exchange, calls[0])
+    let chosen = this.callOf(exchange, calls[0])
     const candidates = calls.map((target): Candidate => {
-      const call = this.#callOf(exchange, target)
+      const call = this.callOf(exchange, target)
       return {
         ask: (caller, { isCharged }) =>
           this.#options.calls.call(isCharged ? { ...call, isMediated: true } : call, caller),
@@ -174,10 +174,10 @@ export class ModernCalls {
       }
     })
     const outcome = await searchResource({ candidates, notFound, caller: exchange, clock, limits })
-    this.#settle(exchange, chosen, outcome, calls[0].result)
+    this.settle(exchange, chosen, outcome, calls[0].result)
   }
 
-  #callOf(exchange: Exchange, { server, params }: Destination): Call {
+  callOf(exchange: Exchange, { server, params }: Destination): Call {
     const { request, scope, res } = exchange
     const { method, client } = request
     const context = viewOf(this.#options, exchange)
@@ -198,7 +198,7 @@ export class ModernCalls {
     }
   }
 
-  #settle(exchange: Exchange, call: Call, outcome: Outcome, resultKind?: ResultKind): void {
+  settle(exchange: Exchange, call: Call, outcome: Outcome, resultKind?: ResultKind): void {
     if (outcome.kind === 'result') {
       const linked = (result: JsonText): JsonText =>
         resultKind === 'skills' ? skillsToClient(call.server, result) : this.#withLinks(exchange, call, result)

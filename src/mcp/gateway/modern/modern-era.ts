@@ -38,6 +38,7 @@ import { Budget } from '../../../std/budget.ts'
 import { nodeCalls } from '../shared/limits.ts'
 import { withTrail } from '../../protocol/cluster-trail.ts'
 import { trailFor } from '../shared/list-trail.ts'
+import { eventMethods, eventsExtension, isEndless, isSubscriptionMethod } from '../../protocol/events.ts'
 
 /** Serves MCP 2026-07-28. Requests are stateless: none writes to the Raft log, and any node can take any of them. */
 export class ModernEra {
@@ -47,7 +48,7 @@ export class ModernEra {
   readonly #results: Results
   readonly #calls: ModernCalls
   readonly #active = new ChurningMap<number, Exchange>()
-  readonly #streams = new Map<string, ListenStream>()
+  readonly #streams = new Map<string, OpenStream>()
   readonly #streamSlots: Budget
   readonly #streamBytes: Budget
   #requests = 0
@@ -88,7 +89,7 @@ export class ModernEra {
           message: `no server or group is registered at ${sender.scope.path}`,
         })
     }
-    if (!shared.accepts(method === listenMethod ? 'everything' : 'known-sessions'))
+    if (!shared.accepts(isEndless(method) ? 'everything' : 'known-sessions'))
       return shared.refuse(res, { ...drainingRefusal, id })
     const exchange = new Exchange(request, sender, res, this.#options)
     const { calls } = shared.requests
@@ -108,14 +109,14 @@ export class ModernEra {
     }
   }
 
-  watchers(): Iterable<ListenStream> {
+  watchers(): Iterable<OpenStream> {
     return this.#streams.values()
   }
 
   /** `address` is `{stream}/{server}`. */
   resourceUpdated(address: string, from: NodeId, message: JsonText): void {
     const [stream = '', server = ''] = address.split('/')
-    this.#streams.get(stream)?.resourceUpdated({ node: from, server }, message)
+    this.#streams.get(stream)?.resourceUpdated?.({ node: from, server }, message)
   }
 
   /** Ends every open request, for a node that is drained or stopping. */
@@ -128,23 +129,33 @@ export class ModernEra {
   }
 
   #answer(exchange: Exchange): Promise<void> | void {
-    const {
-      request: { method },
-      scope,
-      context,
-    } = exchange
+    const { method } = exchange.request
     if (method === 'tools/call') return this.#calls.call(exchange)
     const lists = this.#listsOf(exchange) ?? emptyScope
     const list = Object.hasOwn(listMethods, method) ? listMethods[method] : undefined
     if (list !== undefined) return this.#list(exchange, list)
-    if (method === 'server/discover') {
-      const { access, limits } = this.#options
-      const form = { results: this.#results, instructionsMax: limits.instructionsMax }
-      return exchange.succeed(discoveryOf(access.catalog(context), scope, lists, form))
-    }
+    if (method === 'server/discover') return this.#discover(exchange)
+    if (method === eventMethods.list || isSubscriptionMethod(method)) return this.#events(exchange)
     if (method === listenMethod) return this.#listen(exchange)
     if (taskMethods.has(method)) return this.#calls.task(exchange, lists)
     return unavailableMethods.test(method) ? exchange.fail(methodNotFound) : this.#calls.call(exchange)
+  }
+
+  async #discover(exchange: Exchange): Promise<void> {
+    const { access, limits, loadListings } = this.#options
+    const { request, scope, context } = exchange
+    // Only the caller's own connection shows whether a personal server has events, and a client asks only once.
+    if (textAt(request.client.capabilities, 'extensions', eventsExtension) !== undefined) await loadListings?.(context)
+    const form = { results: this.#results, instructionsMax: limits.instructionsMax }
+    exchange.succeed(discoveryOf(access.catalog(context), scope, this.#listsOf(exchange) ?? emptyScope, form))
+  }
+
+  async #events(exchange: Exchange): Promise<void> {
+    const { EventRequest } = await import('./events.ts')
+    const options = this.#options
+    const holdStream = (stream: OpenStream): boolean =>
+      this.#holdStream(exchange, options.nextCallId(), stream, 4 * exchange.request.params.length)
+    await new EventRequest(exchange, { options, calls: this.#calls, results: this.#results, holdStream }).answer()
   }
 
   async #list(exchange: Exchange, list: ListKind): Promise<void> {
@@ -170,23 +181,27 @@ export class ModernEra {
     const namesTasks = jsonElements(textAt(params, 'notifications', 'taskIds') ?? '[]', 0, 1).length > 0
     if (namesTasks && !supportsTasks(client.capabilities))
       return exchange.fail(missingCapabilityError({ extensions: { [tasksExtension]: {} } }))
+    const stream = new ListenStream(exchange, filter, this.#options)
+    if (this.#holdStream(exchange, stream.id, stream, listenBytes(params, filter))) await stream.open()
+  }
+
+  /** Counts the stream until its exchange is cancelled. Returns false if it must not open. */
+  #holdStream(exchange: Exchange, id: string, stream: OpenStream, bytes: number): boolean {
     const holder = holderOf(exchange.context)
-    const bytes = listenBytes(params, filter)
     const refusal =
       refusalOfSlot(this.#streamSlots, holder, { limit: 'streams', what: 'listen streams open' }) ??
       this.#refusalOfBytes(holder, bytes)
-    if (refusal !== undefined) return this.#overloaded(exchange, refusal)
-    if (exchange.cancelled.aborted) return
-    const stream = new ListenStream(exchange, filter, this.#options)
-    this.#streams.set(stream.id, stream)
+    if (refusal !== undefined) this.#overloaded(exchange, refusal)
+    if (refusal !== undefined || exchange.cancelled.aborted) return false
+    this.#streams.set(id, stream)
     this.#streamSlots.charge(holder)
     this.#streamBytes.charge(holder, bytes)
     exchange.cancelled.addEventListener('abort', () => {
-      if (!this.#streams.delete(stream.id)) return
+      if (!this.#streams.delete(id)) return
       this.#streamSlots.release(holder)
       this.#streamBytes.release(holder, bytes)
     })
-    await stream.open()
+    return true
   }
 
   #refusalOfBytes(holder: string, bytes: number): OperatingError | undefined {
@@ -205,6 +220,10 @@ export class ModernEra {
     return listsOf(this.#options.access.catalog(context), scope)
   }
 }
+
+/** A listen stream or an event stream. */
+type OpenStream = Pick<ListenStream, 'context' | 'catalogChanged' | 'end'> &
+  Partial<Pick<ListenStream, 'resourceUpdated'>>
 
 /** Removed from the protocol, or internal. Other unknown methods may be extensions. */
 const unavailableMethods =

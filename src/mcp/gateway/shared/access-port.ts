@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import type { SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import type { QueuedNotification } from '../../calls/call.ts'
+import type { Call, QueuedNotification } from '../../calls/call.ts'
 import type { Catalog } from '../../routing/catalog.ts'
 import type { ListKind } from '../../routing/listing.ts'
 import type { UnknownName } from '../../routing/name-lookup.ts'
@@ -14,6 +14,8 @@ export type GatewayAccess = {
   catalog(context: RequestContext): Catalog
   /** Whether the caller may see a list as the server returns it. */
   seesWholeList(context: RequestContext, server: string, list: ListKind): boolean
+  /** Whether the caller's roles allow the call. Asking records no denial. */
+  mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean
   /** Whether the caller may still receive a message that it subscribed to. */
   mayReceive(context: RequestContext, notification: QueuedNotification): boolean
   /** The revision at which roles last changed. */
@@ -31,6 +33,7 @@ export function openAccess(catalog: () => Catalog): GatewayAccess {
     enter: (context) => context,
     catalog,
     seesWholeList: () => true,
+    mayCall: () => true,
     mayReceive: () => true,
     rolesRevision: () => 0,
     reportUnknown: () => undefined,

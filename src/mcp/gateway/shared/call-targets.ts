@@ -1,6 +1,6 @@
 import { findCompletionTarget, findResource, serversWithResources } from '../../routing/catalog.ts'
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
-import { customExtensionsOf, skillsExtension } from '../../routing/capabilities.ts'
+import { customExtensionsOf, skillsExtension, unknownExtensionsOf } from '../../routing/capabilities.ts'
 import { splitQualifiedUri } from '../../routing/links.ts'
 import type { ListingEntry } from '../../routing/listing.ts'
 import type { Subscription } from '../../../model/client-session.ts'
@@ -92,7 +92,7 @@ export function findTarget({ method, params }: RoutedRequest, context: TargetCon
 const coreMethods =
   /^(?:initialize|ping)$|^(?:server|subscriptions|tools|prompts|completion|logging|tasks|notifications|quorate)\//
 
-/** Nothing says which extension a method belongs to, so it is routed only if one server has custom extensions. */
+/** Nothing says which extension a method belongs to, so it is routed only if one server can be meant. */
 function extensionCall(context: TargetContext, { method, params }: RoutedRequest): Target | undefined {
   const { catalog, lists } = context
   const extended = [...lists.servers].filter(
@@ -108,6 +108,9 @@ function extensionCall(context: TargetContext, { method, params }: RoutedRequest
   }
   if (declared.length > 0 && extended.length === 1)
     return call(server, paramsToServer(server, params, { method }), resultKindOf(params))
+  const owner = extended.find((each) => unknownExtensionsOf(catalog.servers.get(each)?.capabilities ?? {}).length > 0)
+  if (owner !== undefined && unknownExtensionsOf(lists.capabilities).length > 0 && !method.startsWith('events/'))
+    return call(owner, paramsToServer(owner, params, { method }), resultKindOf(params))
   const urls = extended.slice(0, 5).map((each) => `/mcp/${each}`)
   return refused(rpcCodes.methodNotFound, `Method not found; for the extensions of a server, use ${urls.join(' or ')}`)
 }

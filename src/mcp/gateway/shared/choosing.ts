@@ -30,6 +30,7 @@ export function withChoices(access: GatewayAccess): GatewayAccess {
     },
     mayReceive: (context, notification) =>
       !isUnchosen(context, notification) && access.mayReceive(context, notification),
+    mayCall: (call) => access.mayCall(call),
     enter: (context, group) => access.enter(context, group),
     seesWholeList: (context, server, list) => access.seesWholeList(context, server, list),
     rolesRevision: () => access.rolesRevision(),

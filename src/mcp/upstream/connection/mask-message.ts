@@ -16,6 +16,7 @@ import type { Span } from '../../../std/text-search.ts'
 import type { Mask } from '../mask.ts'
 import type { LinkFailure } from './link.ts'
 import { resultOutline } from '../../protocol/results.ts'
+import { eventNotifications } from '../../protocol/events.ts'
 
 /**
  * Masks a server's secrets in its diagnostics: errors, failed results, log messages and progress. This happens as they
@@ -79,6 +80,8 @@ const diagnostics: ReadonlySet<string> = new Set([
   'notifications/progress',
   'notifications/tasks/status',
   'notifications/tasks',
+  eventNotifications.error,
+  eventNotifications.terminated,
 ])
 
 /** A failed tool result, or a task that failed or holds such a result. */

@@ -39,6 +39,7 @@ import { jsonOf, resultOutcome } from '../../protocol/results.ts'
 import { asksToWait, describeStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
 import { RepeatDelays, repeatWaitMaxMs } from './repeat-delays.ts'
 import { pause } from '../../../std/pause.ts'
+import { isEventStream } from '../../calls/event-streams.ts'
 
 /**
  * An MCP client connection for revision 2025-11-25 and older, over any link. It performs the handshake and routes
@@ -207,7 +208,7 @@ export class McpConnection {
     }
     if (this.#end !== null) return Promise.resolve(notSent(server, this.#end.reason))
     const request = { method: call.method, params: call.params, time, party, cancelled, call }
-    if (this.#watch === undefined) return this.#requests.start(request)
+    if (this.#watch === undefined || isEventStream(call)) return this.#requests.start(request)
     return this.#watch.during(call, () => this.#requests.start(request))
   }
 
@@ -248,6 +249,10 @@ export class McpConnection {
   /** Rejects a server-initiated request that no client should receive. */
   refuse({ id }: ServerRequest): void {
     this.#link.answer(errorText(id, rpcError(methodNotFound, 'Method not found')))
+  }
+
+  get hasEventStreams(): boolean {
+    return this.#requests.streams > 0
   }
 
   callsInFlight(): readonly InFlightCall[] {
@@ -406,7 +411,7 @@ export class McpConnection {
         if (message.method === 'notifications/progress') this.#onProgress(message)
         else if (message.method === 'notifications/cancelled')
           this.#options.serverRequests.cancelled(this.requester, message, on)
-        else this.#options.audience.notified(this, message, on)
+        else if (!this.#requests.streamed(message, requestId)) this.#options.audience.notified(this, message, on)
         return
       case 'rubbish':
         this.#onMalformed(wholeText(text), requestId)

@@ -74,7 +74,7 @@ export class Pending implements Flow {
   fault: string | null = null
   /** That message had its id, so no other response is likely to come. */
   isBroken = false
-  readonly #time: CallTime
+  #time: CallTime
   readonly #cancelled: Signal | null
   readonly #options: PendingOptions
   readonly #startedAt: number
@@ -168,6 +168,11 @@ export class Pending implements Flow {
     if (deadline <= this.#deadline) return
     this.#deadline = deadline
     this.#isExtended = true
+  }
+
+  /** Makes the timeout a limit on silence, without a maximum deadline. */
+  allowSilence(timeoutMs: number): void {
+    this.#time = { ...this.#time, timeoutMs, leftMaxMs: Infinity }
   }
 
   /** With `isCertain`, waits only briefly for a valid response. */

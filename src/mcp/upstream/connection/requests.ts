@@ -3,10 +3,10 @@ import type { SessionId } from '../../../model/ids.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
-import { editJson, jsonKind, jsonMember, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { editJson, jsonKind, jsonMember, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Outcome } from '../../calls/call.ts'
-import { notificationText, requestText } from '../../protocol/json-rpc.ts'
+import { notificationText, parsePayload, requestText } from '../../protocol/json-rpc.ts'
 import { isWork } from './call-params.ts'
 import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
 import { resultOutline } from '../../protocol/results.ts'
@@ -18,6 +18,10 @@ import type { Principal } from '../../../model/principal.ts'
 import { malformedResponse, notSent, unknownOutcome } from './unanswered.ts'
 import type { Transit } from '../../../std/transit.ts'
 import { crowdedOut } from '../../calls/transit-limit.ts'
+import { isEventStream } from '../../calls/event-streams.ts'
+import { eventMethods, eventNotifications, isEventNotification } from '../../protocol/events.ts'
+import { lossNotice } from '../../calls/loss-notice.ts'
+import { metaKeys } from '../../protocol/modern.ts'
 
 /** A call in flight, as seen by the code that attributes server messages to calls. */
 export type InFlightCall = {
@@ -61,6 +65,7 @@ export class Requests {
   /** Null unless someone is waiting for `drained`. */
   #drained: Deferred<void> | null = null
   #calls = 0
+  #streams = 0
   #nextId: number
 
   constructor(options: RequestsOptions, link: Link) {
@@ -76,9 +81,10 @@ export class Requests {
       cancelled: (pending, clientParams) =>
         this.#abandon(pending, cancelParams(pending.id, clientParams), () => ({ kind: 'cancelled' })),
       held: ({ id }, isHeld) => this.#link.setHeld(id, isHeld),
-      settled: ({ id, party }) => {
+      settled: ({ id, party, call }) => {
         this.#pending.delete(id)
-        if (party !== null) this.#calls -= 1
+        if (isEventStream(call)) this.#streams -= 1
+        else if (party !== null) this.#calls -= 1
         if (this.#pending.size > 0) return
         this.#drained?.resolve()
         this.#drained = null
@@ -86,9 +92,14 @@ export class Requests {
     }
   }
 
-  /** The number of calls in flight, excluding internal requests. */
+  /** The number of calls in flight, excluding internal requests and event streams. */
   get calls(): number {
     return this.#calls
+  }
+
+  /** The number of event streams. */
+  get streams(): number {
+    return this.#streams
   }
 
   find(id: number | null): Pick<Pending, 'method' | 'call'> | undefined {
@@ -103,7 +114,8 @@ export class Requests {
     return new Promise((resolve) => {
       const pending = new Pending(request, { id, clock: this.#options.clock, events: this.#events, resolve })
       this.#pending.set(id, pending)
-      if (request.party !== null) this.#calls += 1
+      if (isEventStream(request.call)) this.#streams += 1
+      else if (request.party !== null) this.#calls += 1
       if (request.call !== undefined) this.#attribution.started(request.call.context?.principal?.id)
       const text = requestText(id, request.method, pending.params)
       this.#link.request(id, request.call?.largeParams?.with(text) ?? text, request.call)
@@ -136,6 +148,13 @@ export class Requests {
   /** Text that is no message may be a broken response. `streamId` is the request whose own stream carried it. */
   unreadable(text: string, streamId: number | null): void {
     if (this.#pending.size === 0) return
+    // An event with too many values is valid JSON, and its subscriber must learn that it is missing.
+    if (
+      this.#streams > 0 &&
+      parsePayload(text, 0).kind === 'message' &&
+      jsonScalarAt(text, 'method') === eventNotifications.event
+    )
+      return this.#streamOf(text, streamId)?.onEvent(lossNotice)
     const response = asResponse(text)
     if (streamId !== null) return this.#pending.get(streamId)?.doubt(response.fault, false)
     const named = response.ids.flatMap((id) => this.#pending.get(id) ?? [])
@@ -154,6 +173,29 @@ export class Requests {
     return true
   }
 
+  /**
+   * Delivers a message of an event stream to its caller, or drops it if that stream has ended. Returns false for any
+   * other notification.
+   */
+  streamed(notification: ServerNotification, streamId: number | null): boolean {
+    const { method, text } = notification
+    if (!isEventNotification(method)) return false
+    const stream = this.#streamOf(text, streamId)
+    if (stream === undefined) return !Number.isNaN(subscriptionIdOf(text))
+    if (method === eventNotifications.active && isEventStream(stream.call)) {
+      const heartbeatMs = Number(paramOf(notification, 'heartbeatMs')) || 0
+      stream.allowSilence(Math.min(Math.max(3 * heartbeatMs, silenceMinMs), silenceMaxMs))
+    }
+    stream.extend()
+    stream.onEvent(text)
+    return true
+  }
+
+  #streamOf(message: string, streamId: number | null): Pending | undefined {
+    const pending = this.#pending.get(streamId ?? subscriptionIdOf(message))
+    return pending?.method === eventMethods.stream ? pending : undefined
+  }
+
   failed(id: number, failure: LinkFailure): void {
     const pending = this.#pending.get(id)
     const isUnexplained = failure.kind === 'unknown' && failure.isComplete === true
@@ -164,9 +206,11 @@ export class Requests {
     return asCall(this.#pending.get(id))
   }
 
-  /** Excludes internal requests. */
+  /** Excludes internal requests and event streams. */
   allInFlight(): readonly InFlightCall[] {
-    return [...this.#pending.values()].flatMap((pending) => asCall(pending) ?? [])
+    return [...this.#pending.values()].flatMap((pending) =>
+      isEventStream(pending.call) ? [] : (asCall(pending) ?? []),
+    )
   }
 
   /** The most recent call. Prefers calls with an attached caller, since a message to any other might never be read. */
@@ -236,6 +280,14 @@ export class Requests {
  * alone, across the connections of all nodes. Some servers parse ids as 32-bit integers.
  */
 const firstIdMax = 2 ** 30
+
+/** An event stream ends after three missed heartbeats, within these bounds. */
+const silenceMinMs = 90_000
+const silenceMaxMs = 86_400_000
+
+function subscriptionIdOf(message: string): number {
+  return ownId(jsonScalarAt(message, 'params', '_meta', metaKeys.subscriptionId))
+}
 
 /** The client's cancellation params, with the request id replaced by the upstream id. */
 function cancelParams(id: number, clientParams: JsonText | null): JsonText {

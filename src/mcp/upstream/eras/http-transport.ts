@@ -1,5 +1,5 @@
 import { ChurningMap } from '../../../std/churning-map.ts'
-import { listenMethod } from '../../protocol/modern.ts'
+import { isEndless } from '../../protocol/events.ts'
 import { SessionCookies } from '../http/http-cookies.ts'
 import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
 import type { HttpServer, HttpServerOptions } from '../http/http-server.ts'
@@ -27,7 +27,7 @@ export class ModernHttpTransport implements RequestTransport {
 
   request(id: number, message: RawMessage, call?: OutgoingCall): void {
     const headers = call?.modernHeaders ?? {}
-    const pool = headers['mcp-method'] === listenMethod ? 'streams' : 'calls'
+    const pool = isEndless(headers['mcp-method']) ? 'streams' : 'calls'
     const exchange = this.#server.exchange(
       { method: 'POST', body: bodyOf(message), headers, call, pool, cookies: this.#cookies },
       {

@@ -39,6 +39,7 @@ import type { TokenSource } from './token-source.ts'
 import type { Transit } from '../../../std/transit.ts'
 import { holderOf } from '../../../model/caller.ts'
 import { describeStatus, withErrorStatus } from '../../../model/requested-wait.ts'
+import { eventStreamsMax } from '../../calls/event-streams.ts'
 
 /**
  * The HTTP client that all links to one server share: its shares of the origin's connection pool, and its configured
@@ -294,7 +295,8 @@ export class HttpServer {
       const { limits, latest, lookup } = this.#options
       const calls = (): number => 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
       // Every per-session connection may overlap with one that is closing.
-      const requestsMax = name === 'calls' ? calls : (): number => 2 * latest().isolatedMax + sparesMax
+      const requestsMax =
+        name === 'calls' ? calls : (): number => 2 * latest().isolatedMax + sparesMax + eventStreamsMax
       const key = { origin, host: this.#headers['host'], guard: lookup, connectTimeoutMs: limits.connectTimeoutMs }
       pool = new PoolShare({ ...key, tls: this.#tls?.pem }, requestsMax)
       this.#pools[name].set(origin, pool)

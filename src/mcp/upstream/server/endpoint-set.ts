@@ -21,6 +21,8 @@ import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './call-time.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
 import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
+import { isEventStream } from '../../calls/event-streams.ts'
+import { isSubscriptionMethod } from '../../protocol/events.ts'
 
 /**
  * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health
@@ -119,7 +121,9 @@ export class EndpointSet implements Connections {
     const session = this.#stickySession(call)
     const holder = session === null ? this.#issuerOf(call) : this.#holderOf(session, call)
     const isOfCaller = effectiveAffinity(server) === 'principal' || (server.isolation === 'session' && session === null)
-    const principal = isOfCaller ? (callerKeys.affinity(call.context) ?? '') : null
+    // An event's cursor may be valid only at the endpoint that issued it.
+    const sharedKey = isSubscriptionMethod(call.method) ? call.server : null
+    const principal = isOfCaller ? (callerKeys.affinity(call.context) ?? '') : sharedKey
     let attempt = call
     let outcome: Outcome | undefined
     while (refused.length < server.retry.maxAttempts) {
@@ -127,7 +131,7 @@ export class EndpointSet implements Connections {
         (outcome === undefined ? holder : undefined) ?? this.#choose(session, [...avoided, ...refused], principal)
       if (endpoint === undefined || refused.includes(endpoint)) break
       if (session !== null) this.#pin(session, endpoint)
-      const ticket = this.#pool.begin(endpoint, endpoint !== holder)
+      const ticket = isEventStream(call) ? null : this.#pool.begin(endpoint, endpoint !== holder)
       const begunAt = clock.monotonic()
       outcome = await endpoint.upstream.call(attempt, listener, cancelled)
       if (call.client !== undefined) outcome = withContinuationPart(outcome, 'endpoint', endpoint.index)
@@ -135,7 +139,7 @@ export class EndpointSet implements Connections {
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt
       const verdict = verdictOf(attempt, outcome, durationMs, timeOf({ ...call, timeoutMs: null }, server))
-      this.#pool.end(endpoint, server.circuitBreaker, { ticket, verdict, durationMs, nowMs })
+      if (ticket !== null) this.#pool.end(endpoint, server.circuitBreaker, { ticket, verdict, durationMs, nowMs })
       if (outcome.kind === 'unknown') this.#unanswered.set(call.id, [...avoided, endpoint])
       if (outcome.kind !== 'not-sent' && (outcome.kind !== 'rejected' || endpoint === holder)) break
       refused.push(endpoint)

@@ -91,7 +91,8 @@ export class MainConnection {
   }
 
   get listProblems(): readonly string[] {
-    return this.#tracker?.listProblems.map(this.#options.mask) ?? []
+    const problems = [...(this.#tracker?.listProblems ?? []), this.sessions.problem]
+    return problems.filter((problem) => problem !== null).map(this.#options.mask)
   }
 
   open(): void {

@@ -35,6 +35,7 @@ import type { ActiveUser, Connections, ConnectionStatus, Users } from './connect
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import { callerKeyOf, claimOf, quotaOf } from './owners.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
+import { isEventStream, openStream } from '../../calls/event-streams.ts'
 
 export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> & {
   /** As it was started. Each account fills its own values in. */
@@ -139,7 +140,9 @@ export class PersonalConnections implements Connections {
     const own = account instanceof OperatingError ? account : this.#use(account, claimOf(call))
     if (own instanceof OperatingError) return { kind: 'rejected', error: own }
     own.note(call)
-    const outcome = await own.during(() => this.#callOn(own, call, listener, cancelled))
+    const outcome = await (isEventStream(call)
+      ? openStream(own, listener, (watching) => this.#callOn(own, call, watching, cancelled))
+      : own.during(() => this.#callOn(own, call, listener, cancelled)))
     if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected') return outcome
     // The issuer may have ended the login during the call.
     const now = accounts.find(server, call)

@@ -16,6 +16,7 @@ import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
+import { isEventStream, openStream } from '../../calls/event-streams.ts'
 
 export class ServerProcess extends PooledProcess {
   readonly host: ServerUpstreams
@@ -137,6 +138,8 @@ export class ServerProcess extends PooledProcess {
     const { lists, options } = this.host
     const send = (): Promise<Outcome> => this.#send(call, sending)
     if (call.method === 'tools/call') return this.during(send, () => lists.outdate(this.loop.connection))
+    if (isEventStream(call))
+      return openStream(this, sending.listener, (listener) => this.#send(call, { ...sending, listener }))
     const list = listAskedBy(call.method)
     if (list === undefined) return this.during(send)
     const bounded = async (): Promise<Outcome> => {

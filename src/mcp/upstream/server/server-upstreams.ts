@@ -54,6 +54,7 @@ import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
 import { Spare } from './spare.ts'
 import type { ClientSession } from './upstream.ts'
+import { isEventStream } from '../../calls/event-streams.ts'
 
 export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly node: NodeId
@@ -298,7 +299,7 @@ export class ServerUpstreams implements Connections {
     if (process instanceof OperatingError)
       return { kind: process.code === 'overloaded' ? 'rejected' : 'not-sent', error: process }
     const pending = { isOver: false }
-    if (server.link.kind === 'http') this.#otherCalls.add(pending)
+    if (server.link.kind === 'http' && !isEventStream(call)) this.#otherCalls.add(pending)
     try {
       const outcome = await process.call(call, sending)
       // A run can outlive its key, and would repeat an unsent step for ever.

@@ -26,6 +26,8 @@ import type { Sessions, SessionsOptions } from './single-session.ts'
  * session and restored after a reconnect.
  */
 export class SharedSessions implements Sessions {
+  /** Set once a message of a call was dropped, because it could have belonged to another client. */
+  problem: string | null = null
   readonly #options: SessionsOptions
   readonly #likely: LikelyClient | undefined
   readonly #levels = new SharedLevels()
@@ -54,7 +56,7 @@ export class SharedSessions implements Sessions {
   }
 
   get hasSubscribers(): boolean {
-    return this.#subscriptions.uris().length > 0
+    return this.#subscriptions.uris().length > 0 || this.#connection?.hasEventStreams === true
   }
 
   async attach(connection: McpConnection): Promise<void> {
@@ -141,11 +143,20 @@ export class SharedSessions implements Sessions {
         if (session !== null) return this.#options.notifySession(session, text)
       }
     }
-    const call = on ?? (this.#likely ? connection.likelyCall() : null)
+    const call = on ?? (this.#likely ? connection.likelyCall() : this.#certainCall(connection, method))
     if (call !== null) call.onEvent(text)
     else if (this.#likely?.latest && method !== 'notifications/message')
       this.#options.notifySession(this.#likely.latest, text)
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
+  }
+
+  /** The call that a non-standard notification of a shared process belongs to, such as a piece of a tool's output. */
+  #certainCall(connection: McpConnection, method: string): InFlightCall | null {
+    if (standardNotification.test(method) || connection.likelyCall() === null) return null
+    const call = connection.callOfLogMessage()
+    if (call === null)
+      this.problem = `${JSON.stringify(method.slice(0, 100))} was dropped, because clients share the process and the notification names no call; to deliver it, set isolation to session`
+    return call
   }
 
   /** `causes` are the calls that may have caused the request. */
@@ -339,6 +350,8 @@ export class SharedSessions implements Sessions {
     if (this.#subscribed.delete(uri)) void this.#connection?.restore('resources/unsubscribe', toJsonText({ uri }))
   }
 }
+
+const standardNotification = /^notifications\/(?:message$|(?:elicitation|tasks|events|subscriptions)\b)/
 
 /** Matches a server's response to an unknown task id. */
 const noSuchTask: Outcome = { kind: 'error', error: rpcError(-32_602, 'Task not found') }

@@ -9,6 +9,8 @@ import { openRoutesWarning } from '../../policies/core/open-routes.ts'
 import { mayName, namesOf, type PolicySet, type ToolRules } from '../../policies/core/policy-set.ts'
 import { conditionProblems } from './condition-lint.ts'
 import { hasKnownTools, placeOf, type Subject } from './subject.ts'
+import { eventsExtension } from '../../../../mcp/protocol/events.ts'
+import { extensionsOf } from '../../../../mcp/routing/capabilities.ts'
 
 /** A tool or a workflow, and the policies that name it. */
 type Target = { readonly names: readonly string[]; readonly rules: ToolRules }
@@ -28,6 +30,7 @@ export function* policyWarnings(policies: PolicySet, subject: Subject): Generato
       ...conditionProblems(rule, { tools: own.map(({ rules }) => rules), mayNameOthers }, subject),
       ...actionProblems(policy, unlisted, subject),
       ...openRoutes(policy, subject),
+      ...uncheckedEvents(policy, subject),
       ...blockedTriggers(policies, policy, subject),
     ]
     for (const problem of problems) yield `policy "${policy.name}": ${problem}`
@@ -111,6 +114,18 @@ function openRoutes({ tools: patterns }: PolicyConfig, { builtinRoutes, catalog 
       .some((pattern) => namesOf(builtinServerName, own).some((name) => wildcardMatcher(pattern)(name)))
   const named = [...builtinRoutes.keys()].filter((own) => isNamed(own))
   return named.length === 0 ? [] : [openRoutesWarning(named, builtinRoutes)]
+}
+
+function* uncheckedEvents({ check, tools: patterns }: PolicyConfig, { catalog }: Subject): Generator<string> {
+  if (check?.on !== 'result') return
+  const matchers = patterns.map((pattern) => wildcardMatcher(pattern))
+  for (const { server, capabilities, tools } of catalog.servers.values()) {
+    if (!(eventsExtension in extensionsOf(capabilities))) continue
+    // The prefix alone stands for a server that has events and no tools.
+    const names = [`${server}__`, ...tools.entries.flatMap(({ own }) => namesOf(server, own))]
+    if (names.some((name) => matchers.some((matches) => matches(name))))
+      yield `it checks the results of server ${server}, whose events reach clients unchecked; to turn them off, set protocol: legacy on the server, or grant its tools by name`
+  }
 }
 
 function blockedTriggers(policies: PolicySet, policy: PolicyConfig, { workflows, catalog }: Subject): string[] {
