@@ -127,4 +127,5 @@ export const impersonalTables: readonly string[] = [
   'affinity.pins',
   // They only refuse.
   'authorization.assertions',
+  'subscriptions.claims',
 ]

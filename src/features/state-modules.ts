@@ -4,6 +4,7 @@ import { placementState } from './servers/placement/state.ts'
 import { affinityState, processesState } from './servers/bindings/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
 import { callKeysState } from './clients/idempotency/state.ts'
+import { subscriptionsState } from './clients/events/state.ts'
 import { groupsState } from './clients/groups/state.ts'
 import { workflowState } from './workflows/state/module.ts'
 import { accessState } from './security/access/state.ts'
@@ -46,6 +47,7 @@ export const stateModules: readonly StateModule[] = [
   usageState,
   authorizationState,
   callKeysState,
+  subscriptionsState,
   credentialsState,
   namedCredentialsState,
   personalCredentialsState,

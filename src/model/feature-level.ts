@@ -206,6 +206,8 @@ export const levelOf = {
   runEndTimes: 8,
   /** Servers with `api`, and their compiled OpenAPI documents. */
   httpApis: 8,
+  /** Nodes relay pushed events, and the cluster records who owns a subscription at an HTTP server. */
+  events: 8,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -32,7 +32,9 @@ import { startRecentCalls } from './recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 import { serveSessionServers } from '../mcp/calls/session-servers.ts'
 import { refuseSlowReaders } from '../mcp/calls/transit-limit.ts'
-import { SubscriptionOwners } from '../mcp/calls/subscription-owners.ts'
+import { SubscriptionOwners } from '../features/clients/events/subscription-owners.ts'
+import { subscriptionsState } from '../features/clients/events/state.ts'
+import { refuseEarlyStreams } from '../features/clients/events/stream-level.ts'
 
 /** The objects that exist only to provide stages. */
 type StageProviders = {
@@ -83,6 +85,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   const { node, access, calls, catchUp, draining, metrics, operations, servers, sessionSettings, traffic, waiting } =
     parts
   const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors } = providers
+  const subscriptions = parts.cluster.module(subscriptionsState)
   const countCall = addCallMetrics(metrics)
   const { recentCalls, deniedCalls } = startRecentCalls(parts)
   const recordMetrics = (end: CallEnd): void => {
@@ -118,6 +121,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still
     // allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
+    refuseEarlyStreams(subscriptions),
     // A guard's call passes no policy, so it must reach only the servers that the policy's author chose.
     parts.trust.guardCalls,
     // Before policies, so that a call that is held for approval keeps its headers.
@@ -166,7 +170,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceAttempts(parts),
     // A server cannot tell principals apart, so the node hides each principal's tasks and subscriptions.
     checkTaskOwnership(),
-    new SubscriptionOwners((server) => servers.upstreams.definition(server), parts.clock).keepApart,
+    new SubscriptionOwners((server) => servers.upstreams.definition(server), parts.clock, subscriptions).keepApart,
+    refuseEarlyStreams(subscriptions),
     servers.bindings.keepNearFiles,
   ]
   // The connection to the server follows.

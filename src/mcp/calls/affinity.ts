@@ -66,7 +66,7 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
 /**
  * A cursor may be valid only in the process that issued it, so every node sends a server's event subscriptions to the
  * same replica, unless the caller belongs on another. All replicas of an HTTP server reach the same subscriptions, so
- * there one node must see every poll (see `SubscriptionOwners`).
+ * there one node sees every poll, and keeps callers apart even before the cluster records their claims.
  */
 export function subscriptionAffinity(
   call: Call,

@@ -136,10 +136,11 @@ it('lists and serves only what the caller may use on that endpoint', async () =>
   const names = async (who) => (await request(who, 'events/list')).result.events.map(({ name }) => name)
   expect(await names('ann')).toEqual(['pipe__kept', 'pipe__fleeting', 'web__kept', 'web__fleeting'])
   expect(await names('watcher')).toEqual(['kept', 'fleeting', 'web__kept', 'web__fleeting'])
-  expect(await names('narrow')).toEqual([])
+  expect((await request('narrow', 'events/list')).error).toMatchObject({ code: -31_002, data: { code: 'denied' } })
   for (const method of ['events/poll', 'events/stream']) {
     const errorOf = async (who, name, path = '') => (await request(who, method, { name }, n1.mcpUrl + path)).error
-    expect(await errorOf('narrow', 'web__kept')).toMatchObject({ code: -32_024, data: { code: 'denied' } })
+    const code = method === 'events/stream' ? -32_024 : -31_002
+    expect(await errorOf('narrow', 'web__kept')).toMatchObject({ code, data: { code: 'denied' } })
     expect((await errorOf('watcher', 'pipe__kept')).code).toBe(-32_023)
     expect((await errorOf('ann', 'pipe__kept', '/group/plain')).code).toBe(-32_023)
     expect((await errorOf('ann', 'web__kept', '/group/curated')).code).toBe(-32_601)
@@ -209,6 +210,27 @@ it('delivers every event while the node that holds the stream is killed', async 
   expect(await ann.numbersUpTo(59)).toEqual(numbers)
   await holder.restart()
 })
+
+it("keeps a user's polled events from another while the node that served the polls is down", async () => {
+  const topic = randomUUID()
+  const headers = (who) => ({ ...headersOf(who), 'mcp-param-topic': topic })
+  const poll = (who) =>
+    modernRequest(n1.mcpUrl, 'events/poll', { name: 'web__fleeting', arguments: { topic } }, { headers: headers(who) })
+  await waitFor('the first poll', async () => (await poll('ann')).result)
+  const { replica } = await waitFor('the audit record', async () =>
+    (await api('GET /audit?limit=50')).records.find((record) => record.arguments?.includes(topic)),
+  )
+  const holder = cluster.node(replica)
+  onTestFinished(() => holder.restart())
+  await holder.kill('SIGKILL')
+  await emitDirectly(topic, 1)
+  const answer = await waitFor('a final answer', async () => {
+    const { result, error } = await poll('bob')
+    return result?.events ?? (error.code === -32_025 && error.message)
+  })
+  expect(answer).toContain('another caller has')
+  expect((await poll('ann')).result.events).toMatchObject([{ data: { n: 1 } }])
+}, 120_000)
 
 it('holds up the stop of neither the executing nor the receiving node', async () => {
   const ann = await subscribe('web__kept')

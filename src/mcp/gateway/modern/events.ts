@@ -157,14 +157,14 @@ export class EventRequest {
       )
       if (!holdStream(relay)) return
       void this.#send(attempts, relay, (call, outcome) =>
-        relay.finish(outcome, () => this.#settle(call, outcome)),
+        relay.finish(outcome, () => this.#settleStream(call, outcome)),
       ).catch((error: unknown) => {
         options.log.error('mcp-call-accident', { traceId: attempts[0]?.id, error })
         relay.end()
       })
     } else if (requestState === undefined)
       await this.#send(attempts, exchange, (call, outcome) =>
-        this.#settle(call, call.params === params ? outcome : withEventNames(outcome, name)),
+        calls.settle(exchange, call, call.params === params ? outcome : withEventNames(outcome, name)),
       )
     else await calls.retry(exchange, requestState, attempts)
   }
@@ -178,8 +178,8 @@ export class EventRequest {
     }
   }
 
-  /** A client retries a subscription for ever, unless the error has one of the extension's codes. */
-  #settle(call: Call, outcome: Outcome): void {
+  /** A client whose rights have ended reopens its stream for ever, unless the denial has the extension's code. */
+  #settleStream(call: Call, outcome: Outcome): void {
     const exchange = this.#exchange
     if (outcome.kind !== 'rejected' || outcome.error.code !== 'denied')
       return this.#parts.calls.settle(exchange, call, outcome)
@@ -211,9 +211,12 @@ export class EventRequest {
     return exchange.succeed(withMeta(result, { 'quorate/unlistedServers': unlisted }))
   }
 
+  /** A caller who may use none of the servers that it sees gets the denial of the first. */
   #listAll(): Promise<Listing[]> {
-    const servers = this.#servers().filter((server) => this.#mayUse(server))
-    return Promise.all(servers.map((server) => this.#listOf(server)))
+    const seen = this.#servers()
+    const usable = seen.filter((server) => this.#mayUse(server))
+    const asked = usable.length > 0 ? usable : seen.slice(0, 1)
+    return Promise.all(asked.map((server) => this.#listOf(server)))
   }
 
   async #listOf(server: ServerName): Promise<Listing> {
