@@ -21,3 +21,19 @@ tests:
     results:
       read: { output: { body: <rss><channel><item> } }
     expect: { error: invalid XML }
+  - name: posts items that lack a link or a title
+    results:
+      read:
+        output:
+          body: |
+            <rss><channel>
+              <item><guid>9</guid><title>Episode 9</title></item>
+              <item><description>A note</description><link>https://blog.example.org/10</link></item>
+            </channel></rss>
+      post: { output: { status: 200 } }
+    expect:
+      calls: { post: [{ body: { text: 'Episode 9 ' } }, { body: { text: 'New: https://blog.example.org/10' } }] }
+  - name: fails on an Atom feed instead of finding no items
+    results:
+      read: { output: { body: <feed><title>Blog</title><entry><id>1</id></entry></feed> } }
+    expect: { error: not RSS }

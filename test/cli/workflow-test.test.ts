@@ -33,13 +33,15 @@ function runOne(definition: string, test: string) {
 }
 
 describe('workflow test', () => {
-  it.each(['feed-to-chat', 'invoices', 'release-notes', 'ticket-sync'])(
-    'passes the tests of the example %s',
-    async (name) => {
-      const result = await offline('test', inRepository(`examples/workflows/${name}.test.yaml`))
-      expect(result, result.stdout).toMatchObject({ code: 0, stderr: '3 passed, 0 failed\n' })
-    },
-  )
+  it.each([
+    ['feed-to-chat', 5],
+    ['invoices', 3],
+    ['release-notes', 3],
+    ['ticket-sync', 3],
+  ])('passes the tests of the example %s', async (name, count) => {
+    const result = await offline('test', inRepository(`examples/workflows/${name}.test.yaml`))
+    expect(result, result.stdout).toMatchObject({ code: 0, stderr: `${count} passed, 0 failed\n` })
+  })
 
   it('passes the tests in the manual', async () => {
     const example = (page) =>
