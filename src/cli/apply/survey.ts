@@ -18,6 +18,7 @@ import type { GroupMove, Move, SettingsMove } from './steps.ts'
 import { workflowChange } from './workflow-change.ts'
 import { lastingWarnings } from './workflow-warnings.ts'
 import { rotateAdvice } from '../../features/workflows/webhooks/secrets.ts'
+import { isObject } from '../../std/is-object.ts'
 
 type Subject = {
   readonly owner: string
@@ -205,7 +206,9 @@ export class Survey {
         const earlier = shown?.schedule?.runsAs
         const notes = earlier !== undefined && earlier !== runsAs ? [`its schedule has run as ${earlier} so far`] : []
         if (hasWebhook && runsAs !== null) notes.push(`its webhook runs as ${runsAs}`)
-        if (hasWebhook && !shown?.webhook?.hasSecret) notes.push(`its webhook needs a secret; ${rotateAdvice(name)}`)
+        const verify = isObject(value['webhook']) ? value['webhook']['verify'] : undefined
+        if (hasWebhook && !shown?.webhook?.hasSecret)
+          notes.push(`its webhook needs a secret; ${rotateAdvice(name, verify)}`)
         this.versions.set(`workflow/${name}`, shown?.digest ?? 'none')
         this.changes.push({ kind: 'workflow', name, action, keys, affects: null, notes })
         this.inner.push({ kind: 'workflow', name, action, changesAccess: true })

@@ -47,5 +47,6 @@ async function rollback(
     `workflow ${name} has the definition of version ${restored}${version === restored ? '' : ` as version ${version}`}`,
   )
   if (schedule?.runsAs !== undefined) say(terminal, `its schedule runs as ${schedule.runsAs}`)
-  if (applied.webhook?.hasSecret === false) say(terminal, `the webhook needs a secret; ${rotateAdvice(name)}`)
+  if (applied.webhook?.hasSecret === false)
+    say(terminal, `the webhook needs a secret; ${rotateAdvice(name, applied.webhook.verify)}`)
 }

@@ -1,5 +1,6 @@
 /** `quorate workflow webhook`: show a webhook, and set its secret. */
 import { webhookRotate, webhookShow } from '../../features/workflows/webhooks/operations.ts'
+import { rotateCommand } from '../../features/workflows/webhooks/secrets.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { onward, type NodeOptions } from '../command.ts'
 import type { Invocation, Verb } from '../node-command.ts'
@@ -55,6 +56,6 @@ async function show({ terminal, client, options, report }: Invocation<WebhookOpt
     if (unreachable.length > 0) warn(terminal, `the deliveries of ${unreachable.join(', ')} are missing: no answer`)
     if (webhook.isOrphaned) warn(terminal, `${runsAs} has been removed; apply the workflow again`)
     else if (!hasSecret)
-      say(terminal, `set a secret with: ${onward(terminal, options, `workflow webhook ${name} --rotate`)}`)
+      say(terminal, `set a secret with: ${onward(terminal, options, rotateCommand(name, webhook.verify))}`)
   })
 }

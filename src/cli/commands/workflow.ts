@@ -143,7 +143,8 @@ async function apply(
   for (const warning of applied.warnings) warn(terminal, warning)
   const upcoming = applied.schedule?.upcoming ?? []
   if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
-  if (applied.webhook?.hasSecret === false) say(terminal, `the webhook needs a secret; ${rotateAdvice(applied.name)}`)
+  if (applied.webhook?.hasSecret === false)
+    say(terminal, `the webhook needs a secret; ${rotateAdvice(applied.name, applied.webhook.verify)}`)
   return applied
 }
 

@@ -124,3 +124,17 @@ it("warns before a change ends a webhook's secret, and needs --yes for it", asyn
   await asAdmin('workflow', 'webhook', 'hooked', '--rotate')
   expect((await cli('workflow', 'rollback', 'hooked', '--yes')).stderr).toMatch(/ends its secret.*as version 3/s)
 })
+
+it.each([
+  ['stripe', '--rotate --stdin'],
+  ['github', '--rotate'],
+])('advises the command that sets the secret of %s', async (name, flags) => {
+  const definition = { name, webhook: { verify: name }, steps: { a: { value: 1 } } }
+  const sender = file('sender.json', JSON.stringify(definition))
+  const planned = await runAgainst(url, ['apply', sender, '--dry-run'], { env: { QUORATE_API_KEY: keyOf('admin') } })
+  const applied = await cli('workflow', 'apply', sender)
+  await (await fetch(`${url}/v1/hooks/${name}`, { method: 'POST', body: '{}' })).text()
+  const shown = await cli('workflow', 'webhook', name)
+  for (const text of [planned.stdout + planned.stderr, applied.stderr, shown.stdout, shown.stderr])
+    expect(/--rotate(?: --stdin)?/.exec(text)?.[0] ?? text).toBe(flags)
+})

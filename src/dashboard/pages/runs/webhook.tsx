@@ -1,6 +1,7 @@
 /** The webhook of a workflow: its address, its secret and its recent deliveries. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { senderChoosesSecret } from '../../../features/workflows/state/verification.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { ActionButton, Field } from '../../components/forms.tsx'
@@ -14,6 +15,7 @@ export function WebhookCard({ name }: { name: string }): VNode {
   const query = useQuery('workflow.webhook', { name }, { events: /^workflow-/, everyMs: 5000 })
   const [secret, setSecret] = useState('')
   const isPaused = query.data?.paused
+  const isSenders = senderChoosesSecret(query.data?.verify)
   const actions = query.data && (
     <>
       <ActionButton
@@ -31,11 +33,14 @@ export function WebhookCard({ name }: { name: string }): VNode {
         label="Set secret"
         subject={`of ${name}`}
         done="Secret set"
-        onDone={(result) => setSecret(result.secret)}
+        onDone={(result) => setSecret(isSenders ? '' : result.secret)}
       >
         <p>The previous secret stops working at once.</p>
-        <Field label="The sender's secret" note="leave it empty for a random one">
-          <input name="secret" type="password" autocomplete="new-password" />
+        <Field
+          label="The sender's secret"
+          note={isSenders ? 'copy it from the sender' : 'leave it empty for a random one'}
+        >
+          <input name="secret" type="password" autocomplete="new-password" required={isSenders} />
         </Field>
       </ActionButton>
     </>

@@ -87,7 +87,7 @@ function principalFault(situation: Situation, kind: TriggerKind, name: string, c
 
 /** The kind `webhook` is for the faults that `apply --take-over` repairs, and this is none of them. */
 function endedSecretFault(name: string): Fault {
-  const text = `the webhook of workflow ${name} refuses every delivery, because its secret ends with a change of its principal, a removal, a leaked key or the loss of the cluster secret; ${rotateAdvice(name)}`
+  const text = `the webhook of workflow ${name} refuses every delivery, because its secret ends with a change of its principal, a removal, a leaked key or the loss of the cluster secret; ${rotateAdvice(name)}, adding --stdin if the sender chooses it`
   return { kind: 'workflow', name, target: 'webhook secret', text }
 }
 

@@ -30,3 +30,8 @@ export function nameOfVerification(verify: Verification): SchemeName | 'hmac' {
   if (typeof verify === 'string') return verify
   return 'hmac' in verify ? 'hmac' : 'token'
 }
+
+/** A random secret is of no use for such a sender. */
+export function senderChoosesSecret(verify: unknown): boolean {
+  return verify === 'slack' || verify === 'stripe' || verify === 'shopify'
+}

@@ -1,4 +1,5 @@
 /** Serves the operations on webhooks. receiver.ts describes the path of a delivery. */
+import { senderChoosesSecret } from '../state/verification.ts'
 import { nameOf } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -56,7 +57,7 @@ export function handleWebhooks(operations: OperationRegistry, ports: WebhookPort
   })
 
   operations.register(webhookRotate, async ({ name, secret: given }, { request, timeoutMs }) => {
-    const { problemOfSecret, schemeOf, secretFrom } = await import('./schemes.ts')
+    const { problemOfSecret, secretFrom } = await import('./schemes.ts')
     await state.barrier(timeoutMs)
     const { context, verify } = find(name)
     const subject = `the webhook of workflow "${name}" runs as ${nameOf(context) ?? 'an anonymous caller'}`
@@ -64,7 +65,7 @@ export function handleWebhooks(operations: OperationRegistry, ports: WebhookPort
       throw new OperatingError('conflict', `${subject}, who has been removed; apply the workflow again first`)
     if (!isSamePrincipal(context, request) && !ports.isAdmin(request))
       throw new OperatingError('denied', `${subject}; only that principal or an admin may set its secret`)
-    if (given === undefined && schemeOf(verify).ownsSecret)
+    if (given === undefined && senderChoosesSecret(verify))
       throw new OperatingError(
         'bad-request',
         `this sender chooses the secret; copy it from there into "quorate workflow webhook ${name} --rotate --stdin"`,

@@ -127,7 +127,7 @@ export class WebhookReceiver {
     const webhook = state.tables.webhooks.get(workflow)
     const secret = webhook === undefined ? null : openSecret(this.#ports, workflow, webhook)
     if (webhook === undefined || secret === null)
-      return { webhook, refusal: `the webhook has no secret; ${rotateAdvice(workflow)}` }
+      return { webhook, refusal: `the webhook has no secret; ${rotateAdvice(workflow, webhook?.verify)}` }
     const scheme = schemeOf(webhook.verify)
     const refusal = await scheme.check(request, secret, clock.now())
     return refusal === null ? { workflow, webhook, request, ...(await scheme.identify(request)) } : { webhook, refusal }

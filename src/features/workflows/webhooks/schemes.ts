@@ -36,8 +36,6 @@ export type Scheme = {
   readonly signedHeaders: readonly string[] | null
   /** A form holds the event as JSON in its field `payload`. */
   readonly hasPayloadField?: true
-  /** The sender chooses the secret, so a random one would be of no use. */
-  readonly ownsSecret?: true
   /** A field of the body that holds a credential. */
   readonly secretField?: string
   isSecretHeader?(name: string, value: string): boolean
@@ -109,7 +107,6 @@ const schemes: Readonly<Record<SchemeName, Scheme>> = {
     answer: 'empty',
     signedHeaders: ['x-slack-request-timestamp'],
     hasPayloadField: true,
-    ownsSecret: true,
     secretField: 'token',
   },
   stripe: {
@@ -127,7 +124,6 @@ const schemes: Readonly<Record<SchemeName, Scheme>> = {
     },
     answer: 'ok',
     signedHeaders: [],
-    ownsSecret: true,
   },
   gitlab: {
     ...gitlabToken,
@@ -152,7 +148,6 @@ const schemes: Readonly<Record<SchemeName, Scheme>> = {
       const id = event ?? delivery
       return { identity: JSON.stringify([topic, id, await bodyHash(request)]), id }
     },
-    ownsSecret: true,
   },
   jira: signingBody({ header: 'X-Hub-Signature', prefix: 'sha256=' }, 'x-atlassian-webhook-identifier'),
 }

@@ -7,13 +7,17 @@ import type { View } from '../../../operations/operation.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import type { webhookSummary } from '../schemas.ts'
 import type { WebhookState } from '../state/records.ts'
-import { nameOfVerification } from '../state/verification.ts'
+import { nameOfVerification, senderChoosesSecret } from '../state/verification.ts'
 
 type SecretPorts = Pick<RuntimeOptions, 'sealer' | 'bounds'>
 
 export const sealingContextOf = (workflow: string): string => `webhook/${workflow}`
 
-export const rotateAdvice = (workflow: string): string => `set one with "quorate workflow webhook ${workflow} --rotate"`
+export const rotateCommand = (workflow: string, verify: unknown): string =>
+  `workflow webhook ${workflow} --rotate${senderChoosesSecret(verify) ? ' --stdin' : ''}`
+
+export const rotateAdvice = (workflow: string, verify?: unknown): string =>
+  `set ${senderChoosesSecret(verify) ? "the sender's" : 'one'} with "quorate ${rotateCommand(workflow, verify)}"`
 
 export const lostSecretWarning = (workflow: string): string =>
   `applying workflow ${workflow} makes its webhook run as you, which ends its secret; afterwards, ${rotateAdvice(workflow)}`
