@@ -105,7 +105,13 @@ function isLocation(value: string): boolean {
 function withParts(value: string): string[] {
   const lines = value.split('\n').map((line) => line.trim().replace(/^(?:Bearer|Basic|Token) +/i, ''))
   const basic = Buffer.from(/^Basic +(\S+)$/i.exec(value)?.[1] ?? '', 'base64').toString()
-  return [value, ...lines, basic.slice(basic.indexOf(':') + 1), ...embeddedSecrets(value)]
+  const password = basic.slice(basic.indexOf(':') + 1)
+  return [value, ...lines, ...loginSecrets(basic.split(':', 1)[0] ?? '', password), ...embeddedSecrets(value)]
+}
+
+/** Many APIs take their key as the user, with no password or a placeholder such as `X` or `x-oauth-basic`. */
+function loginSecrets(user: string, password: string): string[] {
+  return /^[a-z_-]{0,15}$/i.test(password) ? [password, ...generatedTokens(user)] : [password]
 }
 
 function embeddedSecrets(value: string): string[] {
@@ -116,10 +122,9 @@ function embeddedSecrets(value: string): string[] {
 function urlSecrets(url: string): string[] {
   const [, password = ''] = /:\/\/[^:/@\s]*:([^/\s]+)@/.exec(url) ?? []
   const inPath = generatedTokens(url.replace(/^.*?:\/\/[^/?]*/, ''))
-  // Without a password, the user is a token.
-  const [, token = ''] = /:\/\/([^:/@\s]+):?@/.exec(url) ?? []
+  const [, user = ''] = /:\/\/([^:/@\s]+)(?::[^/\s]*)?@/.exec(url) ?? []
   const encoded = basicAuthorization(url)?.slice('Basic '.length) ?? ''
-  return [password, ...generatedTokens(token), encoded, ...assignedSecrets(url), ...inPath].flatMap((value) => [
+  return [...loginSecrets(user, password), encoded, ...assignedSecrets(url), ...inPath].flatMap((value) => [
     value,
     unescape(value),
   ])
