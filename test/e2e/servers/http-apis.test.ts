@@ -31,12 +31,18 @@ const common = {
   rollout: { healthyMs: 0 },
 }
 const config = {
+  // With two voters, the leader is lost whenever a busy machine pauses either node for this long.
+  consensus: { electionTimeoutMs: 4000 },
   auth: {
     apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', ada: 'reader' }),
     roles: { reader: { tools: ['*__get'] } },
   },
   registry: { allowHosts: [api.url, docs.url].map((each) => new URL(each).host) },
-  policies: [{ name: 'p', tools: ['plain__*'], when: 'has(arguments.path) && arguments.path == "/admin"', deny: 'No' }],
+  policies: [
+    { name: 'p', tools: ['plain__*'], when: 'has(arguments.path) && arguments.path == "/admin"', deny: 'No' },
+    { name: 'held', tools: ['pay__post'], approval: {} },
+  ],
+  groups: { desk: { tools: { refund: { tool: 'pay__post', arguments: { path: '/refunds' } } } } },
 }
 const servers = { filed: { ...common, api: { openapi: docs.url } } }
 let cluster, node
@@ -83,6 +89,31 @@ it('applies roles and policies, and hides the credential', async () => {
   expect((await call('plain__post', {}, 'ada')).status).toBe(403)
   expect((await call('plain__get', { path: '/admin' }, 'ada')).text).toContain('No')
   expect(api.requests).toMatchObject([{ headers: { authorization: `Bearer ${token}` } }])
+})
+
+it("holds a group's write for approval, limits the rate, and records the call", async () => {
+  const rateLimit = { requests: 1, perMs: 3_600_000 }
+  await admin('POST /servers', { name: 'pay', ...common, api: true, allow: ['post'] })
+  await admin('POST /servers', { name: 'scarce', ...common, api: true, allow: ['get'], rateLimit })
+  await offers('pay', 'post')
+  await offers('scarce', 'get')
+  const headers = { authorization: `Bearer ${keyOf('ops')}` }
+  const refund = { name: 'refund', arguments: { body: { amount: 5 } } }
+  const held = modernRequest(`${node.mcpUrl}/group/desk`, 'tools/call', refund, { headers })
+  const { approvals } = await sendUntil(node, 'admin', 'GET /approvals', (body) => body.approvals?.length > 0)
+  expect(api.requests).toEqual([])
+  await admin(`POST /approvals/${approvals[0].id}/approve`, {})
+  expect(await held).toMatchObject({ result: { structuredContent: { status: 200 } } })
+  for (const status of [200, 429]) expect((await call('scarce__get', {}, 'ada')).status).toBe(status)
+  expect(api.requests).toMatchObject([{ method: 'POST', url: '/v1/refunds', body: '{"amount":5}' }, { method: 'GET' }])
+  const isCounted = ({ key, calls }) => key === 'key:ops' && calls === 1
+  await sendUntil(node, 'admin', 'GET /usage?server=pay', ({ rows }) => rows.some(isCounted))
+  await sendUntil(
+    node,
+    'admin',
+    'GET /audit?kind=call&principal=key:ops&server=pay&outcome=ok',
+    ({ records }) => records.length > 0,
+  )
 })
 
 it('repeats a broken request only if it is a GET, or its tool is marked', async () => {
@@ -138,7 +169,7 @@ it('refuses too many tools with advice, and follows a change of allow', async ()
     get.parameters = [{ name: 'q', in: 'query', description: 'x'.repeat(700_000) }]
   writeFileSync(`${cluster.dir}/large.json`, JSON.stringify(large))
   await expect(cli('server', 'add', 'large', url, '--openapi', `${cluster.dir}/large.json`)).rejects.toThrow(
-    /only 2 of .*allow.*user\* \(2\), repo\* \(1\)/,
+    /only 2 of the 3 allowed .*allow.*user\* \(2\), repo\* \(1\)/,
   )
   const mcpServers = { large: { ...common, api: { openapi: 'large.json' }, allow: ['userA'] } }
   writeFileSync(`${cluster.dir}/team.json`, JSON.stringify({ mcpServers }))

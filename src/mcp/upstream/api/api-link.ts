@@ -35,6 +35,7 @@ class ApiLink implements Link {
   readonly #api: ApiServer
   readonly #events: LinkEvents
   readonly #exchanges = new ChurningMap<number, HttpExchange>()
+  #isClosed = false
 
   constructor(api: ApiServer, events: LinkEvents) {
     this.#api = api
@@ -65,6 +66,7 @@ class ApiLink implements Link {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true
     for (const [id] of Array.from(this.#exchanges.entries()))
       if (this.abandon(id) === 'withdrawn')
         this.#events.failed(id, notSent(this.#api.options.server.name, 'was stopped'))
@@ -82,7 +84,7 @@ class ApiLink implements Link {
       case 'tools/call':
         return this.#call(id, message, call)
       case 'tools/list':
-        return this.#reply(id, this.#api.list())
+        return this.#replyNextTurn(id, this.#api.list())
       case 'ping':
         return this.#reply(id, toJsonText({}))
       case 'initialize': {
@@ -90,7 +92,7 @@ class ApiLink implements Link {
         const serverInfo = { name: 'HTTP API', version: '1' }
         // The list never changes by itself, and `listChanged` keeps the node from polling it.
         const capabilities = { tools: { listChanged: true } }
-        return this.#reply(id, toJsonText({ protocolVersion, capabilities, serverInfo }))
+        return this.#replyNextTurn(id, toJsonText({ protocolVersion, capabilities, serverInfo }))
       }
       default:
         return this.#refuse(id, rpcCodes.methodNotFound, 'Method not found')
@@ -117,6 +119,13 @@ class ApiLink implements Link {
   /** As on other links, an answer comes after `request` has returned. */
   #reply(id: number, outcome: JsonText | LinkFailure): void {
     queueMicrotask(() => this.#deliver(id, outcome))
+  }
+
+  /** Loading, writing and reading a large list in one turn of the event loop would delay the node's heartbeats. */
+  #replyNextTurn(id: number, result: JsonText): void {
+    setImmediate(() => {
+      if (!this.#isClosed) this.#deliver(id, result)
+    })
   }
 
   #refuse(id: number, code: number, message: string): void {

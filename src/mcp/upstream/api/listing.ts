@@ -21,7 +21,7 @@ export function listTools(tools: ApiTools, filters: Pick<ConfiguredServer, 'allo
     if (bytes <= listBytesMax && index < offerItemsMax) return definition
     throw new OperatingError(
       'bad-request',
-      `only ${index} of the API's ${allowed.length} tools fit the limit of ${listBytesMax} bytes and ${offerItemsMax} tools; ${howToChoose(allowed.map(([name]) => name))}`,
+      `only ${index} of the ${allowed.length} allowed tools fit the limit of ${listBytesMax} bytes and ${offerItemsMax} tools; ${howToChoose(allowed.map(([name]) => name))}`,
     )
   })
 }
@@ -34,5 +34,5 @@ export function howToChoose(names: readonly string[]): string {
     counts.set(pattern, (counts.get(pattern) ?? 0) + 1)
   }
   const groups = [...counts].toSorted(([, a], [, b]) => b - a).map(([pattern, count]) => `${pattern} (${count})`)
-  return `choose with names or patterns in allow, as in --set 'allow=[${names[0]}]'. The document has ${shortList(groups, 40)}`
+  return `choose with names or patterns in allow, as in --set 'allow=[${names[0]}]'. The names match ${shortList(groups, 40)}`
 }

@@ -104,7 +104,8 @@ class OperationTool implements ApiTool {
       const value = Object.hasOwn(given, argument) ? given[argument] : null
       if (value === null && isRequired) throw new ArgumentError(`the argument ${quoted(argument)} is required`)
       const takesMap = types.includes('object') || style === 'json' || style === 'deepObject'
-      const takesList = types.includes('array') || types.length === 0
+      // In a path, `["a"]` would be a second spelling of `"a"`.
+      const takesList = types.includes('array') || (types.length === 0 && place !== 'path')
       if ((isMap(value) && !takesMap) || (Array.isArray(value) && !takesList))
         throw new ArgumentError(`the argument ${quoted(argument)} must be of type ${types.join(' or ') || 'string'}`)
       if (value !== null) values.push([parameter, value])

@@ -11,6 +11,7 @@ import { cutShort, notSent, oversized, unknownOutcome } from '../connection/unan
 import type { ExchangeEnd } from '../http/http-exchange.ts'
 import { nextArguments, type Page } from './next-page.ts'
 import { ApiResponse, maskedJson, type BodyValue } from './response-body.ts'
+import { quoted } from './tool.ts'
 
 export type Exchanged = Page & {
   readonly server: string
@@ -64,13 +65,19 @@ function failureOf(response: ApiResponse, exchanged: Exchanged): JsonText | Link
   // Such a redirect may lead to the write's result, or to a sign-in page.
   if (method !== 'GET' && status < 307)
     return unknownOutcome(server, `answered the ${method} with HTTP status ${status}, so it may have been executed`)
-  const text = `HTTP status ${status}${status < 400 ? unfollowed : said}`
+  const text = `HTTP status ${status}${status < 400 ? unfollowed(response, exchanged) : said}`
   const value = valueOf(response, body, exchanged)
   return asJsonText(`${toolError(text).slice(0, -1)},"structuredContent":${value}}`)
 }
 
 const quotedLengthMax = 500
-const unfollowed = ": the redirect was not followed, because it leaves the server's url or does not end"
+
+/** Leaves out the target's query, which may hold a signature. */
+function unfollowed({ headers: { location } }: ApiResponse, { secrets }: Exchanged): string {
+  if (location === undefined) return ': the redirect has no Location header'
+  const target = quoted(secrets.mask([location].flat().join(', ')).replace(/[?#].*/s, ''))
+  return `: the redirect to ${target} was not followed, because it leaves the server's url or does not end; if the API has moved, set url to its new address`
+}
 
 const defaultHeaders =
   /^(?:content-(?:type|range|disposition|language)|etag|last-modified|location|retry-after|(?:x-)?rate-?limit(?:-.*)?|x-total(?:-count|-pages)?|x-next-page|x-request-id)$/

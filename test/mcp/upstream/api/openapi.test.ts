@@ -34,6 +34,11 @@ it.each([
   expect(api.requests[0].url).toBe(url)
 })
 
+it('takes no list for a path parameter without a type, which a policy would not compare as text', async () => {
+  expect((await open(single({}, '/users/{name}')).call('op', { name: ['admin'] })).text).toContain('of type string')
+  expect(api.requests).toEqual([])
+})
+
 it('reads Swagger 2 as YAML, renames what collides, and hides credentials', async () => {
   const link = open(`
 swagger: 2.0

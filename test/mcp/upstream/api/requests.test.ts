@@ -129,6 +129,33 @@ it('masks a token without its scheme', async () => {
   ])
 })
 
+it.each([
+  ['key_0123456789abcdefABCDEF', '', '[redacted]'],
+  ['key_0123456789abcdefABCDEF', 'X', '[redacted]'],
+  ['0123456789abcdef01234567', 'api_token', '[redacted]'],
+  ['AC0123456789abcdef0123', 'fedcba9876543210fedcba', 'AC0123456789abcdef0123'],
+  ['deploy-account', 'a-long-password', 'deploy-account'],
+])('masks the user of %s:%s only if it is a key', async (user, password, shown) => {
+  const headers = { Authorization: `Basic ${btoa(`${user}:${password}`)}` }
+  for (const entry of [{ headers }, { url: api.url.replace('//', `//${user}:${password}@`) }]) {
+    api.answer(reply(401, { invalid: user }))
+    expect((await open(entry).call('get')).output.body).toEqual({ invalid: shown })
+  }
+})
+
+it('says where a redirect leads that it does not follow, without secrets', async () => {
+  api.answer(reply(301, {}, { location: '/v2/a-long-token/feed?signature=abc' }))
+  const { text } = await open({ headers: { 'X-Api-Key': 'a-long-token' } }).call('get')
+  expect(text).toMatch(/redirect to "\/v2\/\[redacted\]\/feed" was not followed.*set url/)
+})
+
+it('lets other work run before it delivers a list', async () => {
+  const order = []
+  setImmediate(() => order.push('heartbeat'))
+  await open().list()
+  expect([...order, 'list']).toEqual(['heartbeat', 'list'])
+})
+
 it('repeats an idempotency key only with the same key and request', async () => {
   const link = open()
   for (const [key, body] of ['a1', 'a1', 'b1', 'a2'])
