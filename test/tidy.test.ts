@@ -147,7 +147,7 @@ const importPattern =
  * with the CLI.
  */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|features\/observability\/usage\/report|std\/decode-text))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|features\/observability\/usage\/report|features\/workflows\/state\/verification|std\/decode-text))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
