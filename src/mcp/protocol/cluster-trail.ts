@@ -1,10 +1,17 @@
 /**
- * Keeps a cluster from becoming its own server. Its lists would then contain themselves, and grow with every refresh.
+ * Keeps a server from leading back to itself. Its lists would then contain themselves, and grow with every refresh.
  *
- * A list that a cluster gives to a Quorate node carries a trail in `_meta`: the marks of that cluster, and of all
- * clusters behind the endpoint's servers. The node refuses a list whose trail has its own cluster's mark. Otherwise it
- * keeps the trail in the server's offer, from where its own lists pass it on. The trail travels with the entries, so it
- * does not matter in which order, or over which transport, the clusters were connected.
+ * A list that a cluster gives to a Quorate node carries a trail in `_meta`: marks of the endpoint's servers, and of all
+ * servers behind them. The node refuses a list whose trail names the server that it is fetched for. Otherwise it keeps
+ * the trail in the server's offer, from where its own lists pass it on. The trail travels with the entries, so it does
+ * not matter in which order, or over which transport, the clusters were connected.
+ *
+ * There are three kinds of mark. They have one length, so nodes of 0.7.0 pass all of them on.
+ * - A _cluster_ mark begins each trail. Nodes of 0.7.0 refuse any trail that has their cluster's.
+ * - A _member_ mark names a server of an endpoint. It reveals a loop before the first list is accepted. It may
+ *   also stand for all servers or a group, so that an older trail already names the new server that closes a ring.
+ * - A _relay_ mark names a server that has accepted a trail. It reveals the loop one refresh later if the member mark
+ *   is missing, because a node of 0.7.0 has answered or the trail was full.
  */
 import { sha256Hex } from '../../std/hash.ts'
 import { jsonElements, jsonScalar, jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
@@ -15,10 +22,30 @@ export type Trail = readonly string[]
 const trailKey = 'quorate/clusters'
 const markLength = 16
 const marksMax = 1024
+const memberPrefix = '~'
 
-/** Identifies a cluster without disclosing its id. */
-export function markOf(clusterId: string): string {
-  return sha256Hex(`${trailKey} ${clusterId}`).slice(0, markLength)
+export const everyServer = '*'
+export const everyServerOf = (group: string): string => `group/${group}`
+
+/** Marks disclose neither a cluster's id nor a server's name. */
+function markOf(subject: string): string {
+  return sha256Hex(`${trailKey} ${subject}`).slice(0, markLength)
+}
+
+const relayMarkOf = (clusterId: string, server: string): string => markOf(`${clusterId} ${server}`)
+const memberMarkOf = (clusterId: string, server: string): string =>
+  memberPrefix + relayMarkOf(clusterId, server).slice(1)
+
+/** `behind` has the marks in the offers of `servers`. A full trail drops member marks first. */
+export function endpointTrail(clusterId: string, servers: readonly string[], behind: Trail): Trail {
+  const essential = behind.filter((mark) => !mark.startsWith(memberPrefix))
+  const members = servers.slice(0, marksMax).map((server) => memberMarkOf(clusterId, server))
+  return [...new Set([markOf(clusterId), ...essential, ...members, ...behind])].slice(0, marksMax)
+}
+
+/** What a server's offer keeps of a trail that has no loop. */
+export function relayedTrail(trail: Trail, clusterId: string, server: string): Trail {
+  return [relayMarkOf(clusterId, server), ...trail]
 }
 
 /** Other clients get their lists without a trail. */
@@ -39,13 +66,11 @@ export function withTrail(result: JsonText, trail: Trail): JsonText {
   return trail.length === 0 ? result : withMeta(result, { [trailKey]: toJsonText(trail) })
 }
 
-/**
- * Completes "server NAME ..." if the trail leads back to this cluster. A trail begins with the cluster that answers.
- */
-export function loopIn(trail: Trail, clusterId: string | null): string | null {
-  const position = clusterId === null ? -1 : trail.indexOf(markOf(clusterId))
-  if (position === -1) return null
-  return position === 0
-    ? 'is this cluster itself, and a cluster cannot be its own server; remove the entry, or correct its address'
-    : 'leads back to this cluster through another one, and a cluster cannot be its own server; remove one of the entries, or let each cluster use a group of the other whose "include" names only that cluster\'s own servers'
+/** Completes "server NAME ..." if the trail leads back to that server. */
+export function loopIn(trail: Trail, clusterId: string, server: string, groups: readonly string[] = []): string | null {
+  const asMember = [server, everyServer, ...groups.map(everyServerOf)].map((name) => memberMarkOf(clusterId, name))
+  if (![...asMember, relayMarkOf(clusterId, server)].some((mark) => trail.includes(mark))) return null
+  return trail[0] === markOf(clusterId)
+    ? 'is this cluster itself, at an endpoint that leads back to this server; use the endpoint of another server, or of a group whose "include" names only other servers'
+    : 'leads back to this cluster through another one, and would list its own tools; remove one of the entries, or let each cluster use a group of the other whose "include" names only that cluster\'s own servers'
 }

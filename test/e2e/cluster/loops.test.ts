@@ -42,7 +42,6 @@ afterAll(() => Promise.all(clusters.map((each) => each.stop())))
 it.each([
   ['modern', () => ({ url: a.mcpUrl })],
   ['legacy', () => ({ url: a.mcpUrl, protocol: 'legacy' })],
-  ['single', () => ({ url: `${a.mcpUrl}/own` })],
   ['bridge', () => ({ command: process.execPath, args: [builtCli, 'stdio', '--url', a.url] })],
 ])('refuses the cluster as its own server: %s', async (name, entry) => {
   const before = await toolsOf(a)
@@ -68,10 +67,26 @@ it("lets two clusters use each other's own servers", async () => {
   for (const node of [a, b]) await expect.poll(() => toolsOf(node)).toContain('theirs__echo')
 })
 
-it('ends a working connection once it leads back', async () => {
+it.each(['modern', 'legacy'])('serves another server of its own cluster: %s', async (protocol) => {
+  await add(a, protocol, { url: `${a.mcpUrl}/own`, protocol })
+  await expect.poll(() => toolsOf(a)).toContain(`${protocol}__echo`)
+  await add(a, `${protocol}2`, { url: `${a.mcpUrl}/${protocol}`, protocol })
+  await expect.poll(() => toolsOf(a)).toContain(`${protocol}2__echo`)
+  const { result } = await request(a, 'POST', `/tools/${protocol}2__echo/call`, { arguments: { text: 'twice' } })
+  expect(result.content[0].text).toContain('twice')
+})
+
+it('serves a path that returns to another server of the cluster', async () => {
   await add(a, 'whole', { url: b.mcpUrl })
-  await expect.poll(() => toolsOf(a)).toContain('whole__own__echo')
   await add(b, 'back', { url: `${a.mcpUrl}/own` })
-  await expect.poll(() => reasonOf(a, 'whole')).toContain('leads back to this cluster')
-  expect(await toolsOf(a)).not.toContain('whole__back__echo')
+  await expect.poll(() => toolsOf(a)).toContain('whole__back__echo')
+})
+
+it('ends a working connection once it leads back', async () => {
+  await request(a, 'PUT', '/groups/desk', { include: ['own__*'] })
+  await add(a, 'front', { url: `${a.mcpUrl}/group/desk` })
+  await expect.poll(() => toolsOf(a)).toContain('front__echo')
+  await request(a, 'PUT', '/groups/desk', { include: ['own__*', 'front__*'] })
+  await expect.poll(() => reasonOf(a, 'front')).toContain('leads back to this server')
+  expect(await toolsOf(a)).not.toContain('front__front__echo')
 })

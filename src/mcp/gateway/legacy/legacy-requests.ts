@@ -68,7 +68,11 @@ export class LegacyRequests {
     if (list !== undefined) {
       const isFirstPage = cursorOf(params) === undefined
       const client = this.#options.sessions.find(session.id)
-      const trail = trailFor(client?.clientInfo, { catalog, lists: lists ?? emptyScope }, this.#options)
+      const trail = trailFor(
+        client?.clientInfo,
+        { catalog, lists: lists ?? emptyScope, scope: session.scope },
+        this.#options,
+      )
       const own = lists && this.#listPerSession({ session, context, id, reply }, request, list, trail)
       if (own !== undefined) return own
       if (isFirstPage && !isCaughtUp) return this.#answerAfterCatchUp(asked)

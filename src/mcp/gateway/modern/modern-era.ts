@@ -163,7 +163,7 @@ export class ModernEra {
     if (cursor === undefined) await catchUpFor(this.#options, exchange)
     const catalog = this.#options.access.catalog(viewOf(this.#options, exchange))
     const lists = listsOf(catalog, exchange.scope) ?? emptyScope
-    const trail = trailFor(exchange.request.client.clientInfo, { catalog, lists }, this.#options)
+    const trail = trailFor(exchange.request.client.clientInfo, { catalog, lists, scope: exchange.scope }, this.#options)
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)
     const all = listed(lists, list)

@@ -1,12 +1,22 @@
 /** The trail of an endpoint's lists. See `protocol/cluster-trail.ts`. */
+import type { ServerName } from '../../../model/ids.ts'
 import type { JsonText } from '../../../std/json-text.ts'
-import { markOf, readsTrail, trailOf, type Trail } from '../../protocol/cluster-trail.ts'
+import {
+  endpointTrail,
+  everyServer,
+  everyServerOf,
+  readsTrail,
+  trailOf,
+  type Trail,
+} from '../../protocol/cluster-trail.ts'
+import { includesServer } from '../../routing/group-selection.ts'
 import type { Endpoint } from '../../routing/links.ts'
 import type { GatewayOptions } from './gateway-options.ts'
+import { allServers, type Scope } from './scope.ts'
 
 export function trailFor(
   clientInfo: JsonText | undefined,
-  { catalog, lists }: Endpoint,
+  { catalog, lists, scope }: Endpoint & { readonly scope: Scope },
   options: Pick<GatewayOptions, 'clusterId'>,
 ): Trail {
   const clusterId = readsTrail(clientInfo) ? options.clusterId?.() : null
@@ -15,5 +25,12 @@ export function trailFor(
     const initialize = catalog.servers.get(server)?.initialize
     return initialize ? trailOf(initialize) : []
   })
-  return [...new Set([markOf(clusterId), ...behind])]
+  return endpointTrail(clusterId, [...futureMembers(scope, lists), ...lists.servers], behind)
+}
+
+/** The servers that would join the endpoint as soon as they were added. */
+function futureMembers({ path, group }: Scope, { curation }: Endpoint['lists']): string[] {
+  if (path === allServers.path) return [everyServer]
+  if (curation !== undefined && includesServer(curation.definition, everyServer as ServerName)) return [everyServer]
+  return group === null ? [] : [everyServerOf(group)]
 }

@@ -20,8 +20,8 @@ export type ListingTrackerOptions = ListSource & {
   readonly clock: Clock
   /** A remote server can be redeployed without notice, so its change notifications are not enough. */
   readonly isRemote: boolean
-  /** Called for each page that comes from a Quorate cluster. Throws an OperatingError to refuse it. */
-  checkTrail(trail: Trail): void
+  /** Called for each page that comes from a Quorate cluster. Throws an OperatingError to refuse it. Returns the trail for the offer. */
+  checkTrail(trail: Trail): Trail
   /** Called for each change after `start`. */
   changed(offer: Offer): void
 }
@@ -140,10 +140,7 @@ export class ListingTracker {
   async #askPage(method: string, params: JsonText): Promise<ListReply> {
     const reply = await this.#options.ask(method, params)
     const trail = reply.kind === 'result' ? trailOf(reply.text) : []
-    if (trail.length > 0) {
-      this.#options.checkTrail(trail)
-      this.#trail = trail
-    }
+    if (trail.length > 0) this.#trail = this.#options.checkTrail(trail)
     return reply
   }
 

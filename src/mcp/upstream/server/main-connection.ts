@@ -16,7 +16,7 @@ import { jsonScalarAt } from '../../../std/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { loopIn, type Trail } from '../../protocol/cluster-trail.ts'
+import { loopIn, relayedTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import { nodeIdentity, type McpConnection } from '../connection/mcp-connection.ts'
@@ -212,7 +212,7 @@ export class MainConnection {
       isRemote: server.link.kind === 'http' && !server.api,
       isListed,
       ask: (method, params) => connection.ask(method, params),
-      checkTrail: (trail) => this.#refuseLoop(connection, trail),
+      checkTrail: (trail) => this.#checkTrail(connection, trail),
       changed: (offer) => this.#report({ offer }),
     })
     void connection.listen()
@@ -231,10 +231,12 @@ export class MainConnection {
     }
   }
 
-  #refuseLoop(connection: McpConnection, trail: Trail): void {
-    const { server, clusterId } = this.#options
-    const loop = loopIn(trail, clusterId?.() ?? null)
-    if (loop === null) return
+  #checkTrail(connection: McpConnection, trail: Trail): Trail {
+    const { server } = this.#options
+    const clusterId = this.#options.clusterId?.()
+    if (!clusterId) return trail
+    const loop = loopIn(trail, clusterId, server.name, this.#options.latest().groups)
+    if (loop === null) return relayedTrail(trail, clusterId, server.name)
     connection.fail(loop)
     throw new OperatingError('server-failed', `server ${server.name} ${loop}`)
   }
