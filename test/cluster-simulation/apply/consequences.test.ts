@@ -111,6 +111,28 @@ describe('files and accounts', () => {
     }),
   )
 
+  const noHome = { volume: { per: 'principal' } }
+  const byPath = { args: ['${QUORATE_VOLUME}/notes'] }
+  const byVariable = { ...noHome, env: { HOME: '${QUORATE_VOLUME}' } }
+  it.each([
+    [{}, noHome, true],
+    [byPath, { ...byPath, ...noHome }, true],
+    [{ ...byPath, ...noHome }, noHome, true],
+    [byVariable, noHome, true],
+    [{}, byVariable, false],
+    [byVariable, {}, false],
+    [{}, { ...byPath, ...noHome }, false],
+    [noHome, {}, false],
+  ])('tells whether a server stops looking in its volumes: from %j to %j', (before, after, isStranded) =>
+    inOffice(one, async ({ cluster, add, hire, write }) => {
+      await add('s', { ...entries.volume, ...before })
+      await write(await hire('ada'), 's', 'note')
+      const files = { mcpServers: { s: { ...entries.volume, ...after } } }
+      const { warnings } = await apply(cluster, files, { onlyCompares: true })
+      expect(warnings.join().includes('does not use the files of 1 user (key:ada) in volumes')).toBe(isStranded)
+    }),
+  )
+
   it('counts them before the issuer changes, and keeps the volumes in the status', () =>
     inOffice(one, async ({ cluster, add, hire, write }) => {
       await cluster.admin('PUT /settings/auth.jwt', jwt)
