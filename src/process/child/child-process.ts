@@ -10,6 +10,7 @@ import { RecentLines, lastWordsOf } from './last-words.ts'
 import { LineSplitter } from './line-splitter.ts'
 import { LogBudget } from './log-budget.ts'
 import { MaskedLines } from './masked-lines.ts'
+import { readPaced } from './paced-reader.ts'
 import { endGroup, signalGroup } from './process-group.ts'
 import { TurnBudget } from '../../std/turn-budget.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
@@ -239,7 +240,7 @@ export class Child {
   }
 
   #readStderr(stderr: Readable): void {
-    const { clock, limits, log, mask, onStderr } = this.#options
+    const { server, clock, limits, log, mask, onStderr } = this.#options
     const budget = new LogBudget(clock, limits.logLinesPerSecond)
     const write = (text: string, isCut: boolean): void => {
       onStderr?.(text)
@@ -259,10 +260,11 @@ export class Child {
     })
     this.#flushStderr = () => masked.flush()
     stderr.on('error', () => undefined)
-    readInTurns(stderr, (chunk) => {
+    const endPacing = readPaced(stderr, server.name, clock, (chunk) => {
       lines.push(chunk)
       masked.release()
     })
+    this.#process.on('exit', endPacing)
     stderr.on('end', () => {
       lines.finish()
       masked.flush()
