@@ -49,7 +49,9 @@ export type MemoryLimit = { readonly directory: string; readonly isLegacy: boole
 export function memoryLimits(read: ReadFile = readKernelFile): MemoryLimit[] {
   const { isLegacy, directories } = cgroupsOf('memory', read)
   return directories.flatMap((directory) => {
-    const bytes = Number(read(`${directory}/memory.${isLegacy ? 'limit_in_bytes' : 'max'}`))
+    // Above `memory.high`, the kernel stalls all processes of the group, including the node.
+    const names = isLegacy ? ['limit_in_bytes'] : ['max', 'high']
+    const bytes = Math.min(...names.map((name) => Number(read(`${directory}/memory.${name}`)) || Infinity))
     // Version 1 writes "no limit" as a number near 2 ** 63.
     return bytes > 0 && Number.isSafeInteger(bytes) ? [{ directory, isLegacy, bytes }] : []
   })

@@ -5,6 +5,7 @@ export const idleControl: TreeControl = {
   standing: { cgroup: null, isKilledFirst: true },
   attach() {},
   read: () => ({ ...emptyReading }),
+  forgetEstimates: () => {},
   setNice() {},
   allowMore() {},
   kill() {},

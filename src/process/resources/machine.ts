@@ -25,6 +25,8 @@ export type TreeControl = {
   attach(pid: number): void
   /** Unless `isThorough`, a tree whose known processes have not stirred is not searched for new ones. */
   read(isThorough: boolean): Reading
+  /** The next thorough reading measures which pages the processes share, however long that takes. */
+  forgetEstimates(): void
   setNice(nice: number): void
   /** Has the kernel limit the tree to its present use and `amount`. Does nothing without a cgroup. */
   allowMore(resource: 'memory' | 'processes', amount: number): void

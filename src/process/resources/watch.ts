@@ -244,17 +244,29 @@ export class ResourceWatch {
     tree.sample(this.#clock.monotonic(), isThorough)
   }
 
+  /** Samples estimate which pages a tree's processes share, so an end for memory is decided again on a new reading. */
   #act(): void {
+    let actions = this.#decide()
+    const accused = actions.filter(endsForMemory).map(({ tree }) => tree)
+    for (const tree of accused) {
+      tree.control.forgetEstimates()
+      this.#sample(tree, true)
+    }
+    if (accused.length > 0)
+      actions = this.#decide().filter((each) => !endsForMemory(each) || accused.includes(each.tree))
+    for (const action of actions) if (action.tree.endedAt === null) this.#perform(action)
+  }
+
+  #decide(): Action<WatchedTree>[] {
     const nowMs = this.#clock.monotonic()
     const isExitAwaited = [...this.#dying].some(({ endedAt }) => nowMs - (endedAt ?? 0) < exitMsMax)
-    const actions = decide({
+    return decide({
       trees: this.#running(),
       rooms: this.#rooms,
       scheduler: this.#protection && this.#machine.scheduler(),
       processMemory: this.#protection?.processMemory ?? null,
       isSettling: isExitAwaited || nowMs < this.#settledAt || this.#hasRoomFallen(),
     })
-    for (const action of actions) if (action.tree.endedAt === null) this.#perform(action)
   }
 
   #perform(action: Action<WatchedTree>): void {
@@ -299,6 +311,10 @@ export class ResourceWatch {
       ...(resource === 'disk' && { directories }),
     })
   }
+}
+
+function endsForMemory(action: Action<WatchedTree>): boolean {
+  return action.kind === 'end-at-limit' || (action.kind === 'end' && action.resource === 'memory')
 }
 
 const ownerOf = ({ server, account = '', isInstall }: TreeSubject): string => `${server}/${account}/${isInstall}`

@@ -28,6 +28,9 @@ describe('supplies', () => {
     'unit/memory.stat': 'file 700\nshmem 400\ninactive_file 200\nactive_file 100\nslab_reclaimable 5\n',
   }
   const swap = { meminfo: `${machine.meminfo}SwapFree: 2 kB\n`, 'unit/memory.swap.current': '0\n' }
+  const zfs = (size) => ({
+    'spl/kstat/zfs/arcstats': `name   type data\nc_min   4    1000\nhdr_size   4    7\nsize   4    ${size}\n`,
+  })
   const legacy = {
     'self/cgroup': '4:memory:/docker/1\n0::/',
     'memory/memory.usage_in_bytes': '900',
@@ -39,6 +42,15 @@ describe('supplies', () => {
     ["an ancestor's limit, where cache is free and a tmpfs is not", unit, { total: 1000, free: 315 }],
     ['a unit that may swap', { ...unit, ...swap, 'unit/memory.swap.max': 'max\n' }, { total: 1000, free: 2363 }],
     ['a unit that may not swap', { ...unit, ...swap, 'unit/memory.swap.max': '0\n' }, { total: 1000, free: 315 }],
+    [
+      'a unit with MemoryHigh',
+      { ...unit, 'unit/memory.max': 'max\n', 'unit/memory.high': '900\n' },
+      { total: 900, free: 215 },
+    ],
+    ['a unit with both limits', { ...unit, 'unit/memory.high': '2000\n' }, { total: 1000, free: 315 }],
+    ['a machine with ZFS', zfs(9000), { total: 102_400, free: 59_200 }],
+    ["a machine where ZFS's cache cannot shrink", zfs(500), { total: 102_400, free: 51_200 }],
+    ["a unit, to which ZFS's cache is not charged", { ...unit, ...zfs(9000) }, { total: 1000, free: 315 }],
     ['cgroup v1', { ...legacy, 'memory/memory.limit_in_bytes': '1000' }, { total: 1000, free: 150 }],
     ['an unreadable use as unknown', { ...unit, 'unit/memory.stat': '' }, { total: 102_400, free: 51_200 }],
     ['another system', { meminfo: '' }, null],

@@ -99,6 +99,40 @@ describe('memory', () => {
     expect(world.stopped).toEqual(['leak'])
   })
 
+  it.each([
+    [5500, 11_000, 1000],
+    [5500, 11_000, 8000],
+    [20_000, 30_000, 3000],
+    [60_000, 120_000, 20_000],
+  ])(
+    'stays with a server that opened a file every %i ms, and has rested for %i ms',
+    async (pauseMs, restMs, leakMs) => {
+      const world = modelMachine('memory', 400 * mebibyte)
+      const leaksAt = 5 * pauseMs + restMs
+      world.start('resting', (ms) => Math.min(5, Math.floor(ms / pauseMs)) * 45 * mebibyte)
+      world.start('leak', ramp(400 * mebibyte, leaksAt, leaksAt + leakMs))
+      await world.run(leaksAt + leakMs, 50)
+      expect(world.stopped).toEqual(['leak'])
+    },
+  )
+
+  it.each([50, 300, 3000])('can be loaded within %i ms, down to the reserve that the guide states', async (ms) => {
+    const world = modelMachine('memory', 8192 * mebibyte)
+    world.foreign = () => (8192 - 1032) * mebibyte
+    world.start('model', ramp(520 * mebibyte, 3000, 3000 + ms))
+    await world.run(10_000)
+    expect(world.stopped).toEqual([])
+  })
+
+  it('above sandbox.memory ends no server if only an estimate says so', async () => {
+    const world = modelMachine('memory', 9000 * mebibyte)
+    let bytes = 320 * mebibyte
+    const { tree } = world.start('forking', () => bytes, { memoryMax: 256 * mebibyte })
+    tree.control.forgetEstimates = () => (bytes = 160 * mebibyte)
+    await world.run(2000)
+    expect(world.stopped).toEqual([])
+  })
+
   it('that another program holds is not blamed on a server that grew an hour ago', async () => {
     const world = modelMachine('memory', 4000 * mebibyte)
     world.start('warm', (ms) => Math.min(5, Math.floor(ms / 1_200_000)) * 100 * mebibyte)
@@ -174,6 +208,20 @@ describe.each(['tree', 'thread'])('priorities by %s', (weighs) => {
     busy[0].isAnswering = true
     await world.run(4000)
     expect(busy[0].tree.nice === 0).toBe(weighs === 'tree')
+  })
+
+  it.each([
+    ['was busy earlier', 1, 8],
+    ['has many processes', 60, 0],
+  ])('never put a busy server before a quiet one that %s', async (_, count, cores) => {
+    const world = machine()
+    const [quiet] = Array.from({ length: count }, () => Object.assign(world.start('quiet'), { cores }))
+    await world.run(4500)
+    quiet.cores = 0
+    await world.run(5000)
+    const busy = Object.assign(world.start('busy'), { cores: 2 })
+    await world.run(8000)
+    expect(busy.tree.nice).toBe(Math.max(5, quiet.tree.nice))
   })
 
   it('put a start before a busy crowd', async () => {

@@ -10,7 +10,7 @@
 import { mebibyte, resources, type Action, type Resource, type Room, type Situation, type Tree } from './model.ts'
 import { prioritize } from './priorities.ts'
 import { isShort } from './room.ts'
-import { burstOf, growthMsOf, growthOf, isRising, type Trend } from './trend.ts'
+import { burstOf, growthMsOf, growthOf, isRising, ongoingGrowthOf, type Trend } from './trend.ts'
 
 /** A shorter rise is an allocation, and no sign of a leak. */
 const leakMsMin = 5000
@@ -68,7 +68,7 @@ function culpritOf<T extends Tree>(trees: readonly T[], resource: Resource, room
 
 /** Memory and processes return when their holder ends. */
 function excessOfHolder(trend: Trend, { free, margin }: Room): number {
-  const growth = growthOf(trend)
+  const growth = ongoingGrowthOf(trend)
   const matters = growth >= Math.max(free, margin / 4)
   const cures = free + trend.used >= margin
   return matters && cures ? growth : 0

@@ -2,7 +2,8 @@
  * Who gets a CPU first. Priorities are weights, so a lowered tree still gets all the time that nobody else wants.
  *
  * Busy trees are lowered only while the servers want all cores, and only so far that together they weigh about half an
- * ordinary program on each core. Other programs on the machine therefore cannot starve them.
+ * ordinary program on each core. Other programs on the machine therefore cannot starve them. The exception is a quiet
+ * tree that is lower still, such as one that was lowered for good: busy trees then go down to its priority.
  */
 import type { Action, Scheduler, Tree } from './model.ts'
 
@@ -20,16 +21,21 @@ export const weightOf = (nice: number): number => 1.25 ** -nice
 
 export function prioritize<T extends Tree>(trees: readonly T[], scheduler: Scheduler): Action<T>[] {
   const isLasting = scheduler.weighs === 'thread'
-  const busyNice = busyNiceOf(trees, scheduler)
   const counts = new Map<string, number>()
   for (const { server } of trees) counts.set(server, (counts.get(server) ?? 0) + 1)
 
-  const wantedBy = ({ server, busyMs, isServing, isStarting, runnable, nice }: Tree): number => {
-    if (busyMs === null) {
-      if (isServing) return 0
-      // The next sample shows whether it is busy.
-      return runnable > 0 ? nice : restingNiceOf(counts.get(server) ?? 0, scheduler)
-    }
+  const quietNiceOf = ({ server, isServing, runnable, nice }: Tree): number => {
+    if (isServing) return 0
+    // The next sample shows whether it is busy.
+    return runnable > 0 ? nice : restingNiceOf(counts.get(server) ?? 0, scheduler)
+  }
+  let busyNice = busyNiceOf(trees, scheduler)
+  for (const tree of trees)
+    if (busyNice > 0 && tree.busyMs === null) busyNice = Math.max(busyNice, isLasting ? tree.nice : quietNiceOf(tree))
+
+  const wantedBy = (tree: Tree): number => {
+    const { busyMs, isStarting, nice } = tree
+    if (busyMs === null) return quietNiceOf(tree)
     if (isLasting && busyMs < lastingBusyMs) return nice
     return isStarting ? Math.min(busyNice, startingNiceMax) : busyNice
   }

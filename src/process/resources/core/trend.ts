@@ -4,7 +4,8 @@
  *
  * Use rises in _bursts_, and a burst ends after two seconds without a new high. What one burst took, such as a model
  * that was loaded, then belongs to the share. A slow leak is a _series_ of bursts that keep setting records. All of a
- * series but its largest burst counts as growth, until the next record is overdue.
+ * series but its largest burst counts as growth, until several records are missing. Once the first is overdue, the
+ * series still explains a warning, but is no reason to end the tree.
  */
 export type Trend = {
   readonly used: number
@@ -30,6 +31,8 @@ export const burstPauseMs = 2000
 const leakBurstsMin = 4
 /** A series is over after this many of its usual pauses without a record. */
 const missedPausesMax = 4
+/** A record is overdue after this many of the usual pauses. */
+const overduePauses = 1.25
 /** A burst that adds this many times the growth of a whole series is another matter, and begins a new one. */
 const newSeriesFactor = 4
 /** A series still counts as rising for this long after a record. */
@@ -64,6 +67,13 @@ export function growthOf(trend: Trend): number {
   return burstOf(trend) + (leak === null ? 0 : Math.max(0, trend.low - leak.low - leak.largestBurst))
 }
 
+/** The growth, without a series that has come to rest. The series counts again with its next record. */
+export function ongoingGrowthOf(trend: Trend): number {
+  const leak = leakOf(trend)
+  const isResting = leak !== null && trend.at - leak.highAt > overduePauses * leak.pauseMs && !setsRecord(trend, leak)
+  return isResting ? burstOf(trend) : growthOf(trend)
+}
+
 /** For how long the use has been rising. */
 export function growthMsOf(trend: Trend): number {
   const rise = leakOf(trend) ?? trend.burst
@@ -74,8 +84,11 @@ export function growthMsOf(trend: Trend): number {
 export function isRising(trend: Trend): boolean {
   const leak = leakOf(trend)
   if (leak === null) return trend.burst !== null
-  const setsRecord = trend.burst !== null && trend.used > leak.high
-  return setsRecord || trend.at - leak.highAt < risingMs
+  return setsRecord(trend, leak) || trend.at - leak.highAt < risingMs
+}
+
+function setsRecord({ burst, used }: Trend, series: Series): boolean {
+  return burst !== null && used > series.high
 }
 
 function leakOf({ series, burst, at }: Trend): Series | null {

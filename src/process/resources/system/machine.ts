@@ -74,6 +74,7 @@ export class SystemMachine implements Machine {
         this.#autogroups.set(reader, autogroup)
         return reading
       },
+      forgetEstimates: () => reader.memory.forgetEstimates(),
       setNice: (nice) => {
         if (this.#delegates('cpu')) return cgroup?.setNice(nice)
         if (this.scheduler().weighs === 'thread') {

@@ -6,11 +6,14 @@ import type { Supply } from '../core/model.ts'
 /** The limits change rarely, so they are read apart from the use. */
 export type Limits = {
   readonly memory: readonly MemoryLimit[]
+  readonly hasZfs: boolean
   readonly pids: readonly { readonly directory: string; readonly max: number }[]
   readonly machineThreads: number
   /** RLIMIT_NPROC. */
   readonly userThreads: number
 }
+
+const zfsStatistics = '/proc/spl/kstat/zfs/arcstats'
 
 export function readLimits(read: ReadFile): Limits {
   const limitIn = (file: string): number => Number(read(file)) || Infinity
@@ -20,6 +23,7 @@ export function readLimits(read: ReadFile): Limits {
   }))
   return {
     memory: memoryLimits(read),
+    hasZfs: read(zfsStatistics) !== '',
     pids: pids.filter(({ max }) => max < Infinity),
     machineThreads: Math.min(limitIn('/proc/sys/kernel/threads-max'), limitIn('/proc/sys/kernel/pid_max')),
     userThreads: fieldOf(read('/proc/self/limits'), 'Max processes') || Infinity,
@@ -31,8 +35,15 @@ export function memorySupply(limits: Limits, read: ReadFile): Supply | null {
   const info = read('/proc/meminfo')
   if (!info.includes('MemAvailable')) return null
   const swapFree = fieldOf(info, 'SwapFree') * 1024
-  const machine = { total: fieldOf(info, 'MemTotal') * 1024, free: fieldOf(info, 'MemAvailable') * 1024 + swapFree }
+  const available = fieldOf(info, 'MemAvailable') * 1024 + (limits.hasZfs ? zfsCacheBytes(read) : 0)
+  const machine = { total: fieldOf(info, 'MemTotal') * 1024, free: available + swapFree }
   return tightest([machine, ...limits.memory.flatMap((limit) => cgroupMemory(limit, swapFree, read) ?? [])])
+}
+
+/** `MemAvailable` leaves out ZFS's cache, which shrinks to `c_min` on demand. A line has a name, a type and a value. */
+function zfsCacheBytes(read: ReadFile): number {
+  const values = read(zfsStatistics).replaceAll(/^(\w+) +\d+/gm, '$1')
+  return Math.max(0, fieldOf(values, 'size') - fieldOf(values, 'c_min'))
 }
 
 function cgroupMemory({ directory, isLegacy, bytes }: MemoryLimit, swapFree: number, read: ReadFile): Supply | null {

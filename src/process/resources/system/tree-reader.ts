@@ -3,12 +3,11 @@ import { statfsSync, statSync } from 'node:fs'
 import { fieldOf, readKernelFile } from '../../../std/kernel-files.ts'
 import { readStat, threadsOf, type ProcessStat } from '../../../std/process-tree.ts'
 import { emptyReading, type Reading } from '../machine.ts'
+import { TreeMemory, type ProcessMemory } from './tree-memory.ts'
 
 export type Member = {
   /** As of the last thorough reading. */
   stat: ProcessStat
-  /** The memory that a fork still shares with its parent. */
-  inheritedBytes?: number
 }
 
 /** A health check stays below these. Starting a child or allocating does not. */
@@ -16,18 +15,15 @@ const restingCpuMs = 20
 const restingPages = 64
 /** After this many quick readings, the next one is thorough. */
 const quickReadingsMax = 15
-/** Asking the kernel what a fork shares takes time in proportion to its size, so it is done only for large ones. */
-const forkBytesMin = 4 * 2 ** 20
-const forkBytesPerMs = 2 ** 20
 const tmpfsType = 0x01021994
 
 export class TreeReader {
   /** By pid, parents first. */
   readonly members = new Map<number, Member>()
+  readonly memory = new TreeMemory()
   readonly #isSandboxed: boolean
   #last: Reading = emptyReading
   #quickReadingsLeft = 0
-  #forksDueAt = 0
 
   constructor(isSandboxed: boolean) {
     this.#isSandboxed = isSandboxed
@@ -60,8 +56,7 @@ export class TreeReader {
 
   #readAll(): Reading {
     const sums = { ...emptyReading }
-    const areForksDue = performance.now() >= this.#forksDueAt
-    let sharedBytes = 0
+    const processes = new Map<number, ProcessMemory>()
     // The loop also visits the children that it adopts.
     for (const [pid, member] of this.members) {
       const stat = readStat(pid)
@@ -79,29 +74,17 @@ export class TreeReader {
         : Number(stat.isRunnable)
       member.stat = stat
       const status = readKernelFile(`/proc/${pid}/status`)
-      const bytesOf = (name: string): number => fieldOf(status, name) * 1024
+      processes.set(pid, { stat, status })
       sums.cpuMs += stat.cpuMs
       sums.threads += stat.threads
-      sums.processBytes += this.#ownBytes(pid, member, bytesOf('RssAnon'), areForksDue) + bytesOf('VmSwap')
-      sums.residentBytes += bytesOf('VmRSS')
+      sums.residentBytes += fieldOf(status, 'VmRSS') * 1024
       sums.writtenBytes += fieldOf(readKernelFile(`/proc/${pid}/io`), 'wchar')
-      sharedBytes += bytesOf('RssShmem')
     }
+    const { anonymous, shared, swap } = this.memory.sum(processes, performance.now())
+    sums.processBytes = anonymous + swap + shared
     // A mapped file in /dev/shm appears in both figures.
-    sums.memoryBytes = sums.processBytes + Math.max(sharedBytes, this.#temporaryBytes())
-    sums.processBytes += sharedBytes
+    sums.memoryBytes = anonymous + swap + Math.max(shared, this.#temporaryBytes())
     return sums
-  }
-
-  /** Without this, a large server that forks workers would seem to multiply. */
-  #ownBytes(pid: number, member: Member, anonymousBytes: number, isDue: boolean): number {
-    if (!member.stat.isFork || anonymousBytes < forkBytesMin) return anonymousBytes
-    if (isDue) {
-      member.inheritedBytes = fieldOf(readKernelFile(`/proc/${pid}/smaps_rollup`), 'Shared_Dirty') * 1024
-      this.#forksDueAt = Math.max(this.#forksDueAt, performance.now()) + anonymousBytes / forkBytesPerMs
-    }
-    member.inheritedBytes ??= anonymousBytes
-    return Math.max(0, anonymousBytes - member.inheritedBytes)
   }
 
   /** The first few processes are bubblewrap's own, and see the node's directories. */
