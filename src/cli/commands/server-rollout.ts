@@ -74,6 +74,11 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   if (!isFailure) {
     if (final.rollout.status === 'complete' && final.refusals?.length && final.rollout.reason)
       warn(terminal, final.rollout.reason)
+    for (const node of final.rollout.unconfirmed ?? [])
+      warn(
+        terminal,
+        `the rollout did not reach node ${node}; if it ran server ${name} and is only frozen or cut off, the old process may still answer calls`,
+      )
     warnOfRefusals(terminal, final)
     for (const warning of final.warnings) if (warning.includes('its installed package')) warn(terminal, warning)
     return sayPackage(invocation, final)

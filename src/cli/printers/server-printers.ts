@@ -117,6 +117,7 @@ function rolloutPairs(rollout: Row): Pair[] {
     ['rollout', fieldText(rollout, 'status')],
     ...flatten('rollout.version', rollout['version']),
     ...flatten('rollout.reason', rollout['reason']),
+    ...flatten('rollout.unconfirmed', rollout['unconfirmed']),
     ...stderrOf(rollout).map((line): Pair => ['rollout.stderr', line]),
   ]
 }

@@ -13,6 +13,23 @@ it('rolls back a URL that is wrong or fails its health check', () =>
     expect((await call('web__read')).url).toBe('http://echo/mcp')
   }))
 
+it.each([null, 2])('names a frozen node that a rollout has left out, until it returns (replicas: %s)', (replicas) =>
+  onThreeNodes(async ({ cluster, api, add, serverWhen, call }) => {
+    const [frozen, other] = await add('s', { placement: replicas ? { replicas } : {} }, replicas ?? 3)
+    const thaw = cluster.machine(frozen).freeze()
+    await cluster.time.sleep(3000)
+    await api('PATCH /servers/s', { env: { NEW: '1' } }, other)
+    const complete = await serverWhen('s', ({ rollout }) => rollout.status === 'complete', other)
+    expect(complete.rollout.unconfirmed).toEqual([frozen])
+    thaw()
+    await cluster.time.sleep(20_000)
+    expect((await call('s__read', frozen)).env).toHaveProperty('NEW')
+    cluster.machine(other).kill()
+    await cluster.time.sleep(10_000)
+    expect((await serverWhen('s', () => true, frozen)).rollout.unconfirmed).toBeUndefined()
+  }),
+)
+
 it('keeps the old process when a reloaded file cannot start, and replaces it when it can', () =>
   onThreeNodes(async ({ cluster, api, call, hostsOf, serverWhen, underLoad }) => {
     const reload = async (filed: object) => {

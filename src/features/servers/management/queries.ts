@@ -130,7 +130,7 @@ export class ServerQueries {
             }),
           ]
     const record = this.#parts.volumes.get(name)
-    const rollout = withReplacements(entry, replacements)
+    const rollout = withReplacements(entry, replacements, () => view.rollout.unconfirmed ?? [])
     // Users stay on a replaced process only until their new one is ready. Sessions may stay for long.
     const busyStates = entry?.policy.isolation === 'principal' ? ['starting', 'draining'] : ['starting']
     const isReplacing = [...replacements.values()].some(({ state }) => busyStates.includes(state))

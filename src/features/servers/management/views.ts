@@ -89,8 +89,15 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
     capabilities: entry?.policy.capabilities ?? {},
     metadata: entry?.policy.metadata ?? {},
     version: entry?.version ?? null,
-    rollout: rolloutViewOf(entry),
+    rollout: rolloutViewOf(entry, () => silentNodes(parts)),
   }
+}
+
+/** The unreachable members, except for those that have announced their stop. */
+function silentNodes({ nodes, reachable, absenceOf }: ServerViewParts): string[] {
+  return nodes()
+    .map(({ id }) => id as NodeId)
+    .filter((node) => !reachable(node) && absenceOf(node) !== 'stopped')
 }
 
 export type ServerViewParts = {

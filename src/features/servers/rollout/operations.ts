@@ -12,6 +12,10 @@ export const rolloutView = z.object({
   updated: z.int().describe('Replicas that run the new process.'),
   total: z.int(),
   stderr: z.array(z.string()).optional().describe('The last lines of the process that failed.'),
+  unconfirmed: z
+    .array(z.string())
+    .optional()
+    .describe('Unreachable nodes that a complete rollout has left out. They may still have the old process.'),
 })
 export type RolloutView = View<typeof rolloutView>
 

@@ -5,10 +5,16 @@ import { isVerified, type Rollout, type RolloutFailure } from '../registry/core/
 import type { RolloutView } from './operations.ts'
 
 /** The latest rollout of a server. */
-export function rolloutViewOf(entry: RegistryEntry | undefined): RolloutView {
+export function rolloutViewOf(
+  entry: RegistryEntry | undefined,
+  silentNodes: () => readonly string[] = () => [],
+): RolloutView {
   const rollout = entry?.rollout
   if (entry === undefined || rollout === undefined) return noRollout
   const { id, status, failure, targets, steps, kind } = rollout
+  // The records of a node that is down are deleted, so any silent node may have had a replica.
+  const isLeftOut = (node: string): boolean => !steps.some((step) => step.node === node && isVerified(step))
+  const unconfirmed = status === 'complete' ? silentNodes().filter(isLeftOut) : []
   return {
     status,
     reason: failure !== null ? failureText(failure) : status === 'running' ? waitText(rollout, entry) : '',
@@ -17,6 +23,7 @@ export function rolloutViewOf(entry: RegistryEntry | undefined): RolloutView {
     updated:
       status === 'rolled-back' ? 0 : steps.filter((step) => isVerified(step) && targets.includes(step.node)).length,
     total: targets.length,
+    ...(unconfirmed.length > 0 && { unconfirmed }),
   }
 }
 
@@ -40,8 +47,9 @@ export function isReplacedByNodes(entry: RegistryEntry | undefined): boolean {
 export function withReplacements(
   entry: RegistryEntry | undefined,
   replacements: ReadonlyMap<string, Replacement>,
+  silentNodes: () => readonly string[],
 ): RolloutView {
-  const view = rolloutViewOf(entry)
+  const view = rolloutViewOf(entry, silentNodes)
   const nodesIn = (state: Replacement['state']): string[] =>
     [...replacements.keys()].filter((node) => replacements.get(node)?.state === state)
   const stderrOn = (node: string | null | undefined): Pick<RolloutView, 'stderr'> => {
