@@ -8,13 +8,14 @@ import { PeopleDirectory } from '../features/security/people/directory.ts'
 import { handlePeople } from '../features/security/people/handlers.ts'
 import { Removals } from '../features/security/people/removals.ts'
 import { peopleState } from '../features/security/people/state.ts'
+import { lapsedFileWarnings } from '../features/user-data/lapsed-files.ts'
 import { runsToUndo } from '../features/workflows/holdings.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { HoldingPorts } from '../state/holding-source.ts'
 import type { NodeBase, Parts } from './parts.ts'
 
 type PeopleParts = Parts<
-  'access' | 'cluster' | 'dataOwners' | 'operations' | 'peers' | 'people' | 'revocations' | 'sessions'
+  'access' | 'cluster' | 'dataOwners' | 'fileInventory' | 'operations' | 'peers' | 'people' | 'revocations' | 'sessions'
 >
 
 export function makePeopleDirectory(
@@ -51,6 +52,7 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
     access,
     holdings,
     keptKeys: parts.dataOwners,
+    lapsedFileWarnings: (name, successor) => lapsedFileWarnings(parts.dataOwners, parts.fileInventory, name, successor),
     confirmEverywhere: () => confirmOnAllNodes(peers.rpc, members()),
     clock,
     random,

@@ -59,7 +59,9 @@ export function memoryDisk({
         volumes: async () => memoryVolumes(system, access, frozen),
         findStrayFiles: async ({ directory, since }) => {
           const entries = directory !== undefined && system.find(directory) ? [...system.walk(directory)] : []
-          return entries.some(([, { kind, mtimeMs }]) => kind === 'file' && mtimeMs > since) ? [directory] : []
+          return entries.flatMap(([file, { kind, mtimeMs }]) =>
+            kind === 'file' && mtimeMs > since ? `${directory}/${file}` : [],
+          )
         },
         packages: async () => memoryPackages(system, access, { registry, kind }),
         receiveUpload,

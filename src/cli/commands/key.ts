@@ -111,6 +111,7 @@ async function create({ terminal, client, options, report }: Invocation<CreateOp
     say(terminal, `created key ${name} (expires: ${expiryText(created)}); store it now, because it is not shown again`)
     if (fresh) say(terminal, `it takes over nothing, and its principal is ${created.principal}`)
     sayHoldings(terminal, 'unlike a key with --fresh, it takes over from an earlier key', created.takesOver)
+    for (const warning of created.warnings ?? []) warn(terminal, warning)
   })
 }
 

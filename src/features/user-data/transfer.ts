@@ -14,7 +14,6 @@ import { resolveName } from '../security/people/names.ts'
 import type { FileMover, MovedFiles } from '../servers/user-files/file-mover.ts'
 import type { Inventory } from '../servers/user-files/inventory.ts'
 import { transferVolume, type VolumeTransferPorts } from '../servers/user-files/volume-transfer.ts'
-import { readUserVolumeKey } from '../servers/volumes/users/state.ts'
 import type { DataOwners } from './data-owners.ts'
 import { leftBehind } from './move-report.ts'
 import type { personTransfer } from './operations.ts'
@@ -55,9 +54,7 @@ export async function transferFiles(
   // The homes and layers of a credential that is gone only wait for their deletion. Its volumes have no time limit.
   const living = pairs.filter(({ fromOwner }) => !owners.isGone(fromOwner))
   const directories = await inventory.find({ owners: living.map(({ fromOwner }) => fromOwner) })
-  const stored = volumes.state.tables.volumes
-    .entries()
-    .flatMap(([key, { entries }]) => (entries > 0 ? readUserVolumeKey(key) : []))
+  const stored = inventory.usedUserVolumes()
   const serversByOwner = new Map<string | null, Set<string>>()
   for (const { owner, server } of [...stored, ...directories.found])
     serversByOwner.set(owner, (serversByOwner.get(owner) ?? new Set<string>()).add(server))

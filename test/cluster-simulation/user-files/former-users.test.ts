@@ -84,6 +84,25 @@ it('gives a new key of an expired name nothing, until an admin transfers the fil
     expect(accounts(cluster)).toBe(0)
   }))
 
+it.for([...places.map((place) => [place, false]), ['volume', true]])(
+  'tells how a new key gets the files in the %s of an expired one (fresh: %s)',
+  ([place, fresh]) =>
+    inOffice({}, async ({ cluster, add, hire, write, read, pass }) => {
+      const create = (route, name, more = {}) => cluster.admin(`POST /${route}`, { name, roles: ['client'], ...more })
+      await add(place)
+      for (const name of ['ada', 'eve']) await write(await hire(name, { expiresInMs: 60_000, fresh }), place, 'diary')
+      await read(await hire('bob', { expiresInMs: 60_000 }), place)
+      await pass(60_000)
+      expect((await create('keys', 'bob')).warnings).toEqual([])
+      expect((await create('invitations', 'eve')).warnings.join()).toContain('quorate person transfer')
+      expect((await create('keys', 'eve', { fresh: true })).warnings).toEqual([])
+      const { key, warnings } = await create('keys', 'ada')
+      const [, from, to] = /"quorate person transfer (\S+) (\S+)"/.exec(warnings.join())
+      await cluster.admin(transfer, { from, to })
+      expect(await read(key, place)).toEqual({ diary: 'diary' })
+    }),
+)
+
 it('overwrites no file of the successor, and audits the transfer', () =>
   inOffice({ nodes: 1, config: { audit: { enabled: true } } }, async ({ cluster, add, hire, write, read }) => {
     const [ada, bob] = [await hire('ada'), await hire('bob')]
@@ -96,11 +115,19 @@ it('overwrites no file of the successor, and audits the transfer', () =>
     expect((await cluster.send(adminKey, transfer, { from: 'ada', to: 'jwt:typo' })).status).toBe(404)
     const { isComplete, warnings } = await cluster.admin(transfer, { from: 'ada', to: 'bob' })
     expect([isComplete, warnings.filter((text) => text.includes('same names')).length]).toEqual([false, 3])
+    for (const text of warnings.slice(-3)) expect(text).toMatch(/already \("[^"]*plan\.note"\); rename or delete /)
     for (const place of places) {
       expect(await read(bob, place)).toEqual({ diary: 'diary', plan: 'his' })
       expect((await read(ada, place)).plan).toBe('hers')
     }
     expect(JSON.stringify(await cluster.admin('GET /audit'))).toContain('key:ada to key:bob')
+
+    const [, home] = /the present ones in (\S+),/.exec(warnings.join())
+    const [, owner] = /volume delete volume --user (\w+)/.exec(warnings.join())
+    await cluster.machine('n1').parts.disk.files.rename(`${home}/plan.note`, `${home}/his.note`)
+    await cluster.admin(`DELETE /servers/volume/volume?user=${owner}`)
+    await cluster.admin(transfer, { from: 'ada', to: 'bob' })
+    for (const place of ['home', 'volume']) expect((await read(bob, place)).plan).toBe('hers')
   }))
 
 it('leads each successor to the node with the files, and names a node that is away', () =>

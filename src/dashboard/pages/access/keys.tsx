@@ -9,7 +9,7 @@ import { identity, may, ownKeyName } from '../../client/session.ts'
 import { ActionButton, Dialog, DialogButton, Field, toast, type FormValues } from '../../components/forms.tsx'
 import { Card, Page, Tags } from '../../components/layout.tsx'
 import { NewSecret } from '../../components/secret.tsx'
-import { Badge, Empty, Loaded } from '../../components/status.tsx'
+import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { actionsColumn, CursorPager, pageSize, Table } from '../../components/table.tsx'
 import { formatDate, missing, optional } from '../../core/format.ts'
 import { Invitations, Invite, NewLink } from './invitations.tsx'
@@ -50,6 +50,13 @@ export function KeysPage(): VNode {
         <NewSecret title={`New key ${created.name}`} secret={created.key} onDismiss={() => setCreated(null)} />
       )}
       {created && 'overlapEndsAt' in created && <Remedy rotated={created} />}
+      {created &&
+        'takesOver' in created &&
+        created.warnings?.map((warning) => (
+          <Notice key={warning} tone="warn">
+            {warning}
+          </Notice>
+        ))}
       {invited && <NewLink invited={invited} onDismiss={() => setInvited(null)} />}
       <Card title="Keys">
         <Loaded query={query}>

@@ -26,6 +26,8 @@ export type KeyPorts = {
   readonly holdings: Holdings
   /** The keys whose data stays for a while after they have expired or left the files. */
   readonly keptKeys: { trackedIdsOf(name: string): string[]; release(ids: readonly string[]): Promise<void> }
+  /** Warns of the files of earlier keys of this name, which a new key does not get. */
+  readonly lapsedFileWarnings: (name: string, successor: string) => Promise<string[]>
   /** Returns the nodes that have not applied what is committed. */
   readonly confirmEverywhere: () => Promise<readonly string[]>
   readonly clock: Clock
@@ -42,6 +44,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
   operations.register(keyCreate, async ({ name, roles, expiresInMs, fresh }, { request, timeoutMs }) => {
     await state.barrier(timeoutMs)
     checkGrantable(access, roles)
+    const warnings = fresh ? [] : await ports.lapsedFileWarnings(name, `key:${name}`)
     const key = drawKey(random)
     const createdAt = clock.now()
     const expiresAt = expiresInMs === undefined ? null : createdAt + expiresInMs
@@ -50,7 +53,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (result === 'name-taken') throw nameTaken(name)
     if (result === 'full') throw tooManyKeys()
     const view = keyView({ ...record, isFresh: fresh || undefined })
-    return { ...view, key, takesOver: heldByName(holdings, view.principal) }
+    return { ...view, key, takesOver: heldByName(holdings, view.principal), warnings }
   })
 
   operations.register(keyList, async (page) => {

@@ -86,7 +86,7 @@ export const keyCreate = defineOperation({
     expiresInMs: keyLifeMs.optional().describe('Default: the key does not expire.'),
     fresh: z.boolean().optional().describe('Take over nothing from earlier keys of this name.'),
   }),
-  output: keyWithSecret.extend({ takesOver: holdings }),
+  output: keyWithSecret.extend({ takesOver: holdings, warnings: strings.optional() }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: true,

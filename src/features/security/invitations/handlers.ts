@@ -61,6 +61,8 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
     const left = heldByName(holdings, `key:${name}`)
     const isFresh = input.fresh ?? left.length > 0
     const ca = input.ca === undefined ? ownCa(ports) : checkedCa(input.ca)
+    // A fresh key gets its id when the invitation is accepted.
+    const fileWarnings = input.fresh ? [] : await ports.lapsedFileWarnings(name, isFresh ? 'NEW_KEY_ID' : `key:${name}`)
     const token = invitationPrefix + random.bytes(24).toString('base64url')
     const fields = { name, roles, isFresh, inviter, keyLifeMs, ca, lifeMs, hash: sha256Hex(token) }
     const result = await state.propose('invite', fields, { timeoutMs })
@@ -73,7 +75,7 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
       replaced: result.replaced,
       takesOver: isFresh ? [] : left,
       declines: isFresh ? left : [],
-      warnings: warningsOf(ports, ca),
+      warnings: [...warningsOf(ports, ca), ...fileWarnings],
     }
   })
 

@@ -29,8 +29,12 @@ export class SavedLayers {
   }
 
   hasSavedFiles(directory: string): boolean {
+    return this.savedFiles(directory, 1).length > 0
+  }
+
+  savedFiles(directory: string, countMax: number): string[] {
     const { copies } = this.#ports
-    return copies.has(directory) && copies.writtenFiles(directory, 1).length > 0
+    return copies.has(directory) ? copies.writtenFiles(directory, countMax) : []
   }
 
   async isUsedBy({ packageId, launch }: Copy, server: ConfiguredServer): Promise<boolean> {

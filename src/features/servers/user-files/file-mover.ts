@@ -52,7 +52,13 @@ export const catchUpMs = 3000
 const moveTimeoutMs = 600_000
 const stopWaitMs = 120_000
 
-export const namesTaken = 'files of the same names exist already'
+const filesNamedMax = 3
+
+/** Servers choose the names, so they are quoted. */
+export function namesTaken(files: readonly string[], remedy: string): string {
+  const names = files.slice(0, filesNamedMax).map((file) => JSON.stringify(file))
+  return `files of the same names exist already (${files.length < filesNamedMax ? '' : 'such as '}${names.join(', ')}); ${remedy}`
+}
 
 export class FileMover {
   readonly #ports: Ports
@@ -126,11 +132,12 @@ export class FileMover {
       if (account === undefined) continue
       // A process may save as it exits, and one that starts meanwhile may not have seen the files.
       await Promise.all([local.stopProcesses(name, from), local.stopProcesses(name, account)])
-      const outcome = await this.#move(saved, async () => {
+      const trustDomain = saved.place === 'home' ? saved.trustDomain : undefined
+      const home = programs.homeOf({ name, account, ...(trustDomain && { trustDomain }) })
+      const outcome = await this.#move(saved, home, async () => {
         copyEarlierNote(this.#ports, name, from, account)
         if (saved.place === 'layer') return (await layers())?.giveToUser(saved, account, local.definitionOf(name))
-        const { trustDomain } = saved
-        return this.#moveHome(saved.directory, programs.homeOf({ name, account, ...(trustDomain && { trustDomain }) }))
+        return this.#moveHome(saved.directory, home)
       })
       moved.push(...outcome)
       await local.stopProcesses(name, account)
@@ -169,23 +176,29 @@ export class FileMover {
     const moved: MovedFiles[] = []
     for (const saved of await local.withSavedFiles(kept.filter((_, at) => wasReached[at]))) {
       const { place, account } = saved
+      const home = programs.homeOf({ ...after, ...(account && { account }) })
       const move = async (): Promise<void> => {
         await this.#stopped(after.name)
         if (saved.place === 'layer') return (await layers())?.giveToServer(saved, after)
-        return this.#moveHome(saved.directory, programs.homeOf({ ...after, ...(account && { account }) }))
+        return this.#moveHome(saved.directory, home)
       }
       if (dryRun) moved.push({ server: name, place, owner: account ?? null, problem: null })
-      else moved.push(...(await this.#move(saved, move)))
+      else moved.push(...(await this.#move(saved, home, move)))
     }
     return moved
   }
 
-  /** Reports nothing for a directory that held only code and caches. */
-  async #move(saved: SavedDirectory, move: () => Promise<void>): Promise<MovedFiles[]> {
-    const { server, place, account: owner = null } = saved
-    const hasFiles = async (): Promise<boolean> => (await this.#ports.local.withSavedFiles([saved])).length > 0
-    const hadFiles = await hasFiles()
-    const problem = await move().then(async () => ((await hasFiles()) ? namesTaken : null), describeError)
+  /** `home` is where a home's files go. Reports nothing for a directory that held only code and caches. */
+  async #move(saved: SavedDirectory, home: string, move: () => Promise<void>): Promise<MovedFiles[]> {
+    const { local } = this.#ports
+    const { server, place, directory, account: owner = null } = saved
+    const hadFiles = (await local.savedFiles(saved, 1)).length > 0
+    const problem = await move().then(async () => {
+      const left = await local.savedFiles(saved, filesNamedMax)
+      const present = place === 'home' ? `in ${home}` : "with the server's tools"
+      const remedy = `rename or delete either the old files below ${directory} or the present ones ${present}, and repeat this`
+      return left.length > 0 ? namesTaken(left, remedy) : null
+    }, describeError)
     return hadFiles ? [{ server, place, owner, problem }] : []
   }
 

@@ -73,8 +73,8 @@ export class Inventory {
   }
 
   /** Also finds the directories of earlier versions and of removed servers. */
-  find(query: FileQuery): Promise<NodeAnswers<FoundFiles>> {
-    return this.askAllNodes(findFiles, query, findTimeoutMs)
+  find(query: FileQuery, timeoutMs = findTimeoutMs): Promise<NodeAnswers<FoundFiles>> {
+    return this.askAllNodes(findFiles, query, timeoutMs)
   }
 
   async askAllNodes<Input, Item>(
@@ -95,6 +95,13 @@ export class Inventory {
       found: nodes.flatMap((node, at) => (answers[at] ?? []).map((item) => ({ ...item, node }))),
       silentNodes: nodes.filter((_, at) => answers[at] === null),
     }
+  }
+
+  /** The users' volumes that hold a file, including those of removed servers. */
+  usedUserVolumes(): ReturnType<typeof readUserVolumeKey>[] {
+    return this.#ports.userVolumes
+      .entries()
+      .flatMap(([key, { entries }]) => (entries > 0 ? readUserVolumeKey(key) : []))
   }
 
   /** The volumes that this definition would use. */

@@ -2,6 +2,7 @@
  * The directories on this node in which servers save files outside volumes: sandbox homes, and copies of packages
  * (layers). Each belongs to one definition of a server and to one user, or to all users together.
  */
+import path from 'node:path'
 import pLimit from 'p-limit'
 import type { Programs } from '../../../mcp/upstream/programs.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
@@ -48,14 +49,16 @@ export class LocalFiles {
 
   /** Leaves out the directories that hold only code, caches and logs. */
   async withSavedFiles(directories: readonly SavedDirectory[]): Promise<SavedDirectory[]> {
-    const { dataDir, findStrayFiles } = this.#ports
-    const layers = await this.#ports.layers()
-    const hasFiles = await pLimit(searchesMax).map(directories, async ({ place, directory }) =>
-      place === 'layer'
-        ? layers?.hasSavedFiles(directory)
-        : (await findStrayFiles({ dataDir, directory, since: 0 })).length > 0,
-    )
-    return directories.filter((_, at) => hasFiles[at])
+    const found = await pLimit(searchesMax).map(directories, (saved) => this.savedFiles(saved, 1))
+    return directories.filter((_, at) => found[at]?.length)
+  }
+
+  /** A few of the saved files, relative to the home or the package. Only an admin may see their names. */
+  async savedFiles({ place, directory }: SavedDirectory, countMax: number): Promise<string[]> {
+    const { dataDir, findStrayFiles, layers } = this.#ports
+    if (place === 'layer') return (await layers())?.savedFiles(directory, countMax) ?? []
+    const files = await findStrayFiles({ dataDir, directory, since: 0 })
+    return files.slice(0, countMax).map((file) => path.relative(directory, file))
   }
 
   /** The server's present definition, if this node can run it. */

@@ -12,7 +12,7 @@ import { awaitHandOver, type HandOverParts } from '../volumes/hand-over.ts'
 import { awaitHolder } from '../volumes/handlers.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource } from '../volumes/layers.ts'
 import { layerPrefix, nonceLimit, type VolumeRecord } from '../volumes/state.ts'
-import { releaseUserVolume, userVolumeKey, type userVolumesState } from '../volumes/users/state.ts'
+import { readUserVolumeKey, releaseUserVolume, userVolumeKey, type userVolumesState } from '../volumes/users/state.ts'
 import { namesTaken } from './file-mover.ts'
 
 export type VolumeTransferPorts = HandOverParts & {
@@ -71,7 +71,8 @@ async function merge(
   const unpins = [blobs.pin([...source.layers, ...target.layers].map(({ key }) => key))]
   try {
     const images = await Promise.all([loadImage(blobs, source.layers), loadImage(blobs, target.layers)])
-    const { entries, isWhole } = united(...images)
+    const { entries, taken } = united(...images)
+    const isWhole = taken.length === 0
     const usage = usageOf([...entries.values()])
     const overflow = overflowOf(usage, bytesMax)
     if (overflow !== null) return `the successor's volume would be too large: ${overflow}`
@@ -89,13 +90,21 @@ async function merge(
     await Promise.all(
       [source.node, state.tables.volumes.get(target.name)?.node].map((node) => awaitHolder(ports, node)),
     )
-    return isWhole ? null : namesTaken
+    return isWhole ? null : namesTaken(taken, remedyOfClash(source, target))
   } finally {
     for (const unpin of unpins) unpin()
   }
 }
 
-function united(source: Image, target: Image): { entries: Map<string, Entry>; isWhole: boolean } {
+function remedyOfClash(source: Named, target: Named): string {
+  const command = (verb: string, { name }: Named): string => {
+    const { server, owner } = readUserVolumeKey(name)
+    return `"quorate server volume ${verb} ${server} --user ${owner}"`
+  }
+  return `rename or delete the present ones with the server's tools, or the successor's whole volume with ${command('delete', target)}, and repeat this; ${command('export', source)} saves the old files`
+}
+
+function united(source: Image, target: Image): { entries: Map<string, Entry>; taken: string[] } {
   const entries = new Map(target.entries)
   const taken = new Set<string>()
   for (const [path, entry] of source.sorted()) {
@@ -104,7 +113,7 @@ function united(source: Image, target: Image): { entries: Map<string, Entry>; is
     if (present === undefined) entries.set(path, entry)
     else if (!hasSameContent(present, entry)) taken.add(path)
   }
-  return { entries, isWhole: taken.size === 0 }
+  return { entries, taken: [...taken] }
 }
 
 function hasSameContent(a: Entry, b: Entry): boolean {

@@ -37,12 +37,12 @@ export type StraySubject = {
 /** One sandbox home, in which only files that were modified after the wall time `since` count. */
 export type HomeSubject = { readonly dataDir: string; readonly directory: string; readonly since: number }
 
-/** Up to three paths. The homes of callers appear as a pattern, because their file names are private. */
+/** Up to three paths. In a server's search, callers' homes appear as a pattern, because their file names are private. */
 export async function findStrayFiles(subject: StraySubject | HomeSubject): Promise<string[]> {
   const dataDir = await realpath(subject.dataDir)
   if ('directory' in subject) {
     const search = new Search(dataDir, () => true)
-    await search.home(subject.directory, subject.since, subject.directory)
+    await search.home(subject.directory, subject.since, undefined)
     return [...search.found]
   }
   const search = new Search(dataDir, subject.wasInCall)
