@@ -19,7 +19,11 @@ const ordinaryTags = ['thinking', 'thought', 'reasoning'].map((name) => [`<${nam
 
 /** Returns what follows the thoughts, which is nothing if they never end. `given` is the text that the model has read. */
 export function withoutThoughts(reply: string, given: string): string {
-  const tags = [...templateTags, ...ordinaryTags.filter(([open]) => !given.includes(open))]
+  const tags = [
+    ...templateTags,
+    ...ordinaryTags.filter(([open]) => !given.includes(open)),
+    ...inventedTags(reply, given),
+  ]
   let text = afterUnopenedThoughts(reply, given)
   for (;;) {
     const start = text.trimStart()
@@ -28,6 +32,14 @@ export function withoutThoughts(reply: string, given: string): string {
     const at = unquotedIndexOf(start, close)
     text = at === -1 ? '' : start.slice(at + close.length).trimStart()
   }
+}
+
+/** A tag at the start whose name speaks of thinking, and which the prompt has not asked for. */
+function inventedTags(reply: string, given: string): (readonly [string, string])[] {
+  const name = /^\s*<([\w:-]{1,40})>/.exec(reply)?.[1] ?? ''
+  const isOfThoughts =
+    /(?:^|[_:-])(?:think(?:ing)?|thoughts?|reasoning|reflection|scratchpad|monologue)(?:$|[_:-])/i.test(name)
+  return isOfThoughts && !given.toLowerCase().includes(name.toLowerCase()) ? [[`<${name}>`, `</${name}>`]] : []
 }
 
 function afterUnopenedThoughts(text: string, given: string): string {
@@ -54,8 +66,17 @@ export function whyUnfinished(text: string, tools: readonly string[]): string | 
   // llama.cpp passes a call on as text in a turn that allows none.
   if (text.trimStart().startsWith('<tool_call>') || hasCall(text, tools)) return callAsText
   const prose = text.split('```').filter((_, at) => at % 2 === 0)
-  const hasThoughts = templateTags.some(([open]) => prose.some((part) => part.includes(`\n${open}`)))
+  const hasThoughts = templateTags.some(([open, close]) =>
+    prose.some((part) => part.includes(`\n${open}`) || (hasSpan(part, open, close) && !isJson(text.trim()))),
+  )
   return hasThoughts ? 'it has thoughts in the middle' : null
+}
+
+/** Whether the tags enclose words within a line. Tags in quotes or within a sentence are only a mention. */
+function hasSpan(text: string, open: string, close: string): boolean {
+  const at = text.indexOf(open)
+  if (at === -1 || /(?:["'`]|\p{L} )$/u.test(text.slice(Math.max(0, at - 2), at))) return false
+  return /[\p{L}\n]/u.test(text.charAt(at + open.length)) && text.includes(close, at)
 }
 
 export const callAsText = 'it is a tool call, not an answer, and a call that is written as text does not run'

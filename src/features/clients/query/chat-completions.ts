@@ -43,6 +43,12 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
   const parts = Array.isArray(content) ? content : []
   const refusal = message.refusal || parts.find(({ type }) => type === 'refusal')?.refusal
   if (refusal) throw new OperatingError('generation-failed', `the model refused: ${refusal.slice(0, 500)}`)
+  const legacyCall = message['function_call']
+  if (isObject(legacyCall) && legacyCall['name'] && (calls ?? []).length === 0)
+    throw new OperatingError(
+      'generation-failed',
+      'the endpoint has put a call into the legacy field function_call; use one that supports tool_calls',
+    )
   // Other parts hold reasoning or references.
   const texts = parts.filter(({ type }) => ['text', 'output_text'].includes(type ?? 'text'))
   return {

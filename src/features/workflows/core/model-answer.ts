@@ -41,6 +41,10 @@ function needsJson(schema: Readonly<Record<string, unknown>>): boolean {
 
 const notJson = 'the answer is not JSON alone'
 const introductionEnd = /(?:^|[\n:：.!]|\bis|\bare|<\w+>)[ \t*`]*$/
+/** Together, these introduce JSON that only shows what an answer would look like. */
+const inability = /\bI(?: can(?:not|['’]t)| do(?: not|n['’]t) (?:know|have)|(?: am|['’]m) (?:unable|not able))/
+const illustration =
+  /\b(?:example|for instance|e\.g\.|such as|template|placeholder|(?:would|could|might) (?:look|be)|looks? like)/i
 const sentenceStart = /^[*`]*(?:\.?[ \t\r]*(?:\n|$)|\.? +\p{Lu}|<\/)/u
 const closing =
   /^[\s.*`]*(?:<\/(?:answer|json|output|result|response)>|(?:(?:I hope|Hope|Let me know)\b[^.!\n]*[.!]?\s*){1,2})?$/
@@ -65,6 +69,7 @@ function jsonIn(text: string): { readonly json: string; readonly standing: Stand
     if (!isJson(json)) continue
     const before = text.slice(0, range.start)
     const after = text.slice(range.end).trimEnd()
+    if (inability.test(before) && illustration.test(before.slice(-200))) return undefined
     const isApart = range === fenced || (introductionEnd.test(before.slice(-100)) && sentenceStart.test(after))
     if (isApart && after.length <= 200 && closing.test(after) && !/[[{]/.test(after)) return { json, standing: 'final' }
     // A list at the end of a sentence may be a citation.
