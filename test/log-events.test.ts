@@ -23,7 +23,7 @@ const forwarders = [
   'features/servers/packages/machine.ts',
   'features/servers/volumes/users/user-volumes.ts',
   'library/server/logger.ts',
-  'node/consensus.ts',
+  'node/cluster/consensus.ts',
   'replica/replica.ts',
 ]
 
@@ -43,7 +43,7 @@ const computedNames: Record<string, (source: string, level: string) => string[]>
   'features/servers/bindings/pins.ts': (source) => namesIn(source, /lostEvent: ('.+?')/g),
   'features/servers/registry/catalog-source.ts': (source) => namesIn(source, /report\(\s*('.+?')/g),
   'mcp/gateway/legacy/legacy-era.ts': (source) => namesIn(source, /#log\(\s*('.+?')/g),
-  'node/secret-rotation.ts': (source) => namesIn(source, /const event = (.+)/g),
+  'node/security/secret-rotation.ts': (source) => namesIn(source, /const event = (.+)/g),
   'process/sandbox/reports.ts': (source) => namesIn(source, /#report\(\s*('.+?')/g),
 }
 

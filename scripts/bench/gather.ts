@@ -24,7 +24,11 @@ assert(
 const servers = Object.fromEntries(
   sizes.map((size) => [
     `s${size}`,
-    { ...scriptCommand('resource-server', String(size)), domains: [`d${size}`], placement: { where: { node: 'n1' } } },
+    {
+      ...scriptCommand('bench/resource-server', String(size)),
+      domains: [`d${size}`],
+      placement: { where: { node: 'n1' } },
+    },
   ]),
 )
 const cluster = await startLocalCluster({ nodes: 2, servers })

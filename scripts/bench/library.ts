@@ -116,7 +116,7 @@ try {
     ])
   printTable(['start', 'CPU ms', 'of fastmcp', 'RSS MiB', 'of fastmcp'], compareStarts(installed))
   for (const { kind, port } of systems)
-    servers.push(await forkServer('library-server', kind, String(port), kind === 'fastmcp' ? installed : dir))
+    servers.push(await forkServer('bench/library-server', kind, String(port), kind === 'fastmcp' ? installed : dir))
   const rows: string[][] = []
   for (const sessions of values.sessions.split(',')) rows.push(...(await compare(Number(sessions))))
   printTable(['system', 'sessions', 'calls/s', 'p50 ms', 'p99 ms', 'vs fastmcp'], rows)

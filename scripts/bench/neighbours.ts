@@ -22,7 +22,7 @@ import { silentLog } from '../../src/std/log/log.ts'
 import { waitFor } from '../../test/wait.ts'
 import { startLocalCluster } from '../lib/local-cluster.ts'
 import { builtCli, repositoryRoot } from '../lib/node-process.ts'
-import type { OpenLoadPlan, OpenLoadResult } from '../lib/open-load.ts'
+import type { OpenLoadPlan, OpenLoadResult } from './lib/open-load.ts'
 import { cpuMs } from '../lib/processes.ts'
 import { lastRelease, releasedBuild } from '../lib/released-build.ts'
 import { printTable } from '../lib/table.ts'
@@ -53,7 +53,7 @@ const idleTrees = 640
 
 /** Starts the load process, and returns the function that makes it send. */
 function prepareBystander(url: string): (duration: number) => Promise<OpenLoadResult> {
-  const child = fork(path.join(import.meta.dirname, '../lib/open-load.ts'), { detached: true })
+  const child = fork(path.join(import.meta.dirname, './lib/open-load.ts'), { detached: true })
   return async (duration) => {
     const plan: OpenLoadPlan = {
       url,

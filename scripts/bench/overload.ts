@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util'
 import { pathNamed, startBed, type CallsBed } from './lib/calls-bed.ts'
 import { comparePaths } from './lib/calls-comparison.ts'
 import { forkScript } from '../lib/child-script.ts'
-import type { OpenLoadPlan, OpenLoadResult } from '../lib/open-load.ts'
+import type { OpenLoadPlan, OpenLoadResult } from './lib/open-load.ts'
 import { releasedBuild } from '../lib/released-build.ts'
 import { printTable } from '../lib/table.ts'
 import { measureTeam } from './lib/team-events.ts'
@@ -48,7 +48,7 @@ async function start(cli = values.cli): Promise<CallsBed> {
 }
 
 async function load(plan: OpenLoadPlan): Promise<OpenLoadResult> {
-  const child = forkScript('open-load')
+  const child = forkScript('bench/open-load')
   child.send(plan)
   const failed = once(child, 'close').then(() => Promise.reject(new Error('the load ended without a result')))
   const [result] = (await Promise.race([once(child, 'message'), failed])) as [OpenLoadResult]

@@ -12,9 +12,9 @@ import { availableParallelism, loadavg, tmpdir } from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { forkScript } from '../lib/child-script.ts'
-import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from '../lib/kv-load.ts'
+import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from './lib/kv-load.ts'
 import { startCeiling, startEtcdSystems, startQuorate, type KvSystem } from './lib/kv-systems.ts'
-import type { Operation } from '../lib/kv-wire.ts'
+import type { Operation } from './lib/kv-wire.ts'
 import { cpuMs, residentBytes } from '../lib/processes.ts'
 import { releasedBuild, releases } from '../lib/released-build.ts'
 import { median, printTable } from '../lib/table.ts'
@@ -175,7 +175,7 @@ async function measure(system: KvSystem, { at, ...what }: Scenario & Partial<KvL
     callsMax,
     ...what,
   }
-  const child = forkScript('kv-load')
+  const child = forkScript('bench/kv-load')
   return new Promise<Measurement>((resolve, reject) => {
     let before = 0
     const limit = setTimeout(

@@ -1,4 +1,4 @@
-/** Runs the TypeScript files in this folder as child processes. */
+/** Runs helper scripts as child processes. A name is a file in this folder, or `bench/NAME` for one in `bench/lib`. */
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
@@ -26,5 +26,5 @@ export async function forkServer(name: string, ...args: string[]): Promise<Child
 }
 
 function scriptPath(name: string): string {
-  return path.join(import.meta.dirname, `${name}.ts`)
+  return path.join(import.meta.dirname, `${name.replace(/^bench\//, '../bench/lib/')}.ts`)
 }

@@ -1,6 +1,6 @@
 /** Runs the whole CLI in this process, which may become a node. Everything else is in program.ts. */
 import { setFlagsFromString } from 'node:v8'
-import type { StartNode } from './commands/start.ts'
+import type { StartNode } from './commands/setup/start.ts'
 import { ownVersion, withProcessTerminal } from './process-terminal.ts'
 import { runProgram } from './program.ts'
 

@@ -1,14 +1,14 @@
-import { wireInbox } from './inbox.ts'
+import { wireInbox } from './security/inbox.ts'
 import { wireOperations } from './operations.ts'
 import type { NodeParts } from './parts.ts'
-import { startReload } from './reload.ts'
-import { wireRevocations } from './revocations.ts'
-import { startServers } from './servers.ts'
-import { startUpgrades } from './upgrades.ts'
-import { wireWorkflows } from './workflows.ts'
-import { startSecretRotation } from './secret-rotation.ts'
-import { wireQueries } from './queries.ts'
-import { wireGroups } from './groups.ts'
+import { startReload } from './cluster/reload.ts'
+import { wireRevocations } from './security/revocations.ts'
+import { startServers } from './servers/servers.ts'
+import { startUpgrades } from './cluster/upgrades.ts'
+import { wireWorkflows } from './workflows/workflows.ts'
+import { startSecretRotation } from './security/secret-rotation.ts'
+import { wireQueries } from './clients/queries.ts'
+import { wireGroups } from './clients/groups.ts'
 
 /** Starts the features in order, before the node serves HTTP. Each registers its own stop with `parts.stops`. */
 export async function startFeatures(parts: NodeParts): Promise<void> {

@@ -7,7 +7,7 @@ import type { NodeId } from '../model/ids.ts'
  *
  * What the cluster stores through the API lies under all files. See `features/settings/`.
  *
- * A subclass has the rules of its merge and its commands, which are released formats. `node/file-sections.ts` decides
+ * A subclass has the rules of its merge and its commands, which are released formats. `node/cluster/file-sections.ts` decides
  * when to replicate.
  */
 export abstract class FileSection<InForce> {

@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { runProgram } from '../../src/cli/program.ts'
-import type { StartNode } from '../../src/cli/commands/start.ts'
+import type { StartNode } from '../../src/cli/commands/setup/start.ts'
 
 /** `stream` holds the parts of an event stream, written one by one. The stream then ends, breaks or stays open. */
 export type Answer = {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { entryFrom } from '../../src/cli/commands/server-entry.ts'
+import { entryFrom } from '../../src/cli/commands/servers/server-entry.ts'
 import { zipOf } from '../features/servers/packages/archives.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-server-file-'))

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { StartNode } from '../../src/cli/commands/start.ts'
+import type { StartNode } from '../../src/cli/commands/setup/start.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { waitFor } from '../wait.ts'
 import { runAgainst } from './fake-node.ts'

@@ -1,6 +1,6 @@
 import path from 'node:path'
 import { expect, it } from 'vitest'
-import { packForUpload } from '../../src/cli/commands/upload-directory.ts'
+import { packForUpload } from '../../src/cli/commands/servers/upload-directory.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
 import { directoryWith } from '../features/servers/packages/archives.ts'
 

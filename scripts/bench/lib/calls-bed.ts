@@ -47,7 +47,7 @@ export async function startBed(options: {
   const [serverPort = 0, relayPort = 0, rawRelayPort = 0, sdkRelayPort = 0] = ports
   const children: ChildProcess[] = []
   const raw = scriptCommand('raw-server', 'stdio')
-  const sdk = scriptCommand('sdk-stdio-server')
+  const sdk = scriptCommand('bench/sdk-stdio-server')
   const url = mcpAt(serverPort)
   const stopChildren = (): void => {
     for (const child of children) child.disconnect()
@@ -59,9 +59,9 @@ export async function startBed(options: {
   }
   try {
     await start('raw-server', 'http', String(serverPort))
-    const relay = await start('bare-relay', String(relayPort), String(serverPort))
-    const rawRelay = await start('stdio-relay', String(rawRelayPort), raw.command, ...raw.args)
-    const sdkRelay = await start('stdio-relay', String(sdkRelayPort), sdk.command, ...sdk.args)
+    const relay = await start('bench/bare-relay', String(relayPort), String(serverPort))
+    const rawRelay = await start('bench/stdio-relay', String(rawRelayPort), raw.command, ...raw.args)
+    const sdkRelay = await start('bench/stdio-relay', String(sdkRelayPort), sdk.command, ...sdk.args)
     const placement = { where: { node: 'n1' } }
     const cluster = await startLocalCluster({
       ...options,

@@ -4,7 +4,7 @@ import path from 'node:path'
 import { forkServer } from '../../lib/child-script.ts'
 import { startEtcd } from './etcd-cluster.ts'
 import { freePorts } from '../../lib/free-ports.ts'
-import type { Protocol } from '../../lib/kv-wire.ts'
+import type { Protocol } from './kv-wire.ts'
 import { startLocalCluster, type LocalCluster } from '../../lib/local-cluster.ts'
 import { findPeer } from './peers.ts'
 
@@ -47,9 +47,9 @@ export async function startCeiling(dir: string): Promise<KvSystem> {
   const folders = Array.from({ length: nodes }, (_, at) => path.join(dir, `c${at + 1}`))
   await mkdir(dir, { recursive: true })
   const followers = await Promise.all(
-    ports.map((port, at) => forkServer('ceiling', folders[at + 1] ?? '', '0', String(port))),
+    ports.map((port, at) => forkServer('bench/ceiling', folders[at + 1] ?? '', '0', String(port))),
   )
-  const leader = await forkServer('ceiling', folders[0] ?? '', String(http), '0', ...ports.map(String))
+  const leader = await forkServer('bench/ceiling', folders[0] ?? '', String(http), '0', ...ports.map(String))
   const children = [leader, ...followers]
   return {
     name: 'ceiling',

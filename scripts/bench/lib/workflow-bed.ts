@@ -1,7 +1,7 @@
 /** A three-node cluster for the workflow benchmark, and the loads that it runs. */
 import type { RunView } from '../../../src/features/workflows/schemas.ts'
 import { forkScript, scriptCommand } from '../../lib/child-script.ts'
-import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from '../../lib/kv-load.ts'
+import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from './kv-load.ts'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../lib/local-cluster.ts'
 import { inspected } from '../../lib/node-memory.ts'
 import { api, chain } from '../../lib/workflow-api.ts'
@@ -74,7 +74,7 @@ export class WorkflowBed {
 export function keyWrites(clients: number, nodes: readonly LocalNode[], ms: number): Promise<KvLoadResult> {
   const targets = nodes.map(({ url }) => new URL(url).host)
   const sizes = { keys: 1000, bytes: 100, warmupMs: ms, measureMs: ms, callsMax: 1e9 }
-  const child = forkScript('kv-load')
+  const child = forkScript('bench/kv-load')
   child.send({ protocol: 'http', operation: 'put', targets, clients, ...sizes } satisfies KvLoadPlan)
   return new Promise((resolve, reject) =>
     child.on('message', (message: KvLoadMessage) => {

@@ -1,7 +1,7 @@
 /** Workflow steps, writes, calls and lists. Each warms up by count, because V8 optimizes by count. */
 import { request, type Dispatcher } from 'undici'
 import { forkScript, scriptCommand } from '../../lib/child-script.ts'
-import type { KvLoadMessage, KvLoadPlan } from '../../lib/kv-load.ts'
+import type { KvLoadMessage, KvLoadPlan } from '../lib/kv-load.ts'
 import type { LoadMessage, LoadPlan } from '../../lib/load.ts'
 import type { LocalCluster } from '../../lib/local-cluster.ts'
 import { callTool, createAgent, openSession, post, type RawSession } from '../../lib/raw-mcp.ts'
@@ -46,7 +46,7 @@ export const writes: Benchmark = {
     const hosts = cluster.nodes.map(({ url }) => new URL(url).host)
     const puts: Load = (callsMax, begin) => {
       const plan = { protocol: 'http', operation: 'put', targets: hosts, clients: 64, keys: 1000, bytes: 256 } as const
-      return runLoad('kv-load', { ...plan, ...byCount, callsMax }, begin)
+      return runLoad('bench/kv-load', { ...plan, ...byCount, callsMax }, begin)
     }
     const run = meter(cluster, settings)
     await run('', puts, 40_000)
@@ -147,7 +147,11 @@ export const list: Benchmark = {
 }
 
 /** Runs a load generator in a process of its own. */
-export function runLoad(script: 'load' | 'kv-load', plan: LoadPlan | KvLoadPlan, begin: () => void): Promise<number> {
+export function runLoad(
+  script: 'load' | 'bench/kv-load',
+  plan: LoadPlan | KvLoadPlan,
+  begin: () => void,
+): Promise<number> {
   const child = forkScript(script)
   child.send(plan)
   return new Promise((resolve, reject) => {

@@ -4,7 +4,7 @@ import path from 'node:path'
 import { formatOf, parseTree, type ParsedTree } from '../../config/document/parse.ts'
 import { plainValue, walk, type Diagnostic } from '../../config/document/tree.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { readDefinitionText } from '../commands/workflow-file.ts'
+import { readDefinitionText } from '../commands/workflows/workflow-file.ts'
 import type { Terminal } from '../printers/terminal.ts'
 
 export type InputFile = { readonly file: string; readonly text: string }

@@ -169,7 +169,7 @@ export const clusterMutants: readonly Mutant[] = [
   {
     name: 'revoked-key-keeps-its-sessions',
     what: 'the sessions of a revoked key hold their slots',
-    file: 'src/node/revocations.ts',
+    file: 'src/node/security/revocations.ts',
     search: '  revocations.onRevoked(() => closing.trigger())\n',
     replace: '',
     within: inSoak('revoke,client=session'),

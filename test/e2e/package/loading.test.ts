@@ -71,11 +71,11 @@ it('leaves the features of a node that nobody uses unloaded', () => {
   expect(matching(node.evaluated, /workflow-engine|policy-engine|sandbox\/sandbox\.ts|api\/oauth\/endpoints/)).toEqual(
     [],
   )
-  expect(matching(node.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/start.ts'])
+  expect(matching(node.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/setup/start.ts'])
 })
 
 it('loads only its own command for quorate status', () => {
-  expect(matching(status.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/cluster-views.ts'])
+  expect(matching(status.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/cluster/cluster-views.ts'])
   expect(matching(status.evaluated, /^src\/(?:node|cluster|state)\//)).toEqual([])
   expect(status.evaluated.length).toBeLessThan(150)
   expect(status.files.map((file) => path.basename(file))).toEqual(['program.script', 'main.js'])

@@ -1,0 +1,130 @@
+/** `quorate call`: list, show and watch the recent calls of all nodes. */
+import { Option, type Command } from 'commander'
+import {
+  callFilter,
+  callList,
+  callShow,
+  callWatch,
+  type CallFilter,
+  type CallView,
+} from '../../../features/observability/calls/operations.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
+import { verbsOf, type Invocation } from '../../node-command.ts'
+import { allPages } from '../../pages.ts'
+import { nameColumn, printJsonText, printPairs, printRows, timeText, type Column } from '../../printers/printers.ts'
+import { oneLine, say, warn } from '../../printers/terminal.ts'
+
+type WatchOptions = NodeOptions & CallFilter
+type ListOptions = WatchOptions & { readonly since?: string; readonly until?: string; readonly limit: string }
+
+export function addCall(program: Command, context: CommandContext): void {
+  const verb = verbsOf(program.command('call').description('find recent calls and why they failed'), context)
+  const examples = ['call list --outcome failed', 'call list --server files --since 15m']
+  filtered(verb('list', 'list the recent calls of all nodes, newest first', list, ...examples))
+    .option('--since <time>', 'an ISO 8601 time, or an age such as 30m')
+    .option('--until <time>', 'an ISO 8601 time, or an age such as 30m')
+    .option('--limit <n>', 'maximum number of calls', '50')
+  verb('show <id>', 'show a call by its id or trace id, with its error and attempts', show, 'call show n1.1.42')
+  filtered(verb('watch', 'print calls as they end, until interrupted', watch, 'call watch --outcome failed'))
+}
+
+function filtered(command: Command): Command {
+  const outcomes = callFilter.shape.outcome.unwrap().options
+  return command
+    .option('--server <name>', 'server that was called; accepts *')
+    .option('--tool <name>', 'tool, with or without its server prefix; accepts *')
+    .addOption(new Option('--outcome <outcome>', '"failed" is all but ok and cancelled').choices(outcomes))
+    .option('--principal <id>', 'who called, such as key:ci or a name; accepts *')
+    .option('--node <id>', 'node that received the call')
+    .option('--run <id>', 'workflow run that made the call')
+    .option('--trace-id <id>', 'trace id')
+}
+
+const restrictedText = '(needs the "operate" permission)'
+const errorOf = ({ error, code, isRestricted }: CallView): string =>
+  error ?? (code === null ? '-' : isRestricted ? `${code} ${restrictedText}` : code)
+
+const columns: readonly Column<CallView>[] = [
+  { title: 'TIME', text: ({ time }) => timeText(time) },
+  { title: 'ID', text: ({ id }) => id, max: 100 },
+  { title: 'PRINCIPAL', text: ({ principal }) => principal ?? '-' },
+  { title: 'TARGET', text: ({ target, server, method }) => target ?? `${server} ${method}` },
+  { title: 'REPLICA', text: ({ replica, answeredBy }) => (replica ?? '-') + (answeredBy ? ` (${answeredBy})` : '') },
+  { title: 'OUTCOME', text: ({ outcome }) => outcome },
+  { title: 'MS', text: ({ durationMs }) => String(Math.round(durationMs)) },
+  { title: 'ERROR', text: errorOf, max: 100 },
+]
+
+const gapTexts = {
+  unreachable: 'did not answer or runs an older release, so its calls are not shown',
+  disabled: 'records no calls; set calls.enabled: true',
+  overflow: 'ends calls faster than they are read, so some are not shown; add a filter',
+}
+
+async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
+  const { url: _, json: __, since: from, until: to, limit: limitText, ...filter } = options
+  const limit = wholeNumberOption('--limit', limitText, 1)
+  const { calls, names, unreachable, disabled, next } = await allPages(
+    'calls',
+    (page) => client.call(callList, { ...filter, from, to, ...page }),
+    limit,
+  )
+  for (const node of unreachable) warn(terminal, `node ${node} ${gapTexts.unreachable}`)
+  for (const node of disabled) warn(terminal, `node ${node} ${gapTexts.disabled}`)
+  report({ calls, names, unreachable, disabled, next }, () => {
+    if (calls.length === 0) return say(terminal, 'no recent calls match')
+    printRows(terminal, calls, [...columns, ...nameColumn(names)])
+    if (next !== undefined) say(terminal, 'more calls match; raise --limit to see them')
+  })
+}
+
+async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
+  report(await client.call(callShow, { id }), (call) => {
+    const attempts = call.attempts.map(({ replica, server, outcome, code, error }, index): [string, string] => [
+      `attempt ${index + 1}`,
+      `${server === undefined ? '' : `${server} on `}${replica}: ${[outcome, error ?? code].filter((part) => part !== null).join(': ')}`,
+    ])
+    const pairs: [string, string | null | undefined][] = [
+      ['id', call.id],
+      ['time', timeText(call.time)],
+      ['principal', call.principal],
+      ['name', call.names?.[call.principal ?? '']],
+      ['node', call.node],
+      ['server', call.server],
+      ['answered by', call.answeredBy],
+      ['method', call.method],
+      ['target', call.target],
+      ['outcome', call.outcome],
+      ['code', call.code],
+      ['error', call.isRestricted && call.code !== null ? restrictedText : call.error],
+      ['duration', `${call.durationMs} ms`],
+      ['trace', call.traceId],
+      ['run', call.run],
+      ['step', call.step],
+      ...attempts,
+      ['arguments', call.arguments?.text],
+      ['result', call.result?.text],
+    ]
+    printPairs(
+      terminal,
+      pairs.filter((pair): pair is [string, string] => typeof pair[1] === 'string'),
+    )
+  })
+}
+
+async function watch({ terminal, client, options }: Invocation<WatchOptions>): Promise<void> {
+  const { url: _, json, ...filter } = options
+  for await (const { event, data } of client.stream(callWatch, { ...filter, follow: true })) {
+    if (event === 'open') say(terminal, 'watching calls')
+    if (event === 'gap') {
+      const { node, reason } = JSON.parse(data) as { node: string; reason: keyof typeof gapTexts }
+      warn(terminal, `node ${node} ${gapTexts[reason]}`)
+    }
+    if (event !== 'call') continue
+    const call = JSON.parse(data) as CallView
+    if (json === true) printJsonText(terminal, data)
+    else terminal.stdout.write(`${columns.map(({ text }) => oneLine(text(call))).join('\t')}\n`)
+  }
+  throw new OperatingError('timeout', `${client.url} ended the stream; try another node`)
+}

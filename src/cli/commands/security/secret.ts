@@ -1,0 +1,87 @@
+/** `quorate secret`: rotate the cluster secret. */
+import { randomBytes } from 'node:crypto'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import type { Command } from 'commander'
+import type { View } from '../../../operations/operation.ts'
+import { secretRotate, secretStatus, type secretView } from '../../../features/security/tls/operations.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { realClock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
+import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
+import { verbsOf, type Invocation } from '../../node-command.ts'
+import { printRows } from '../../printers/printers.ts'
+import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+
+type Status = View<typeof secretView>
+type RotateOptions = NodeOptions & { readonly force?: boolean; readonly waitMs: string }
+
+export function addSecret(program: Command, context: CommandContext): void {
+  const verb = verbsOf(program.command('secret').description('rotate the cluster secret'), context)
+  verb('status', 'show which nodes hold the newest secret', show)
+  verb('rotate', 'replace the secret on all nodes without downtime', rotate)
+    .argument('<file>', 'file that holds the new secret; generated if it does not exist')
+    .option('--force', 'finish without unreachable nodes; they then need the new secret file')
+    .option('--wait-ms <ms>', 'how long to wait for the nodes', '30000')
+}
+
+async function show({ terminal, client, report }: Invocation): Promise<void> {
+  report(await client.call(secretStatus, {}), (status) => print(terminal, status))
+}
+
+async function rotate({ terminal, client, options, report }: Invocation<RotateOptions>, file: string): Promise<void> {
+  const { force = false } = options
+  const deadline = realClock.monotonic() + wholeNumberOption('--wait-ms', options.waitMs, 0)
+  let status = await client.call(secretRotate, { secret: readOrGenerate(terminal, file), force })
+  const target = status.nextSecretId ?? status.secretId
+  if (isFinished(status)) say(terminal, `the cluster already uses the secret in ${file}`)
+  for (let shown = ''; !isFinished(status);) {
+    const waiting = `waiting for ${namesIn(status, 'pending') || 'the nodes to retire the old secret'}`
+    if (realClock.monotonic() >= deadline) {
+      const forced = onward(terminal, options, `secret rotate ${shellWord(file)} --force`)
+      throw new OperatingError(
+        'change-under-way',
+        `the rotation is still ${waiting}, and the old secret stays valid until it finishes; start or remove unreachable nodes, or run: ${forced}`,
+      )
+    }
+    if (waiting !== shown) say(terminal, (shown = waiting))
+    await pause(200, { signal: terminal.interrupted })
+    status = await client.call(secretStatus, {})
+  }
+  if (status.secretId !== target) throw new OperatingError('conflict', 'another rotation has replaced this one')
+  report(status, () => print(terminal, status))
+  say(terminal, `next: back up ${file}, and copy it to cluster.secretFile on each node that has one`)
+}
+
+function isFinished({ nextSecretId, nodes }: Status): boolean {
+  return nextSecretId === null && nodes.every(({ state, reachable }) => state === 'current' || !reachable)
+}
+
+function namesIn({ nodes }: Status, wanted: Status['nodes'][number]['state']): string {
+  return nodes.flatMap(({ id, state }) => (state === wanted ? [id] : [])).join(', ')
+}
+
+/** The secret is on disk before the cluster depends on it. */
+function readOrGenerate(terminal: Terminal, file: string): string {
+  try {
+    if (!existsSync(file)) {
+      writeFileSync(file, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flag: 'wx', flush: true })
+      say(terminal, `generated a new secret in ${file}`)
+    }
+    return readFileSync(file, 'utf8').trim()
+  } catch (cause) {
+    throw new OperatingError('bad-request', `cannot read or create the secret file ${file}`, { cause })
+  }
+}
+
+function print(terminal: Terminal, status: Status): void {
+  printRows(terminal, status.nodes, [
+    { title: 'NODE', text: ({ id }) => id },
+    { title: 'STATE', text: ({ state }) => state },
+    { title: 'REACHABLE', text: ({ reachable }) => (reachable ? 'yes' : 'no') },
+  ])
+  const { secretId, nextSecretId } = status
+  if (nextSecretId !== null) return say(terminal, `rotating from secret ${secretId} to ${nextSecretId}`)
+  say(terminal, `the cluster uses secret ${secretId}`)
+  const missed = namesIn(status, 'pending')
+  if (missed !== '') say(terminal, `next: start ${missed} with the new secret file`)
+}

@@ -1,0 +1,120 @@
+/** What `server add` and `server update` ask the user, and the keys that they write by themselves. */
+import type { ApiClient } from '../../../api/client/client.ts'
+import { clusterStatus } from '../../../features/observability/status/operations.ts'
+import { authWhoami } from '../../../features/security/access/operations.ts'
+import { serverAdd, serverShow } from '../../../features/servers/management/operations.ts'
+import { levelOf } from '../../../model/feature-level.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { refersToPackage, withRelativePackagePaths } from '../../../model/package.ts'
+import {
+  dependsOnAnswer,
+  hasUserVolumesKey,
+  hostsNamedBy,
+  isCommand,
+  newServerDefaults,
+  progressDefault,
+  userVolumeKeys,
+  withoutOptOut,
+  type ClusterFacts,
+  type StateAnswer,
+} from '../../../model/server-defaults.ts'
+import type { View } from '../../../operations/operation.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
+import { askChoice } from '../../question.ts'
+import type { EntryOptions } from './server-entry.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+type Invocation = {
+  readonly client: ApiClient
+  readonly terminal: Terminal
+  readonly name: string
+  readonly options: Pick<EntryOptions, 'stateless' | 'stateful' | 'volume'> & { readonly json?: boolean }
+}
+
+/** The node chooses the defaults. An older one cannot, so for it they are chosen here by the same rules. */
+export async function addWithDefaults(
+  invocation: Invocation,
+  entry: Entry,
+): Promise<Omit<View<typeof serverAdd.output>, 'hostNotes'>> {
+  const { client, terminal, name, options } = invocation
+  const flagged = answerOf(options)
+  if (flagged !== null && !isCommand(entry))
+    throw new OperatingError('bad-request', `--${flagged} is for a command; for a URL, use --set isolation=...`)
+  if (!isCommand(entry)) {
+    const added = await client.call(serverAdd, withoutOptOut({ ...entry, ...progressDefault(entry), name }))
+    return { ...added, defaults: [] }
+  }
+  if (flagged !== null && entry['isolation'] !== undefined)
+    throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
+  const { authentication, featureLevel } = await factsOf(client)
+  const asks = authentication && dependsOnAnswer(entry) && options.json !== true
+  const state = flagged ?? (asks ? await ask(terminal, name, featureLevel) : 'unknown')
+  if (state === 'files') return client.call(serverAdd, { ...userVolumeKeys(entry), ...entry, name, state: 'unknown' })
+  if (featureLevel >= levelOf.userProcesses) return client.call(serverAdd, { ...entry, name, state })
+  const { keys, notes } = newServerDefaults(entry, state, { featureLevel, authentication })
+  const added = await client.call(serverAdd, withoutOptOut({ ...entry, ...keys, name }))
+  return { ...added, defaults: notes.map((note) => `server ${name} ${note}`) }
+}
+
+async function factsOf(client: ApiClient): Promise<ClusterFacts> {
+  const { authentication, operations } = await client.call(authWhoami, {})
+  // A role that may not read the level learns from the refusal of an older cluster.
+  const mayRead = !authentication || operations.includes(clusterStatus.name)
+  const { featureLevel } = mayRead ? await client.call(clusterStatus, {}) : { featureLevel: Infinity }
+  return { authentication, featureLevel }
+}
+
+/** Has the node allow the hosts that an update names, as it does for a new entry. An older node knows no such flag. */
+export async function namedHostsFlag({ client }: Invocation, patch: Entry): Promise<{ allowNamedHosts?: true }> {
+  if (hostsNamedBy(patch).length === 0 && patch['sandbox'] !== true) return {}
+  return (await factsOf(client)).featureLevel >= levelOf.refusals ? { allowNamedHosts: true } : {}
+}
+
+/** An older cluster gets the relative paths that its own release would have written. */
+export async function bundleEntryFor(client: ApiClient, entry: Entry): Promise<Entry> {
+  const isOld = refersToPackage(entry) && (await factsOf(client)).featureLevel < levelOf.packageVariable
+  return isOld ? withRelativePackagePaths(entry) : entry
+}
+
+function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer | null {
+  return stateless ? 'stateless' : stateful ? 'stateful' : null
+}
+
+/** Asks only on a terminal. */
+async function ask(terminal: Terminal, name: string, featureLevel: number): Promise<StateAnswer | 'files'> {
+  const hasVolumes = featureLevel >= levelOf.userVolumes
+  const files = hasVolumes ? ', f if it saves files that should follow each user' : ''
+  const question = `Does ${name} remember anything between calls, such as notes or an open page? [y/n${files}, Enter if unsure] `
+  const answer = await askChoice(terminal, question, hasVolumes ? ['yes', 'no', 'files'] : ['yes', 'no'])
+  return answer === null ? 'unknown' : ({ yes: 'stateful', no: 'stateless', files: 'files' } as const)[answer]
+}
+
+/** The patch with the keys that `--stateless` and `--stateful` stand for. */
+export async function withAnswer({ client, options }: Invocation, patch: Entry): Promise<Entry> {
+  const answer = answerOf(options)
+  if (answer === null) return patch
+  if (answer === 'stateless') return { isolation: 'shared', lostState: null, ...patch }
+  const hasKey = (await factsOf(client)).featureLevel >= levelOf.userProcesses
+  return { isolation: 'principal', lostState: hasKey ? 'fail' : null, ...patch }
+}
+
+/**
+ * A shared volume has one process, so giving a server one removes the keys that `server add` wrote for a process per
+ * user.
+ */
+export async function isolationWithVolume(
+  { client, terminal, name, options }: Invocation,
+  patch: Entry,
+): Promise<Entry> {
+  if (!patch['volume'] || hasUserVolumesKey(patch)) return {}
+  const stored = (await client.call(serverShow, { name })).definition ?? {}
+  const given = patch['volume']
+  const hadUsers = hasUserVolumesKey(stored)
+  if (hadUsers && !options.volume && isObject(given) && !('per' in given)) return {}
+  const volume = hadUsers && isObject(given) ? { volume: { per: null, totalBytesMax: null, ...given } } : {}
+  if (patch['isolation'] !== undefined || (!hadUsers && stored['isolation'] !== 'principal')) return volume
+  const hint = hadUsers ? '' : '; for a volume per user, use --user-volumes'
+  warn(terminal, `with a volume, all principals share one process of server ${name} and its files${hint}`)
+  return { isolation: null, lostState: patch['lostState'] ?? null, ...volume }
+}

@@ -1,0 +1,31 @@
+/** Sends the OpenAPI document that an entry names as a file, because the nodes cannot read this machine's files. */
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
+import path from 'node:path'
+import type { ApiClient } from '../../../api/client/client.ts'
+import { serverUploadDocument } from '../../../features/servers/apis/operations.ts'
+import { documentBytesMax } from '../../../model/http-api.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { keptSecret } from '../../../model/settings.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { transfer } from '../../transfer.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+
+/** Adds `api.digest`. A relative path starts at `folder`. */
+export async function withUploadedDocument(client: Pick<ApiClient, 'call'>, entry: Entry, folder = ''): Promise<Entry> {
+  const api = isObject(entry['api']) ? entry['api'] : {}
+  const { openapi } = api
+  const isFile = typeof openapi === 'string' && openapi !== keptSecret && !/:\/\/|\$\{/.test(openapi)
+  if (!isFile || api['digest'] !== undefined) return entry
+  const file = path.resolve(folder, openapi)
+  const stats = await stat(file).catch(() => null)
+  if (stats?.isFile() !== true)
+    throw new OperatingError('bad-request', `api.openapi: there is no file ${file}; give a file, or an http(s) URL`)
+  if (stats.size > documentBytesMax)
+    throw new OperatingError('too-large', `api.openapi: ${file} exceeds ${documentBytesMax} bytes; remove unused paths`)
+  // The client may send it again to another node.
+  const document = { [Symbol.asyncIterator]: () => createReadStream(file)[Symbol.asyncIterator]() }
+  const { digest } = await client.call(serverUploadDocument, { document }, transfer)
+  return { ...entry, api: { ...api, digest } }
+}

@@ -1,0 +1,128 @@
+/** `quorate server history` and `rollback`, and how `update` and `restart` follow a rollout. */
+import { isSettled, serverRollback, serverShow } from '../../../features/servers/management/operations.ts'
+import { serverHistory, type RolloutView } from '../../../features/servers/rollout/operations.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { View } from '../../../operations/operation.ts'
+import { pause } from '../../../std/pause.ts'
+import { onward, wholeNumberOption } from '../../command.ts'
+import { printJson } from '../../printers/printers.ts'
+import { printHistory, printPlan } from '../../printers/rollout-printers.ts'
+import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
+import { oneLine, say, warn } from '../../printers/terminal.ts'
+import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
+import type { ServerInvocation, ServerVerb } from './server.ts'
+
+export function addRolloutVerbs(verb: ServerVerb): void {
+  verb('history <name>', 'list the last ten versions of a registered server', history)
+  verb('rollback <name>', 'return a registered server to an earlier version', rollback)
+    .argument('[version]', 'a version from "server history" (default: the last healthy one)')
+    .option('--dry-run', 'show what would change, and change nothing')
+    .option('--no-wait', 'do not wait for the rollout')
+}
+
+type Server = View<typeof serverShow.output>
+
+/** `version` is the server's version when the rollout began. */
+type Started = { readonly rolloutId: number; readonly version: number | null }
+
+const pollMs = 200
+const settleWaitMs = 120_000
+
+async function history({ terminal, client, report, name }: ServerInvocation): Promise<void> {
+  report(await client.call(serverHistory, { name }), (body) => printHistory(terminal, body))
+}
+
+async function rollback(invocation: ServerInvocation): Promise<void> {
+  const { terminal, client, options, report, name, target } = invocation
+  const version = target[0] === undefined ? undefined : wholeNumberOption('the version', target[0], 1)
+  const changed = await client.call(serverRollback, { name, version, dryRun: options.dryRun })
+  const { restored, rolloutId, plan } = changed
+  for (const warning of changed.warnings) warn(terminal, warning)
+  if (plan !== undefined) {
+    report(changed, () => printPlan(terminal, plan))
+    if (plan.problem !== null) throw new OperatingError('conflict', `server ${name} could not run: ${plan.problem}`)
+    return say(terminal, `dry run: server ${name} would return to version ${restored}`)
+  }
+  const as = changed.version === restored ? '' : ` as version ${changed.version}`
+  say(terminal, `server ${name} returns to version ${restored}${as}`)
+  if (!options.wait) return options.json ? printJson(terminal, changed) : undefined
+  if (rolloutId !== null && changed.rollout.status !== 'rolled-back')
+    return followRollout(invocation, { rolloutId, version: changed.version })
+  const server = await settled(invocation)
+  print(invocation, server)
+  if (server.status === 'failed') throw new OperatingError('server-failed', `server ${name} does not start`)
+}
+
+/** Prints the rollout's progress until it ends, and throws unless it completes. The cluster bounds each step. */
+export async function followRollout(invocation: ServerInvocation, started: Started): Promise<void> {
+  const { terminal, client, name } = invocation
+  let { server } = await followInstall(invocation, await client.call(serverShow, { name }))
+  let shown = ''
+  while (server.rollout.status === 'running' || isBehind(server, started)) {
+    const { updated, total, reason } = server.rollout
+    const progress = oneLine(`  ${updated} of ${total} updated; ${reason}`)
+    if (total > 0 && progress !== shown && !isBehind(server, started)) say(terminal, (shown = progress))
+    await pause(pollMs, { signal: terminal.interrupted })
+    server = await client.call(serverShow, { name })
+  }
+  const { rollout } = server
+  if (rollout.id !== started.rolloutId && rollout.status !== 'failed' && !invocation.options.force)
+    warn(terminal, 'a later change took over this rollout')
+  const isFailure = rollout.status !== 'complete' && rollout.status !== 'none'
+  const final = await settled(invocation)
+  print(invocation, final)
+  if (!isFailure) {
+    if (final.rollout.status === 'complete' && final.refusals?.length && final.rollout.reason)
+      warn(terminal, final.rollout.reason)
+    for (const node of final.rollout.unconfirmed ?? [])
+      warn(
+        terminal,
+        `the rollout did not reach node ${node}; if it ran server ${name} and is only frozen or cut off, the old process may still answer calls`,
+      )
+    warnOfRefusals(terminal, final)
+    for (const warning of final.warnings) if (warning.includes('its installed package')) warn(terminal, warning)
+    return sayPackage(invocation, final)
+  }
+  if (final.install?.error) printInstallOutput(terminal, final.install)
+  const lines = final.rollout.stderr ?? rollout.stderr ?? []
+  if (lines.length > 0) say(terminal, '\nlast stderr of the new process:')
+  for (const line of lines) say(terminal, `  ${line}`)
+  throw new OperatingError('server-failed', failureMessage(invocation, rollout, server.version))
+}
+
+/** The client may have switched to a node that has not seen the change yet. */
+function isBehind({ rollout, version }: Server, started: Started): boolean {
+  return rollout.id === null ? (version ?? 0) < (started.version ?? 0) : rollout.id < started.rolloutId
+}
+
+/** After a rollback, an exclusive server has to start again. */
+async function settled({ terminal, client, name }: ServerInvocation): Promise<Server> {
+  const deadline = performance.now() + settleWaitMs
+  for (;;) {
+    const server = await client.call(serverShow, { name })
+    if ((!server.updating && isSettled(server)) || performance.now() >= deadline) return server
+    await pause(pollMs, { signal: terminal.interrupted })
+  }
+}
+
+function print({ terminal, report }: ServerInvocation, server: Server): void {
+  report(server, () => printServers(terminal, [server]))
+}
+
+function failureMessage(
+  { terminal, options, name }: ServerInvocation,
+  rollout: RolloutView,
+  current: number | null,
+): string {
+  const { status, version, reason } = rollout
+  const command = (text: string): string => onward(terminal, options, `server ${text}`)
+  // Only the current definition can be logged in to.
+  const hint = reason.includes('server login')
+    ? '; to log in to the new definition, first repeat the update with --force'
+    : ''
+  if (status === 'rolled-back')
+    return `version ${version} failed, so server ${name} is back at version ${current}: ${reason}${hint}`
+  if (status !== 'paused') return `the rolling restart of server ${name} failed: ${reason}`
+  const waysOut = `update it again, resume with "${command(`restart ${name} --rolling`)}", or run "${command(`rollback ${name}`)}"`
+  return `version ${version} failed, so the rollout of server ${name} is paused: ${reason}; ${waysOut}`
+}

@@ -1,0 +1,101 @@
+/** The `--upload` option of `server add` and `server update`. */
+import { createReadStream } from 'node:fs'
+import { mkdtemp, rm, stat } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import type { Command } from 'commander'
+import { serverUpload } from '../../../features/servers/packages/upload/operations.ts'
+import { serverShow } from '../../../features/servers/management/operations.ts'
+import { sizeText } from '../../../features/servers/volumes/core/image.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { isCommand } from '../../../model/server-defaults.ts'
+import { programsOf, uploadLimits } from '../../../model/upload.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { withProgressLine } from '../../printers/progress-line.ts'
+import { say, warn } from '../../printers/terminal.ts'
+import type { ServerInvocation } from './server.ts'
+import { percentages, transfer } from '../../transfer.ts'
+
+export type UploadOptions = { readonly upload?: string; readonly include?: readonly string[] }
+
+type Entry = Readonly<Record<string, unknown>>
+
+export function takesUpload(command: Command): Command {
+  const collect = (value: string, values: string[] = []): string[] => [...values, value]
+  const limit = `${uploadLimits.bytes / 2 ** 30} GiB`
+  return command
+    .option('--upload <path>', `directory, or tar or zip file, of at most ${limit}; the command runs in a copy of it`)
+    .option('--include <path>', 'path in that directory to upload although .gitignore lists it (repeatable)', collect)
+}
+
+/** Uploads what `--upload` names, and returns the entry or patch with its digest. */
+export async function withUpload<Given extends Entry>(
+  invocation: ServerInvocation,
+  given: Given,
+  verb: 'add' | 'update',
+): Promise<Given> {
+  const { client, name } = invocation
+  const { upload, include = [] } = invocation.options as UploadOptions
+  if (upload === undefined) {
+    if (include.length > 0) throw mistake('--include needs --upload with a directory')
+    return given
+  }
+  if (given['package'] === false || given['package'] === null)
+    throw mistake('--upload makes a package, so it cannot be combined with --no-package')
+  const stats = await stat(upload).catch(() => null)
+  if (stats === null || !(stats.isDirectory() || stats.isFile()))
+    throw mistake(`--upload ${upload}: there is no such directory or file`)
+  if (stats.isFile() && /\.(?:[cm]?[jt]s|py|rb|sh)$/.test(upload))
+    throw mistake(`--upload takes a directory or an archive; for ${upload}, name the directory that holds it`)
+  if (stats.isFile() && include.length > 0) throw mistake('an archive is uploaded as it is; remove --include')
+  const stored = verb === 'update' ? (await client.call(serverShow, { name })).definition : null
+  const entry = { ...stored, ...given }
+  if (!isCommand(entry))
+    throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
+  const digest = await (stats.isFile() ? send(invocation, upload, entry) : packAndSend(invocation, upload, entry))
+  return { ...given, package: { ...(isObject(given['package']) && given['package']), upload: digest } }
+}
+
+/** The archive is a file, so that the client can send it again to another node. */
+async function packAndSend(invocation: ServerInvocation, directory: string, entry: Entry): Promise<string> {
+  const { terminal } = invocation
+  const { include = [] } = invocation.options as UploadOptions
+  const { packForUpload } = await import('./upload-directory.ts')
+  const folder = await mkdtemp(path.join(tmpdir(), 'quorate-upload-'))
+  const file = path.join(folder, 'package.tar.gz')
+  try {
+    await packForUpload(terminal, { directory, include, entry }, file).catch((cause: unknown) => {
+      if (cause instanceof OperatingError) throw cause
+      if (terminal.interrupted.aborted) throw new OperatingError('cancelled', 'interrupted')
+      throw new OperatingError('bad-request', `cannot pack ${directory}`, { cause })
+    })
+    return await send(invocation, file, entry)
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+async function send({ terminal, client }: ServerInvocation, file: string, entry: Entry): Promise<string> {
+  const { size } = await stat(file)
+  const { digest, bytes, files, warnings } = await withProgressLine(terminal, (show) => {
+    async function* read(): AsyncGenerator<Uint8Array> {
+      const report = percentages('uploading', size, show)
+      let sent = 0
+      for await (const part of createReadStream(file) as AsyncIterable<Buffer>) {
+        yield part
+        report((sent += part.length))
+      }
+      show('the nodes are checking and storing the upload')
+    }
+    return client.call(
+      serverUpload,
+      { archive: { [Symbol.asyncIterator]: read }, program: programsOf(entry) },
+      transfer,
+    )
+  })
+  say(terminal, `uploaded ${files} ${files === 1 ? 'file' : 'files'} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`)
+  for (const warning of warnings) warn(terminal, warning)
+  return digest
+}
+
+const mistake = (message: string): OperatingError => new OperatingError('bad-request', message)

@@ -1,0 +1,133 @@
+/** Packs a directory for `--upload`, and refuses one that certainly would not work on a node. */
+import fs from 'node:fs'
+import path from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { packTree, scanDirectory } from '../../../features/servers/packages/archive.ts'
+import type { PackageTree } from '../../../features/servers/packages/core/tree.ts'
+import { IgnoreRules } from '../../../features/servers/packages/upload/ignore-rules.ts'
+import { namesOf } from '../../../features/servers/packages/upload/review.ts'
+import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { programsOf, relativeWords, uploadLimits } from '../../../model/upload.ts'
+import { realClock } from '../../../std/clock.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { withProgressLine } from '../../printers/progress-line.ts'
+import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
+import { percentages } from '../../transfer.ts'
+import { hasExecuteBits } from '../../../std/platform.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+type Source = { readonly directory: string; readonly include: readonly string[]; readonly entry: Entry }
+
+export async function packForUpload(terminal: Terminal, source: Source, file: string): Promise<void> {
+  const { directory } = source
+  const options = { clock: realClock, signal: terminal.interrupted, limits: uploadLimits }
+  const included = source.include.map((each) => includedPath(directory, each))
+  const rules = new IgnoreRules(directory, included)
+  const outside: string[] = []
+  const tree = await scanDirectory(directory, {
+    ...options,
+    leaveOut: (name, isDirectory) => rules.leavesOut(name, isDirectory),
+    onOutsideLink: (name, target) => outside.push(`${quotedPath(name)} -> ${quotedPath(target)}`),
+  }).catch((error: unknown) => {
+    if (!(error instanceof OperatingError) || error.code !== 'too-large') throw error
+    throw new OperatingError('too-large', `${error.message}; list what the server does not need in .gitignore`)
+  })
+  if (outside.length > 0)
+    throw new OperatingError(
+      'bad-request',
+      `a link that leaves ${directory} would not work on the nodes: ${namesOf(outside)}; replace it with a copy ("npm install --install-links" does that for local dependencies), or list it in .gitignore`,
+    )
+  checkNamedFiles(terminal, source, tree, rules.ignored)
+  if (!hasExecuteBits()) markPrograms(terminal, source, tree)
+  if (rules.ignored.length > 0) say(terminal, `left out by .gitignore: ${namesOf(rules.ignored.map(quotedPath))}`)
+  await withProgressLine(terminal, (show) => {
+    const onProgress = percentages('packing', tree.bytes, show)
+    return pipeline(packTree(directory, tree, { ...options, onProgress }), fs.createWriteStream(file, { mode: 0o600 }))
+  })
+}
+
+/**
+ * Without execute bits, a program is the entry's command, or a file that starts like a script or like a Linux binary.
+ */
+function markPrograms(terminal: Terminal, { directory, entry }: Source, tree: PackageTree): void {
+  const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
+  const given = String(entry['command'])
+  if (given.includes('\\'))
+    throw new OperatingError('bad-request', `the nodes do not run Windows; write ${given.replaceAll('\\', '/')}`)
+  const command = given.includes('/') ? pathIn(directory, `${cwd}/${given}`) : null
+  const named = programsOf(entry).map((word) => pathIn(directory, word))
+  for (const [name, found] of tree.entries) {
+    if (found.kind === 'directory') tree.entries.set(name, { ...found, mode: 0o755 })
+    if (found.kind !== 'file') continue
+    const head = headOf(path.join(directory, name))
+    const isProgram = name === command || head.startsWith('#!') || head.startsWith('\x7FELF')
+    tree.entries.set(name, { ...found, mode: isProgram ? 0o755 : 0o644 })
+    if (!/^#![^\n]*\r\n/.test(head)) continue
+    const text = `${quotedPath(name)} has the line ends of Windows (CRLF), with which the nodes cannot run it; save it with LF`
+    if (name === command) throw new OperatingError('bad-request', text)
+    if (named.includes(name) && name.endsWith('.sh')) warn(terminal, text)
+  }
+}
+
+function headOf(file: string): string {
+  const [descriptor, head] = [fs.openSync(file, 'r'), Buffer.alloc(256)]
+  try {
+    return head.toString('latin1', 0, fs.readSync(descriptor, head))
+  } finally {
+    fs.closeSync(descriptor)
+  }
+}
+
+/** Null if the path leaves the directory. */
+function pathIn(directory: string, given: string): string | null {
+  const relative = path.relative(directory, path.resolve(directory, given)).replaceAll(path.sep, '/')
+  return /^\.\.(?:\/|$)/.test(relative) || path.isAbsolute(relative) ? null : relative
+}
+
+function includedPath(directory: string, given: string): string {
+  const relative = pathIn(directory, given)
+  if (relative !== null && fs.existsSync(path.join(directory, relative))) return relative
+  throw new OperatingError('bad-request', `--include ${given}: there is no such path inside ${directory}`)
+}
+
+/** The lack of a program is an error. Another file may be one that the server creates. */
+function checkNamedFiles(terminal: Terminal, source: Source, tree: PackageTree, ignored: readonly string[]): void {
+  const { directory, entry } = source
+  const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
+  const words = [entry['command'], ...(Array.isArray(entry['args']) ? (entry['args'] as unknown[]) : [])]
+  const programs = [...programsOf(entry), ...programsOfManifest(path.resolve(directory, cwd), words, cwd)]
+  const others = relativeWords(words.slice(1)).map((word) => `${cwd}/${word}`)
+  const seen = new Set<string>()
+  for (const word of [...programs, ...others]) {
+    const name = pathIn(directory, word)
+    if (name === null || seen.has(name) || !fs.existsSync(path.join(directory, name))) continue
+    seen.add(name)
+    const place = tree.resolve(name) ?? name
+    const cause = ignored.find((each) => each === place || (each.endsWith('/') && `${place}/`.startsWith(each)))
+    if (cause === undefined) continue
+    const text = `the command needs ${quotedPath(name)}, which .gitignore leaves out; to upload it, add: --include ${shellWord(cause.replace(/\/$/, ''))}`
+    if (programs.includes(word)) throw new OperatingError('bad-request', text)
+    warn(terminal, text)
+  }
+  for (const word of words.slice(1)) {
+    const name = typeof word === 'string' && path.isAbsolute(word) ? pathIn(directory, word) : null
+    if (name)
+      warn(terminal, `${String(word)} is a path on this machine; to use the uploaded copy, write ${shellWord(name)}`)
+  }
+}
+
+/** What `node .`, `npm start` and `npm run NAME` would run. */
+function programsOfManifest(directory: string, [command, first, second]: readonly unknown[], cwd: string): string[] {
+  let manifest: unknown
+  try {
+    manifest = JSON.parse(fs.readFileSync(path.join(directory, 'package.json'), 'utf8'))
+  } catch {
+    return []
+  }
+  if (!isObject(manifest)) return []
+  if (command === 'node' && first === '.') return programsOf({ args: [manifest['main']], cwd })
+  const { scripts } = manifest
+  const script = command === 'npm' && isObject(scripts) ? scripts[String(first === 'run' ? second : first)] : null
+  return typeof script === 'string' ? programsOf({ args: script.split(/\s+/), cwd }) : []
+}

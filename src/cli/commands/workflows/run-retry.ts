@@ -1,0 +1,29 @@
+/** `quorate run retry`. On a terminal, it asks before it repeats a write or continues on a blank process. */
+import { runRetry } from '../../../features/workflows/operations.ts'
+import type { NodeOptions } from '../../command.ts'
+import type { Invocation } from '../../node-command.ts'
+import { leftUndoneLines, printRuns } from '../../printers/run-printers.ts'
+import { say, warn } from '../../printers/terminal.ts'
+import { canAsk, requireConsent } from '../../question.ts'
+
+type RetryOptions = NodeOptions & { latest?: true; keep?: string[]; dryRun?: true; yes?: true }
+
+export async function retry(
+  { terminal, client, options, report }: Invocation<RetryOptions>,
+  { id }: { readonly id: string },
+): Promise<void> {
+  const { latest, keep, dryRun, yes, json } = options
+  const input = { id, version: latest && ('latest' as const), keep }
+  const asks = !dryRun && !yes && !json && canAsk(terminal)
+  const { warnings: shown = [] } = asks ? await client.call(runRetry, { ...input, dryRun: true }) : {}
+  for (const warning of shown) warn(terminal, warning)
+  if (shown.length > 0) await requireConsent(terminal, options, 'Retry anyway?')
+
+  const retried = await client.call(runRetry, { ...input, dryRun })
+  for (const warning of retried.warnings ?? []) if (!shown.includes(warning)) warn(terminal, warning)
+  report(retried, () => {
+    printRuns(terminal, [retried])
+    for (const line of leftUndoneLines(retried)) say(terminal, line)
+    say(terminal, `${dryRun ? 'would run' : 'running'} again: ${retried.rerun.join(', ') || 'no step'}`)
+  })
+}

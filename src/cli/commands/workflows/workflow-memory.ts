@@ -1,0 +1,63 @@
+/** `quorate workflow memory`. */
+import { Option } from 'commander'
+import { workflowForget, workflowMemory } from '../../../features/workflows/memory/operations.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { stringifyExact } from '../../../std/exact-json.ts'
+import { onward, type NodeOptions } from '../../command.ts'
+import type { Invocation, Verb } from '../../node-command.ts'
+import { printPairs, printRows, timeText } from '../../printers/printers.ts'
+import { say, warn } from '../../printers/terminal.ts'
+import { requireConsent } from '../../question.ts'
+
+type Options = NodeOptions & { forget?: true; accept?: true; step?: string; key?: string; run?: string; yes?: true }
+
+export function addMemoryVerb(verb: Verb): void {
+  verb('memory <name>', 'show or forget what a workflow remembers', (invocation: Invocation<Options>, name: string) =>
+    invocation.options.forget || invocation.options.accept ? change(invocation, name) : show(invocation, name),
+  )
+    .option('--forget', 'drop the chosen keys, or else all keys and values')
+    .addOption(new Option('--accept', 'count the chosen failed keys as done').conflicts('forget'))
+    .option('--step <step>', 'choose the keys of this step')
+    .option('--key <key>', 'choose this key')
+    .option('--run <id>', 'choose the keys that a failure of this run has kept')
+    .option('--yes', 'do not ask before forgetting everything')
+}
+
+async function show({ terminal, client, options, report }: Invocation<Options>, name: string): Promise<void> {
+  if ((options.step ?? options.key ?? options.run) !== undefined)
+    throw new OperatingError('bad-request', '--step, --key and --run need --forget or --accept')
+  report(await client.call(workflowMemory, { name }), ({ values, storedBy, storedAt, keys, steps, failed }) => {
+    printPairs(terminal, [
+      ...Object.entries(values).map(([each, value]): [string, string] => [`memory.${each}`, stringifyExact(value)]),
+      ['stored', storedBy === undefined ? 'no values' : `${timeText(storedAt)} by run ${storedBy}`],
+      ['keys', String(keys)],
+      ...steps.map((row): [string, string] => [`keys of ${row.step}`, `${row.keys}, of which ${row.failed} failed`]),
+    ])
+    const [newest] = failed
+    if (newest === undefined) return
+    terminal.stdout.write('\n')
+    printRows(terminal, failed, [
+      { title: 'FAILED', text: (row) => timeText(row.at) },
+      { title: 'RUN', text: (row) => row.run },
+      { title: 'STEP', text: (row) => row.task },
+    ])
+    const command = onward(terminal, options, `workflow memory ${name} --run ${newest.run}`)
+    say(terminal, 'later runs skip these items, because a part of their work may be done')
+    if (newest.retry !== undefined)
+      say(terminal, `to finish them: ${onward(terminal, options, `run retry ${newest.retry}`)}`)
+    say(terminal, `to handle them anew, if a later run still meets them: ${command} --forget`)
+    say(terminal, `if you have finished them by hand: ${command} --accept`)
+  })
+}
+
+async function change({ terminal, client, options, report }: Invocation<Options>, name: string): Promise<void> {
+  const { step, key, run, accept } = options
+  const isEverything = !accept && (step ?? key ?? run) === undefined
+  if (isEverything)
+    await requireConsent(terminal, options, `Forget everything, so that ${name} handles every item again?`)
+  const result = await client.call(workflowForget, { name, step, key, run, accept })
+  const counted = (count: number): string => (count === 1 ? '1 key' : `${count} keys`)
+  if (result.inUse > 0) warn(terminal, `a run is working on ${counted(result.inUse)}; try again when it has ended`)
+  for (const warning of result.warnings ?? []) warn(terminal, warning)
+  report(result, `${accept ? 'accepted' : 'forgot'} ${counted(result.keys)}${isEverything ? ' and all values' : ''}`)
+}

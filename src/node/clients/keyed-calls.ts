@@ -1,0 +1,41 @@
+import { AnswerStore } from '../../features/clients/idempotency/answer-store.ts'
+import { KeyedCalls } from '../../features/clients/idempotency/keyed-calls.ts'
+import { callKeysState } from '../../features/clients/idempotency/state.ts'
+import { RunOnceClaims } from '../../features/clients/run-once/claims.ts'
+import type { Router } from '../../mcp/routing/router.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { LightSignal } from '../../std/signal.ts'
+import type { Parts } from '../parts.ts'
+
+/** Wires the deduplication of calls by idempotency key. */
+export function wireKeyedCalls(
+  parts: Parts<'blobs' | 'cluster' | 'consensus' | 'nextCallId' | 'traffic' | 'servers' | 'peers' | 'storedLimits'>,
+  router: Router,
+): KeyedCalls {
+  const { config, node, cluster, peers, servers, traffic, nextCallId, stops, clock, log } = parts
+  const { rpc } = peers
+  const ttlMs = config.orchestration.idempotencyTtlMs
+  const state = cluster.module(callKeysState)
+  const reachable = (): NodeId[] =>
+    cluster.state
+      .members()
+      .map((member) => member.node)
+      .filter((other) => other !== node && peers.reachable(other))
+  const { sealer } = parts.consensus
+  const stopped = new LightSignal()
+  stops.add('keyed-calls', () => stopped.abort())
+  return new KeyedCalls({
+    node,
+    state,
+    answers: new AnswerStore({ node, peers: reachable, rpc, blobs: parts.blobs, state, sealer, log }),
+    claims: new RunOnceClaims({ during: (work) => traffic.during(work), stopped, clock, random: parts.random, log }),
+    rpc,
+    resumableCalls: servers.resumableCalls,
+    policyOf: (server) => router.of(server).policy,
+    nextCallId,
+    ttlMs,
+    storedLimits: parts.storedLimits,
+    stopped,
+    clock,
+  })
+}

@@ -1,0 +1,83 @@
+/**
+ * Wires the blob store, and makes its copies part of membership. Features register what they refer to before its first
+ * sweep.
+ */
+import { BlobCopies } from '../../blobs/copies.ts'
+import { BlobFiles } from '../../blobs/files.ts'
+import type { Members } from '../../blobs/quorums.ts'
+import { BlobStore } from '../../blobs/store.ts'
+import { noConfiguration, type ConfigurationChange } from '../../cluster/raft/configuration.ts'
+import { encodeMissing, missingBlobsKey, MissingCopies } from '../../features/cluster/membership/missing-copies.ts'
+import { levelOf } from '../../model/feature-level.ts'
+import { deferred } from '../../std/deferred.ts'
+import type { NodeBase } from '../parts.ts'
+import type { PeerNetwork } from './peer-network.ts'
+
+export type BlobParts = {
+  readonly blobs: BlobStore
+  readonly missingCopies: MissingCopies
+  /** The only way to promote or remove a member. `force` accepts that blobs are left with too few copies. */
+  readonly changeMembers: (change: ConfigurationChange, timeoutMs: number, force?: boolean) => Promise<void>
+  /** Call once every feature has registered its blobs. Changes wait for that. */
+  readonly blobsRegistered: () => void
+}
+
+export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
+  const { node, config, cluster, consensus, metrics, stops, clock, random, log } = base
+  const { rpc, gossip } = peers
+  const members = (): Members => consensus.status().raft?.configuration ?? noConfiguration
+  const isReachable = peers.reachable.bind(peers)
+  let published = encodeMissing({ count: 0, fetching: 0 })
+  const blobs = new BlobStore({
+    node,
+    files: new BlobFiles(base.disk.files, config.node.dataDir),
+    rpc,
+    members,
+    nodes: () => cluster.state.members().map((member) => member.node),
+    barrier: () => cluster.barrier(5000),
+    patienceMs: (leastMs) => cluster.patienceMs(leastMs),
+    sendsContent: () => cluster.state.featureLevel >= levelOf.sentBlobs,
+    onMissing(missing) {
+      const text = encodeMissing(missing)
+      if (text !== published && cluster.state.featureLevel >= levelOf.blobInventory)
+        gossip.setState(missingBlobsKey, (published = text))
+    },
+    clock,
+    random,
+    log,
+  })
+  stops.add('blobs', () => blobs.stop())
+  const missingCopies = new MissingCopies({
+    node,
+    members,
+    here: () => blobs.missing,
+    referencedCount: () => blobs.referencedCount,
+    published: (other) => gossip.published(other).state,
+    isReachable,
+  })
+  metrics.gauge(
+    'quorate_blob_copies_missing',
+    'Copies of stored values that members lack, or that are on unreachable voters.',
+    () => missingCopies.total,
+  )
+  const copies = new BlobCopies({
+    node,
+    store: blobs,
+    rpc,
+    newestMembers: (timeoutMs) => cluster.newestConfiguration(timeoutMs),
+    isReachable,
+    featureLevel: () => cluster.state.featureLevel,
+    clock,
+  })
+  const registered = deferred<void>()
+  return {
+    blobs,
+    missingCopies,
+    async changeMembers(change, timeoutMs, force = false) {
+      if (change.kind === 'add-learner') return cluster.change(change, timeoutMs)
+      await registered.promise
+      return copies.change(change, { timeoutMs, force }, (leftMs) => cluster.change(change, leftMs))
+    },
+    blobsRegistered: () => registered.resolve(),
+  }
+}

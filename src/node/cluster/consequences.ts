@@ -1,0 +1,81 @@
+/**
+ * Wires the forecast of what a change strands. It loads with the first such change, or the first status that needs it.
+ */
+import type { Consequences } from '../../features/consequences/consequences.ts'
+import { asWarnings, handlePreview, warnOfConsequences } from '../../features/consequences/handlers.ts'
+import type { ConsequencePorts } from '../../features/consequences/ports.ts'
+import { RegistryChanges } from '../../features/servers/registry/changes.ts'
+import { userVolumesState } from '../../features/servers/volumes/users/state.ts'
+import { workflowState } from '../../features/workflows/state/module.ts'
+import { openSecret } from '../../features/workflows/webhooks/secrets.ts'
+import type { RequestContext } from '../../model/principal.ts'
+import type { Invoke } from '../../operations/registry.ts'
+import type { Stage } from '../../std/stage.ts'
+import type { Parts } from '../parts.ts'
+import { runBoundsOf } from '../security/run-bounds.ts'
+
+export type ConsequenceWarnings = {
+  readonly addToChanges: Stage<Invoke>
+  readonly ofPresent: (request: RequestContext) => Promise<string[]>
+}
+
+type ConsequenceParts = Parts<
+  | 'access'
+  | 'catalog'
+  | 'catchUp'
+  | 'cluster'
+  | 'consensus'
+  | 'fileInventory'
+  | 'operations'
+  | 'people'
+  | 'policies'
+  | 'servers'
+  | 'storedSettings'
+  | 'trust'
+>
+
+export function wireConsequences(parts: ConsequenceParts): ConsequenceWarnings {
+  const { cluster, catalog, catchUp } = parts
+  let loading: Promise<Consequences> | undefined
+  const load = (): Promise<Consequences> =>
+    (loading ??= import('../../features/consequences/consequences.ts').then(
+      (module) => new module.Consequences(portsOf(parts)),
+    ))
+  const loadCurrent = (timeoutMs: number): Promise<Consequences> => cluster.barrier(timeoutMs).then(load)
+  handlePreview(parts.operations, loadCurrent)
+  const hasSubjects = (): boolean =>
+    [
+      cluster.module(workflowState).tables.workflows,
+      cluster.module(userVolumesState).tables.volumes,
+      catalog.definitions,
+    ].some(({ size }) => size > 0)
+  return {
+    addToChanges: warnOfConsequences(loadCurrent),
+    // A node that is catching up may have a workflow, but not its server yet.
+    ofPresent: async (request) =>
+      catchUp.isDone && hasSubjects() ? asWarnings((await load()).brokenNow(request)) : [],
+  }
+}
+
+function portsOf(parts: ConsequenceParts): ConsequencePorts {
+  const { access, catalog, cluster, fileInventory, storedSettings } = parts
+  const { registry } = parts.servers
+  const secretPorts = { sealer: parts.consensus.sealer, bounds: runBoundsOf(parts) }
+  return {
+    access,
+    catalog,
+    fileInventory,
+    registry,
+    storedSettings,
+    changes: new RegistryChanges(registry, () => cluster.state.replicasByServer(), { authority: parts.trust }),
+    facts: () => ({
+      featureLevel: registry.state.featureLevel,
+      authentication: access.isEnabled,
+      guards: registry.config.registry,
+    }),
+    module: (module) => cluster.module(module),
+    policies: () => parts.policies.declared.current,
+    hasUsableSecret: (workflow, webhook) => openSecret(secretPorts, workflow, webhook) !== null,
+    people: () => parts.people.ids(),
+  }
+}

@@ -1,0 +1,133 @@
+import type { ProcessUsage } from '../../features/observability/history/process-usage.ts'
+import type { Dispatch } from '../../mcp/calls/dispatch.ts'
+import { startAutopilot } from './autopilot.ts'
+import { wireDrainRequests } from './draining.ts'
+import { Directory } from '../../features/cluster/membership/directory.ts'
+import { NamingDifferences } from '../../features/cluster/membership/naming-differences.ts'
+import { NodeCommands } from '../../features/cluster/membership/node-commands.ts'
+import { Publisher } from '../../features/servers/registry/publisher.ts'
+import { evictedByGossip } from '../../features/cluster/membership/removal.ts'
+import { RequestedPromotions } from '../../features/cluster/membership/requested-promotions.ts'
+import { SelfReport } from '../../features/cluster/membership/self-report.ts'
+import type { MembershipParts, Parts } from '../parts.ts'
+
+/** Starts the drivers that publish this node and track the other members. */
+export function wireMembership(
+  parts: Parts<
+    | 'startedAt'
+    | 'failed'
+    | 'consensus'
+    | 'cluster'
+    | 'drainingMembers'
+    | 'draining'
+    | 'events'
+    | 'servers'
+    | 'peers'
+    | 'changeMembers'
+    | 'missingCopies'
+  >,
+  calls: Dispatch,
+  processes: Pick<ProcessUsage, 'total'>,
+): MembershipParts {
+  const { config, version, node, generation, startedAt, consensus, cluster, peers, servers } = parts
+  const { changeMembers, missingCopies, drainingMembers, events, failed, stops, clock, random, log } = parts
+  const member = { addresses: peers.addresses, labels: config.node.labels, version, startedAt }
+  const selfReport = new SelfReport({
+    gossip: peers.gossip,
+    member,
+    capacity: config.node.capacity,
+    consensus: () => consensus.status(),
+    cluster,
+    calls: () => ({ ...calls.counters, active: calls.counters.active + servers.servedActive() }),
+    used: () => processes.total,
+    takeServers: () => servers.measurements.take(),
+    clock,
+    load: parts.load,
+  })
+  stops.add('self-report', () => selfReport.stop())
+  consensus.onStatus(() => selfReport.statusChanged())
+  selfReport.start()
+  const namings = new NamingDifferences({ ours: config.mcp.naming, gossip: peers.gossip, log })
+  namings.start()
+
+  const reconciling = {
+    state: cluster.state,
+    propose: (...proposal: Parameters<typeof cluster.propose>) => cluster.propose(...proposal),
+    clock,
+    random,
+    log,
+  }
+  const directory = new Directory({
+    ...reconciling,
+    // While a snapshot is being restored, the state cannot show which members are missing.
+    raft: () => (cluster.isRestoring ? null : consensus.status().raft),
+    linked: () => peers.linked(),
+    gossip: () => peers.gossip.members(),
+  })
+  stops.add('directory', () => directory.stop())
+  consensus.onNews(() => directory.trigger())
+  consensus.onStatus(() => directory.trigger())
+  peers.onLinked(() => directory.trigger())
+  peers.gossip.onMember(() => directory.trigger())
+  const publisher = new Publisher({
+    ...reconciling,
+    member: { node, generation, ...member },
+    servers: {
+      has: (name) => servers.runner.isPublished(name),
+      allowed: (name, offer) => servers.upstreams.allowed(name, offer),
+    },
+  })
+  consensus.onNews(() => publisher.trigger())
+  // Reconcile once, in case updates arrived before we subscribed.
+  directory.trigger()
+  publisher.trigger()
+  consensus.onStatus(() => events.raftChanged(consensus.status().raft))
+  events.raftChanged(consensus.status().raft)
+  peers.gossip.onMember((event) => events.memberChanged(event))
+  const autopilot = startAutopilot({
+    config,
+    consensus,
+    gossip: peers.gossip,
+    change: changeMembers,
+    isFetching: (learner) => missingCopies.isFetching(learner),
+    events,
+    clock,
+    random,
+    log,
+  })
+  stops.add('autopilot', () => autopilot.stop())
+  const promotions = new RequestedPromotions({
+    raft: () => consensus.status().raft,
+    votersMax: config.consensus.maxVoters,
+    promote: (learner) => changeMembers({ kind: 'promote', node: learner }, promotionMs),
+    clock,
+    random,
+    log,
+  })
+  stops.add('promotions', () => promotions.stop())
+  consensus.onStatus(() => promotions.reconcile())
+  promotions.reconcile()
+  drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
+  peers.gossip.onEnded((phase) => failed(evictedByGossip(node, phase)))
+  const nodeCommands = new NodeCommands({
+    self: node,
+    raft: () => consensus.status().raft,
+    state: cluster.state,
+    gossip: peers.gossip,
+    newestConfiguration: (timeoutMs) => cluster.newestConfiguration(timeoutMs),
+    propose: (...proposal) => cluster.propose(...proposal),
+    changeConfiguration: changeMembers,
+    clock,
+  })
+  return {
+    selfReport,
+    namings,
+    directory,
+    publisher,
+    autopilot,
+    nodeCommands,
+    drains: wireDrainRequests({ ...parts, nodeCommands }),
+  }
+}
+
+const promotionMs = 5000

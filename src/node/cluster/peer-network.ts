@@ -1,0 +1,287 @@
+import type { Clock } from '../../std/clock.ts'
+import type { Random } from '../../std/random.ts'
+import { formatAddress } from '../../model/addresses.ts'
+import type { Addresses } from '../../model/addresses.ts'
+import type { PeerHello } from '../../model/handshake.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { joinPath } from '../../model/join.ts'
+import type { OperatingError } from '../../model/operating-error.ts'
+import type { ControlSink, NotificationSource, Peers } from '../../mcp/calls/call.ts'
+import type { LinkedHandoffs } from '../../mcp/forwarding/handoffs.ts'
+import { ControlRouter, LocalControl } from '../../mcp/calls/control-messages.ts'
+import type { CancellableCalls } from '../../mcp/calls/control-messages.ts'
+import type { NotificationQueues } from '../../mcp/calls/notification-queues.ts'
+import type { Config } from '../../config/schema.ts'
+import { isLive } from '../../cluster/gossip/member.ts'
+import { memberIdsOf } from '../../cluster/raft/quorum.ts'
+import { parseSecrets } from '../../net/identity/secret.ts'
+import type { Log } from '../../std/log/log.ts'
+import { CallsLane, callsLaneDefaults } from '../../mcp/forwarding/calls-lane.ts'
+import type { GossipDriver } from '../../cluster/gossip-driver/gossip-driver.ts'
+import { FirstLinks } from '../../net/peers/first-links.ts'
+import { livenessMs, LinkTimeouts, peerHeartbeatMs } from '../../net/peers/link-timeouts.ts'
+import type { Rpc } from '../../net/peers/rpc.ts'
+import { PeerLinks } from '../../mcp/forwarding/peer-links.ts'
+import type { ServeCalls } from '../../mcp/forwarding/inbound-calls.ts'
+import { transportDefaults } from '../../net/transport/websocket-transport.ts'
+import { peerLanes } from '../../net/wire/limits.ts'
+import { startGossip } from './gossip.ts'
+import { listenAddress } from './consensus.ts'
+import type { ConsensusHandle } from './consensus.ts'
+import { joinAnswerMs, Joins } from '../../features/cluster/membership/joins.ts'
+import { PeerAddresses } from '../../features/cluster/membership/peer-addresses.ts'
+import { VersionMismatch } from '../../features/cluster/membership/version-mismatch.ts'
+import { levelOf, refuseOutdated } from '../../model/feature-level.ts'
+import type { PeerFigures } from '../../features/observability/metrics/mcp-metrics.ts'
+import type { Network } from '../network.ts'
+import type { Transit } from '../../std/transit.ts'
+import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
+
+/**
+ * Wires the main thread's links to other nodes. It finds peers through `cluster.join` and the member directory, passes
+ * their Raft addresses to consensus, and carries forwarded calls, notifications, control messages and gossip.
+ */
+export type PeerNetwork = {
+  readonly calls: Peers
+  readonly rpc: Rpc
+  /** Routes the control messages of this node's clients to the node that they concern. */
+  readonly control: ControlSink
+  readonly notifications: NotificationSource
+  readonly handoffs: LinkedHandoffs
+  readonly gossip: GossipDriver
+  /** The advertised addresses of all three listeners. */
+  readonly addresses: Addresses
+  reachable(node: NodeId): boolean
+  /** How long to wait for a new link to a node that may be alive, given what is known of it now. */
+  linkWaitMs(node: NodeId): number
+  /** The handshakes of the currently linked nodes. */
+  linked(): readonly PeerHello[]
+  /** Whether the first attempt to reach some peer is still under way. */
+  isDialing(): boolean
+  /** The members whose links this node waits for before it serves. Empty once it has started. */
+  awaitedLinks(): readonly NodeId[]
+  /** Replaces the addresses of `cluster.join`. */
+  setJoin(addresses: readonly string[]): void
+  figures(): PeerFigures
+  /** Called when a link opens. */
+  onLinked(listener: () => void): void
+  /** Ends the calls that this node executes for peers, with an unknown outcome. */
+  abandonServed(why: OperatingError): void
+  /** Announces the departure to the other members first. */
+  close(): Promise<void>
+}
+
+export async function openPeerNetwork(options: PeerNetworkOptions): Promise<PeerNetwork> {
+  const { config, version, consensus, here, waiting, http, clock, random, log, failed } = options
+  const { node, generation, boot, raftAddress, consensus: thread } = consensus.started
+  const { listen, advertise, cluster } = config
+  // The port is known only once the listener is bound, and no handshake can happen earlier.
+  let addresses: Addresses = { http, peer: listen.peer, raft: raftAddress }
+
+  const { levels, secrets } = consensus
+  const linked = new Map<NodeId, PeerHello>()
+  let gossip: GossipDriver | null = null
+  const joins = new Joins({
+    clusterName: cluster.name,
+    get secret() {
+      return secrets.texts.secret
+    },
+    clusterId: () => consensus.status().clusterId,
+    cluster: consensus.cluster,
+    isAlive: (peer) =>
+      peer === node ||
+      linked.has(peer) ||
+      gossip?.members().some((member) => member.node === peer && isLive(member)) === true,
+    lastGeneration: (peer) =>
+      gossip?.members().find((member) => member.node === peer && !isLive(member))?.generation ?? 0,
+    clock,
+    log,
+  })
+  const linkTimeouts = new LinkTimeouts({ self: node, clock })
+  const transport = await options.network.peerTransport({
+    ...transportDefaults,
+    heartbeatMs: peerHeartbeatMs,
+    livenessMs,
+    livenessMsOf: (peer) => linkTimeouts.livenessMs(peer),
+    listen: listenAddress(listen.peer),
+    kind: 'peer',
+    lanes: peerLanes,
+    hello: (): PeerHello => {
+      const { clusterId, promised } = consensus.status()
+      return {
+        node,
+        generation,
+        boot,
+        clusterName: cluster.name,
+        clusterId,
+        promised,
+        addresses,
+        version,
+        ...levels.support,
+      }
+    },
+    ...parseSecrets(secrets.texts),
+    dialsPlaintext: () => levels.current < levelOf.peerTls,
+    admit: (hello) => refuseOutdated(hello, levels.current),
+    posts: { path: joinPath, answer: joins.answer, answerMs: joinAnswerMs },
+    log,
+    clock,
+    random,
+  })
+  secrets.onChange(() => transport.setSecrets(parseSecrets(secrets.texts)))
+  levels.onRaised((level) => {
+    for (const hello of linked.values()) if (refuseOutdated(hello, level) !== null) transport.disconnect(hello.node)
+  })
+  const asked: CancellableCalls = { cancelRequest: (...request) => lane.calls.cancelRequest(...request) }
+  const control = new LocalControl({ calls: [here.resumableCalls, asked, waiting], upstreams: here.upstreams })
+  const { serve, notificationQueues } = here
+  const limits = peerLanes.calls
+  const linkWaitMs = (other: NodeId): number => linkTimeouts.linkWaitMs(other)
+  // The consensus links can open before these.
+  const expectsLink = (peer: NodeId): boolean => consensus.status().reached.includes(peer) || transport.isDialing
+  const lane = new CallsLane({
+    ...callsLaneDefaults,
+    expectsLink,
+    supportsRpc: (peer) => Math.max(levels.current, linked.get(peer)?.featureLevel ?? 1) >= levelOf.peerRpc,
+    sendsParts: () => levels.current >= levelOf.callParts,
+    transit: options.transit,
+    traffic: options.traffic,
+    node,
+    transport,
+    serve,
+    notificationQueues,
+    control,
+    log,
+    clock,
+    limits,
+    linkWaitMs,
+  })
+  const links = new PeerLinks({ transport, calls: lane, join: cluster.join, log })
+  const listeners: (() => void)[] = []
+  const mismatch = new VersionMismatch(failed)
+  const bound = await links.open({
+    gossip: {
+      opened: (hello) => gossip?.opened(hello),
+      closed: (peer) => gossip?.closed(peer),
+      frame: (...frame) => gossip?.frame(...frame),
+      gone: (peer) => gossip?.gone(peer),
+    },
+    opened(hello) {
+      mismatch.linked(hello.node)
+      linked.set(hello.node, hello)
+      levels.peerConnected(hello.node, hello)
+      for (const listener of listeners) listener()
+    },
+    closed(peer) {
+      linked.delete(peer)
+      levels.peerDisconnected(peer)
+    },
+    incompatible: (peer, error) => mismatch.met(peer, error),
+    failed,
+  })
+  addresses = { ...addresses, peer: advertise.peer ?? formatAddress(bound) }
+  // Start in the same event loop turn as the listener, so that no lane opens first.
+  gossip = startGossip({
+    config,
+    consensus,
+    transport,
+    address: addresses.peer,
+    linked: () => linked.values(),
+    onLinked: (listener) => listeners.push(listener),
+    clock,
+    random,
+    log,
+  })
+  const driver = gossip
+  const others = new PeerAddresses({
+    node,
+    directory: () => consensus.cluster.state.members(),
+    linked: () => linked.values(),
+    gossiped: () => driver.members(),
+    configuration: () => consensus.status().raft?.configuration ?? null,
+    dial: (peers) => links.setDirectory(peers),
+    learn: (peer, raft) => thread.learnPeer(peer, raft),
+  })
+  let voters = ''
+  const followStatus = (): void => {
+    const { raft, reached } = consensus.status()
+    mismatch.status(raft)
+    linkTimeouts.update(raft?.configuration ?? null, reached)
+    const votersNow = `${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
+    if (votersNow !== voters) others.follow()
+    voters = votersNow
+  }
+  consensus.onStatus(followStatus)
+  followStatus()
+  consensus.onNews(() => others.follow())
+  listeners.push(() => others.follow())
+  driver.onMember(() => others.follow())
+  const firstLinks = new FirstLinks({
+    opening: () =>
+      memberIdsOf(consensus.status().raft?.configuration).filter(
+        (peer) => peer !== node && !links.reachable(peer) && expectsLink(peer),
+      ),
+    knowsMembers: () =>
+      consensus.cluster.state.members().some((each) => each.node === node && each.generation === generation),
+    clock,
+  })
+  return {
+    calls: lane.calls,
+    rpc: lane.rpc,
+    control: new ControlRouter({ self: node, here: control, links: lane.control }),
+    notifications: lane.notifications,
+    handoffs: lane.handoffs,
+    gossip: driver,
+    addresses,
+    reachable: (other) => links.reachable(other),
+    linkWaitMs,
+    linked: () => [...linked.values()],
+    isDialing: () => transport.isDialing,
+    awaitedLinks: () => firstLinks.awaited(),
+    setJoin: (join) => links.setJoin(join),
+    onLinked: (listener) => listeners.push(listener),
+    figures() {
+      const { framesMalformed, eventsDropped, notificationsDropped, controlMessagesDropped, peersBehind } =
+        lane.counters
+      return {
+        ...transport.counters,
+        framesRejected: transport.counters.framesRejected + framesMalformed,
+        notificationsDropped: eventsDropped + notificationsDropped + controlMessagesDropped,
+        peersBehind,
+      }
+    },
+    abandonServed: (why) => lane.abandonServed(why),
+    async close() {
+      await driver.leave(leaveMs)
+      driver.stop()
+      await links.close()
+    },
+  }
+}
+
+/** Enough for a few gossip rounds. A node that misses them declares this one dead a little later. */
+const leaveMs = 1000
+
+export type PeerNetworkOptions = {
+  readonly config: Config
+  readonly version: string
+  readonly consensus: ConsensusHandle
+  /** What this node does for its peers and their clients. */
+  readonly here: {
+    readonly serve: ServeCalls
+    readonly resumableCalls: CancellableCalls
+    readonly notificationQueues: Pick<NotificationQueues, 'open'>
+    readonly upstreams: ControlSink
+  }
+  /** Calls of this node's clients that are not yet routed. */
+  readonly waiting: CancellableCalls
+  /** The advertised address of the HTTP listener. */
+  readonly http: string
+  readonly transit: Transit
+  readonly traffic: ActiveWork
+  readonly network: Network
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+  readonly failed: (error: OperatingError) => void
+}

@@ -1,0 +1,39 @@
+import { registerUpgradeOperations } from '../../features/cluster/upgrades/handlers.ts'
+import { isHeldBelow } from '../../features/cluster/upgrades/core/readiness.ts'
+import { supportedFeatureLevel } from '../../model/feature-level.ts'
+import type { Parts } from '../parts.ts'
+
+/** Wires the feature level: the leader's reconciliation, operations, the event and the metric. */
+export function startUpgrades({
+  consensus,
+  cluster,
+  isLeader,
+  operations,
+  events,
+  metrics,
+  log,
+}: Parts<'consensus' | 'cluster' | 'isLeader' | 'events' | 'metrics' | 'operations'>): void {
+  const { levels } = consensus
+  consensus.onStatus(() => {
+    if (isLeader()) void levels.reconcile(raiseTimeoutMs)
+  })
+  void consensus.regained.then(
+    () => consensus.sealer.isLocked && log.error('secrets-locked', { error: consensus.sealer.lockedError() }),
+  )
+  registerUpgradeOperations(operations, levels, () => cluster.state.members())
+  metrics.gauge('quorate_feature_level', 'Feature level of the cluster.', () => levels.current)
+  levels.onRaised((level) => events.publish('feature-level', { level }))
+}
+
+/**
+ * Whether a warning about what the cluster's feature level lacks would be true. A node that has just been created reads
+ * level 1.
+ */
+export function isLevelSettled({ consensus, catchUp, peers }: Parts<'consensus' | 'catchUp' | 'peers'>): boolean {
+  const { levels, hadState } = consensus
+  if (levels.current >= supportedFeatureLevel) return true
+  const isLinking = (id: string): boolean => peers.isDialing() || consensus.status().reached.some((node) => node === id)
+  return (hadState || catchUp.isDone) && isHeldBelow(levels.nodes(), supportedFeatureLevel, isLinking)
+}
+
+const raiseTimeoutMs = 5000

@@ -1,0 +1,91 @@
+/** Wires people, keys, invitations, and what the features hold for a person. */
+import { holdingSources, unrecordedTables } from '../../features/holding-sources.ts'
+import { confirmOnAllNodes } from '../../features/security/access/handlers.ts'
+import { handleKeys, type KeyPorts } from '../../features/security/access/key-handlers.ts'
+import { Holdings } from '../../features/security/holdings/holdings.ts'
+import { handleInvitations } from '../../features/security/invitations/handlers.ts'
+import { PeopleDirectory } from '../../features/security/people/directory.ts'
+import { handlePeople } from '../../features/security/people/handlers.ts'
+import { Removals } from '../../features/security/people/removals.ts'
+import { peopleState } from '../../features/security/people/state.ts'
+import { lapsedFileWarnings } from '../../features/user-data/lapsed-files.ts'
+import { runsToUndo } from '../../features/workflows/holdings.ts'
+import type { NodeId } from '../../model/ids.ts'
+import type { HoldingPorts } from '../../state/holding-source.ts'
+import type { NodeBase, Parts } from '../parts.ts'
+
+type PeopleParts = Parts<
+  'access' | 'cluster' | 'dataOwners' | 'fileInventory' | 'operations' | 'peers' | 'people' | 'revocations' | 'sessions'
+>
+
+export function makePeopleDirectory(
+  parts: Pick<NodeBase, 'access' | 'cluster' | 'stops' | 'clock' | 'random' | 'log'>,
+): PeopleDirectory {
+  const { access, cluster, stops, clock, random, log } = parts
+  const people = new PeopleDirectory({
+    state: cluster.module(peopleState),
+    policies: access.policies,
+    clock,
+    random,
+    log,
+  })
+  stops.add('people', () => people.stop())
+  return people
+}
+
+/** `chain` is the current certificate chain of the HTTP listener. */
+export function wirePeople(parts: PeopleParts, chain: () => string | null): Holdings {
+  const { config, access, cluster, operations, peers, clock, random } = parts
+  const members = (): NodeId[] => cluster.state.members().map(({ node }) => node)
+  const unrecorded = Object.keys(unrecordedTables)
+  const held = holdingPorts(parts)
+  const holdings = new Holdings({ sources: holdingSources, unrecorded, ports: held, access, operations })
+  const removals = new Removals({
+    policies: access.policies,
+    holdings,
+    owners: parts.dataOwners,
+    runsToUndo: (id) => runsToUndo(held, id),
+  })
+  parts.revocations.onRevoked(() => removals.clearAll())
+  parts.revocations.onRevoked(() => holdings.clearLeaks())
+  const ports: KeyPorts = {
+    access,
+    holdings,
+    keptKeys: parts.dataOwners,
+    lapsedFileWarnings: (name, successor) => lapsedFileWarnings(parts.dataOwners, parts.fileInventory, name, successor),
+    confirmEverywhere: () => confirmOnAllNodes(peers.rpc, members()),
+    clock,
+    random,
+  }
+  const nodeUrls = (): string[] => {
+    const addresses = new Set([peers, ...cluster.state.members()].map((member) => member.addresses.http))
+    return [...addresses]
+      .map((address) => `${chain() === null ? 'http' : 'https'}://${address}`)
+      .filter((url) => URL.canParse(url))
+  }
+  handleKeys(operations, ports)
+  const others = (): NodeId[] => members().filter((node) => node !== parts.node)
+  handlePeople(operations, { ...ports, people: parts.people, removals, rpc: peers.rpc, others })
+  const isPod = config.cluster.statefulSet !== null
+  handleInvitations(operations, { ...ports, publicUrl: config.http.publicUrl, isPod, nodeUrls, chain })
+  return holdings
+}
+
+const revokeTimeoutMs = 5000
+
+function holdingPorts({ cluster, sessions }: PeopleParts): HoldingPorts {
+  return {
+    module: (module) => cluster.module(module),
+    sessions,
+    joinTokens: {
+      all: () =>
+        cluster.state.tokens().map(({ id, usedBy, isRevoked, expiresAt }) => ({
+          id,
+          usedBy,
+          // A node that has used the token may repeat its join.
+          isUsable: !isRevoked && expiresAt > cluster.state.logTime,
+        })),
+      revoke: (id) => cluster.propose({ kind: 'token-revoke', id }, revokeTimeoutMs),
+    },
+  }
+}

@@ -1,0 +1,131 @@
+/** Wires server packages. Their code is loaded when the first one appears. */
+import path from 'node:path'
+import type { PackageAgent } from '../../features/servers/packages/agent.ts'
+import type { LocalMachine } from '../../features/servers/packages/machine.ts'
+import { ownsBlobGroup, packagesState } from '../../features/servers/registry/state/packages.ts'
+import { handleUploads } from '../../features/servers/packages/upload/handlers.ts'
+import { readFilesBesideCode, readOversize, readProgress } from '../../features/servers/packages/views.ts'
+import type { NodeId } from '../../model/ids.ts'
+import type { ServerFeatures } from '../../features/servers/local-servers.ts'
+import type { Parts } from '../parts.ts'
+import type { UserPackages } from './user-volumes.ts'
+import type { LocalFilePorts } from '../../features/servers/user-files/local-files.ts'
+import { packagesOfRemoved, type PackageUse } from '../../features/servers/packages/wants.ts'
+import { keptFilePackages } from '../../features/user-data/retention.ts'
+import { userDataState } from '../../features/user-data/state.ts'
+
+type PackageParts = Parts<
+  'blobs' | 'cluster' | 'consensus' | 'dataOwners' | 'isLeader' | 'operations' | 'peers' | 'revocations' | 'servers'
+>
+type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
+
+export function wirePackages(
+  parts: PackageParts,
+): ServerFeatures['packages'] & UserPackages & Pick<LocalFilePorts, 'layers'> {
+  const { config, blobs, cluster, consensus, peers, revocations, operations, stops, clock, log } = parts
+  const { registry } = parts.servers
+  const state = cluster.module(packagesState)
+  const changed = blobs.register({
+    referenced: state.tables.blobs,
+    ownsGroup: (group) => ownsBlobGroup(state.tables, group),
+    mayBeCommitted: () => false,
+    graceMs: 5000,
+  })
+  let loading: Promise<Loaded> | undefined
+  const load = (): Promise<Loaded> => (loading ??= consensus.regained.then(() => start(parts)))
+  const loadIf = (isNeeded: boolean): void => {
+    if (isNeeded && !stops.isRunning) load().catch((error: unknown) => log.error('packages-not-started', { error }))
+  }
+  const hasRecords = (): boolean => state.tables.blobs.size + state.tables.jobs.size > 0
+  state.watch(({ keys }) => {
+    changed(keys.blobs)
+    loadIf(loading === undefined && hasRecords())
+  })
+  registry.onChange((changes) => loadIf(loading === undefined && changes.some(({ after }) => after?.package)))
+  const hasCopies = parts.disk.files.existsSync(path.join(config.node.dataDir, 'packages'))
+  loadIf(hasCopies || hasRecords() || [...registry.entries.values()].some((entry) => entry.package))
+
+  peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
+  peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
+  peers.rpc.handle(readOversize, async ({ server }) => (await load()).machine.oversize(server))
+  revocations.onRevoked(async (hasEnded) =>
+    (await loading)?.machine.removeCopiesOf((key) => hasEnded(key) && !parts.dataOwners.isKept(key)),
+  )
+  const { dataDir } = config.node
+  handleUploads(operations, {
+    state,
+    blobs,
+    registry,
+    disk: parts.disk,
+    dataDir,
+    reserveBytes: config.consensus.reserveBytes,
+    clock,
+  })
+  return {
+    layers: async () => (await loading)?.machine.layers,
+    prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped),
+    writersOf: async (server) => (await load()).machine.writersOf(server),
+    writtenCopies: async (server) => (await load()).machine.writtenCopies(server),
+    bringFiles: async (owner, directory) => (await load()).machine.bringFiles(owner, directory),
+  }
+}
+
+async function start(parts: PackageParts): Promise<Loaded> {
+  const [{ LocalMachine }, { PackageAgent }, { RegistryChanges }, { volumeDirectory }, disk] = await Promise.all([
+    import('../../features/servers/packages/machine.ts'),
+    import('../../features/servers/packages/agent.ts'),
+    import('../../features/servers/registry/changes.ts'),
+    import('../../features/servers/volumes/local-volumes.ts'),
+    parts.disk.packages(),
+  ])
+  const { node, generation, config, blobs, cluster, consensus, peers, isLeader, stops, clock, random, log } = parts
+  const { registry, upstreams, replicas, sandboxHost, connections } = parts.servers
+  const { dataDir } = config.node
+  const userData = cluster.module(userDataState)
+  const keptPackages = (): PackageUse[] => [
+    ...registry.state.tables.removed.values().flatMap(packagesOfRemoved),
+    ...keptFilePackages(userData),
+  ]
+  const common = { state: cluster.module(packagesState), registry, keptPackages, clock, log }
+  const machine = new LocalMachine({
+    ...common,
+    records: connections.programs.records,
+    resources: connections.programs.resources,
+    limits: connections.limits,
+    reserveBytes: config.consensus.reserveBytes,
+    disk,
+    dataDir,
+    blobs,
+    sandboxHost,
+    replicas: upstreams,
+    pool: connections.pool,
+    volumeOf: ({ name }, owner) => volumeDirectory(dataDir, name, owner),
+    onCopied: () => agent.recheck(),
+  })
+  const generationOf = (id: string): number | undefined =>
+    cluster.state.members().find((member) => member.node === id)?.generation
+  const agent = new PackageAgent({
+    ...common,
+    node,
+    generation,
+    labels: { ...config.node.labels, node },
+    changes: new RegistryChanges(registry, replicas),
+    machine,
+    isLeader,
+    isMember: (id) => generationOf(id) !== undefined,
+    isAlive: (job) => peers.reachable(job.node as NodeId) && (generationOf(job.node) ?? Infinity) <= job.generation,
+    isHost: (server) => replicas().get(server)?.has(node) === true,
+    random,
+  })
+  let wasLeader = isLeader()
+  consensus.onStatus(() => wasLeader !== (wasLeader = isLeader()) && agent.trigger())
+  cluster.watch(({ members }) => members && agent.trigger())
+  userData.watch(() => agent.trigger())
+  const stop = (): Promise<void> => {
+    machine.stop()
+    return agent.stop()
+  }
+  if (stops.isRunning) await stop()
+  else stops.add('packages', stop)
+  return { machine, agent }
+}

@@ -1,0 +1,280 @@
+import { openBreakers } from '../../features/servers/routing/breaker-gossip.ts'
+import { sharingWarnings } from '../../config/check-server.ts'
+import { allServersOf } from '../../config/servers.ts'
+import { drainingKey } from '../../features/cluster/drain/draining-members.ts'
+import { readProgress } from '../../features/servers/packages/views.ts'
+import { serverHeadroom } from '../../features/servers/placement/operations.ts'
+import type { PlanNode } from '../../features/servers/placement/core/model.ts'
+import { planNode } from '../../features/servers/placement/plan-input.ts'
+import { Scheduler } from '../../features/servers/scheduler.ts'
+import { headroomView } from '../../features/servers/placement/views.ts'
+import { RegistryChanges } from '../../features/servers/registry/changes.ts'
+import type { Revision } from '../../features/servers/registry/revisions.ts'
+import { coalescingMs } from '../../features/servers/registry/coalescing.ts'
+import { publishDeclarations } from '../../features/servers/registry/declarations.ts'
+import { AffectedUsers } from '../../features/servers/management/affected-users.ts'
+import { Diagnostics } from '../../features/servers/management/diagnostics.ts'
+import { Refusals } from '../../features/servers/management/refusals.ts'
+import { handleServerFiles } from '../../features/servers/files/handlers.ts'
+import { handleServerChanges, handleServers } from '../../features/servers/management/handlers.ts'
+import { ServerQueries } from '../../features/servers/management/queries.ts'
+import { reportServers } from '../../features/servers/management/reporting.ts'
+import type { ServerViewParts } from '../../features/servers/management/views.ts'
+import {
+  dataWarnings,
+  serveStrayFiles,
+  type DataWarningParts,
+} from '../../features/servers/management/data-warnings.ts'
+import { volumesState } from '../../features/servers/volumes/state.ts'
+import { userVolumesState } from '../../features/servers/volumes/users/state.ts'
+import type { StoredVolumes } from '../../features/servers/management/volume-warnings.ts'
+import { ignoreRefusal } from '../../mcp/calls/ignore-refusal.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { ReconcileLoop } from '../../state/reconcile-loop.ts'
+import type { Parts } from '../parts.ts'
+
+/** Starts the registry and placement: this node's servers, its declarations, the scheduler, and their operations. */
+export function startServers(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'drainingMembers'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+    | 'trust'
+    | 'programs'
+    | 'access'
+  >,
+): void {
+  const { node, generation, consensus, cluster, draining, reloader, stops } = parts
+  const { registry, placement, runner } = parts.servers
+  // The stored state may say that a server is disabled or placed elsewhere.
+  void consensus.regained.then(() => stops.isRunning || runner.start())
+  consensus.onNews(() => runner.replicasChanged())
+  parts.catalog.setDefined(() => registry.entries.values())
+  cluster.watch(({ members }) => members && runner.reconcile())
+  parts.sessions.onEnded(() => draining.reconcile())
+  placement.watch(() => draining.reconcile())
+  const warnOfSharing = (): void => {
+    if (!parts.access.isEnabled) return
+    for (const warning of sharingWarnings(allServersOf(registry.config)))
+      parts.log.warn('servers-shared-by-default', { warning })
+  }
+  warnOfSharing()
+  reloader.handle(reloadableKeys, (config) => {
+    registry.checkReload(config)
+    return () => {
+      registry.configure(config)
+      warnOfSharing()
+    }
+  })
+
+  const declarations = new ReconcileLoop(async () => {
+    const isListed = cluster.state.members().some((member) => member.node === node && member.generation === generation)
+    if (isListed) await publishDeclarations(registry, parts)
+  }, parts)
+  stops.add('declarations', () => declarations.stop())
+  registry.onChange(() => declarations.trigger(coalescingMs(registry.state.tables.declared.size)))
+  cluster.watch(({ members }) => members && declarations.trigger())
+  declarations.trigger()
+
+  startScheduler(parts)
+  serveOperations(parts)
+}
+
+/** The registry resolves these into each server's definition. */
+const reloadableKeys = [
+  'mcpServers',
+  'registry',
+  ...['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'].map((key) => `orchestration.${key}`),
+]
+
+function startScheduler(
+  parts: Parts<'consensus' | 'cluster' | 'drainingMembers' | 'sessions' | 'draining' | 'servers' | 'peers'>,
+): void {
+  const { consensus, cluster, peers, stops, clock, random, log } = parts
+  const { registry, placement, replicas } = parts.servers
+  const scheduler = new Scheduler({
+    raft: () => (cluster.isRestoring ? null : consensus.status().raft),
+    state: cluster.state,
+    registry,
+    placement,
+    replicas,
+    isLinked: (other) => peers.reachable(other),
+    isDraining: (other) => isDraining(parts, other),
+    isClosed: (other) => isClosed(parts, other),
+    volumeClaim: (server) => cluster.module(volumesState).tables.volumes.get(server),
+    load: (other) => peers.gossip.published(other).gauges.get('cpu') ?? 0,
+    deleteReplica: ({ node, generation, server }) =>
+      cluster.propose({ kind: 'replica-delete', node, generation, server }, 5000),
+    clock,
+    random,
+    log,
+  })
+  stops.add('scheduler', () => scheduler.stop())
+  consensus.onNews(() => scheduler.trigger())
+  registry.onChange(() => scheduler.trigger())
+  placement.watch(() => scheduler.trigger())
+  parts.sessions.onEnded(() => scheduler.sessionsEnded())
+  consensus.onStatus(() => scheduler.observe())
+  peers.onLinked(() => scheduler.observe())
+  peers.gossip.onChange(({ key }) => key.startsWith(drainingKey) && scheduler.trigger())
+}
+
+/** The members in the planner's terms, as this node sees them now. */
+export function observedNodes(
+  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers'>,
+): PlanNode[] {
+  const { node: self, cluster, peers, servers } = parts
+  return cluster.state.members().map((member) => {
+    const { node } = member
+    const status = node !== self && !peers.reachable(node) ? 'down' : isDraining(parts, node) ? 'draining' : 'up'
+    return { ...planNode(member, servers.registry), status, isClosed: isClosed(parts, node) }
+  })
+}
+
+export function dataWarningParts({
+  cluster,
+  servers,
+  peers,
+}: Parts<'cluster' | 'servers' | 'peers'>): DataWarningParts {
+  const { registry, replicas } = servers
+  return { rpc: peers.rpc, registry, replicas, ...storedVolumes({ cluster }) }
+}
+
+export function storedVolumes({ cluster }: Pick<Parts<'cluster'>, 'cluster'>): StoredVolumes {
+  return {
+    volumes: cluster.module(volumesState).tables.volumes,
+    userVolumes: cluster.module(userVolumesState).tables.volumes,
+  }
+}
+
+export function serverViewParts(
+  parts: Parts<'cluster' | 'catalog' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'calls'>,
+): ServerViewParts {
+  const { node, catalog, peers, calls, clock } = parts
+  const { registry, placement, replicas } = parts.servers
+  const { placements } = placement.tables
+  const reachable = (other: NodeId): boolean => other === node || peers.reachable(other)
+  return {
+    node,
+    registry,
+    replicas,
+    nodes: () => observedNodes(parts),
+    reachable,
+    openBreakers: (server, replica) => openBreakers(peers.gossip, { self: node, server, replica, nowMs: clock.now() }),
+    absenceOf(other) {
+      if (reachable(other)) return isClosed(parts, other) ? 'drained' : null
+      return peers.gossip.members().some((each) => each.node === other && each.status === 'left') ? 'stopped' : null
+    },
+    placementOf: (server) => placements.get(server),
+    routingOf: (server) => calls.router.of(server).states(clock.monotonic()),
+    catalog: () => catalog.current(),
+  }
+}
+
+function serveOperations(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'drainingMembers'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+    | 'trust'
+    | 'programs'
+    | 'access'
+  >,
+): void {
+  const { generation, operations, peers, sessions, events, reloader, clock } = parts
+  const { registry, placement, upstreams, connections } = parts.servers
+  const { pool } = connections
+  const { placements } = placement.tables
+  const views = serverViewParts(parts)
+  const { nodes, reachable } = views
+  const volumes = storedVolumes(parts)
+  const queries = new ServerQueries({
+    ...views,
+    ...volumes,
+    dataWarnings: (server, asked) => dataWarnings(dataWarningParts(parts), server, asked),
+    progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
+    isShared: (server) => parts.servers.bindings.processes.isShared(server),
+    hasAuthentication: () => parts.access.isEnabled,
+    catchUp: () => ignoreRefusal(sessions.catchUp()),
+    refusals: new Refusals({ node: parts.node, rpc: peers.rpc, reachable, registry, upstreams, clock }),
+    diagnostics: new Diagnostics({
+      generation,
+      rpc: peers.rpc,
+      reachable,
+      registry,
+      upstreams,
+      pool,
+      resources: parts.programs.resources,
+      reloader,
+    }),
+    clock,
+  })
+  serveStrayFiles({
+    homeOf: (server) => parts.programs.homeOf(server),
+    rpc: peers.rpc,
+    disk: parts.disk,
+    dataDir: parts.config.node.dataDir,
+    definition: (server) => parts.servers.upstreams.definition(server),
+    processes: () => connections.programs.records.running,
+    wasInCall: (server, time) => parts.servers.measurements.wasInCall(server, time),
+  })
+  handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
+  handleServerFiles(operations, () => parts.cluster.state.featureLevel)
+  const affected = new AffectedUsers({
+    ...views,
+    ...volumes,
+    rpc: peers.rpc,
+    upstreams,
+    units: parts.servers.units,
+    nodesBelow: (level) =>
+      parts.consensus.levels.nodes().flatMap(({ id, supports }) => ((supports ?? level) < level ? id : [])),
+  })
+  const foresee = async (revision: Revision): Promise<readonly string[]> => (await affected.forecast(revision)).warnings
+  handleServerChanges(operations, {
+    changes: new RegistryChanges(registry, views.replicas, { authority: parts.trust, foresee }),
+    affected,
+    queries,
+    views,
+    hasAuthentication: () => parts.access.isEnabled,
+    clock,
+  })
+  operations.register(serverHeadroom, () => headroomView(registry, nodes(), placements.entries()))
+  reportServers({
+    registry,
+    placement,
+    views: () => queries.views(),
+    publish: (kind, data) => events.publish(kind, data),
+    metrics: parts.metrics,
+  })
+}
+
+function isClosed({ node, draining, drainingMembers }: Parts<'drainingMembers' | 'draining'>, other: NodeId): boolean {
+  return other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)
+}
+
+function isDraining(
+  { node, draining, drainingMembers }: Parts<'drainingMembers' | 'draining'>,
+  other: NodeId,
+): boolean {
+  return other === node ? draining.phase !== 'serving' : drainingMembers.has(other)
+}

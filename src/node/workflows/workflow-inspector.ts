@@ -1,0 +1,31 @@
+import { credentialsState } from '../../features/security/credentials/state.ts'
+import { makeInspector, type Inspector } from '../../features/workflows/service/inspector.ts'
+import { toJsonText } from '../../std/json-text.ts'
+import type { Parts } from '../parts.ts'
+
+/** Lets the checks of a workflow see the catalog, the servers and the caller's rights. */
+export function wireInspector(
+  parts: Parts<'access' | 'calls' | 'catalog' | 'cluster' | 'listingLoader' | 'servers' | 'model' | 'settings'>,
+): Inspector {
+  const { access, calls, catalog, cluster, servers } = parts
+  const { grants } = cluster.module(credentialsState).tables
+  return makeInspector({
+    catalog: () => catalog.current(),
+    visibleCatalog: (caller) => access.inventory(caller),
+    mayCall: (context, server, name) =>
+      access.mayCall({ server, method: 'tools/call', params: toJsonText({ name }), context }),
+    mayInvoke: (caller, operation) => access.mayInvoke(caller, operation),
+    roles: () => (access.isEnabled ? new Set(access.policies.current.roles.keys()) : null),
+    mayRead: (caller) => access.allows(caller, 'read'),
+    servers: () => servers.registry.entries,
+    replicasOf: (server) => [...(servers.replicas().get(server)?.values() ?? [])],
+    isUnlisted: (server, caller) => parts.listingLoader.isUnlisted(server, caller),
+    hasSessions: (server) => servers.policyOf(server)?.isolation === 'session',
+    hasModel: () => parts.model !== undefined || parts.settings.local.get('llm').value.baseUrl !== null,
+    needsLogin(server) {
+      const logins = grants.values({ prefix: `${server}/` })
+      return logins.length > 0 && logins.every(({ isRevoked }) => isRevoked)
+    },
+    resourcesOf: (server, tool) => calls.router.of(server).policy.tools.get(tool)?.resources ?? {},
+  })
+}

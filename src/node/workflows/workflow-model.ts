@@ -1,0 +1,59 @@
+/** Lets `model` steps use the model of queries, with the rights that the run's principal has now. */
+import { queryRun } from '../../features/clients/query/operations.ts'
+import { denial } from '../../features/security/access/enforcement.ts'
+import type { RuntimeOptions } from '../../features/workflows/driver/options.ts'
+import { unknownTool } from '../../features/workflows/driver/unknown-tool.ts'
+import type { ListingEntry } from '../../mcp/routing/listing.ts'
+import { findTool } from '../../mcp/routing/name-lookup.ts'
+import { builtinServerName, workflowServerName } from '../../model/builtin-server.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { RequestContext } from '../../model/principal.ts'
+import { toJsonText } from '../../std/json-text.ts'
+import type { Parts } from '../parts.ts'
+import { runBoundsOf } from '../security/run-bounds.ts'
+
+export function wireStepModel(
+  parts: Parts<'access' | 'cluster' | 'model' | 'reloader' | 'servers' | 'settings' | 'storedCredentials'>,
+): RuntimeOptions['askModel'] {
+  const { access, servers, clock, log } = parts
+  let limits = parts.config.query
+  parts.reloader.handle(['query'], (reloaded) => () => void (limits = reloaded.query))
+
+  /** The step waits for a tool whose server lists nothing yet, as a step that calls it would. */
+  function entryOf(tool: string, context: RequestContext): ListingEntry {
+    const catalog = parts.storedCredentials.listings.catalogOf(context)
+    const entry = findTool(catalog, tool)
+    if (entry === undefined) throw unknownTool(catalog, tool)
+    const { server, own } = entry
+    if (server === builtinServerName)
+      throw new OperatingError('denied', `a model cannot call the built-in tool "${tool}"`)
+    if (server === workflowServerName && servers.policyOf(server)?.transport === 'in-process')
+      throw new OperatingError(
+        'bad-request',
+        `a model cannot call the workflow "${tool}"; run it with a "workflow" step`,
+      )
+    if (!access.mayCall({ server, method: 'tools/call', params: toJsonText({ name: own }), context }))
+      throw denial(context, `call the tool "${tool}"`)
+    return entry
+  }
+
+  return async (request, { context: stored, timeoutMs, cancelled }) => {
+    const { askForTurn } = await import('../../features/clients/query/step-turn.ts')
+    const context = { ...stored, principal: stored.principal && access.policies.current.refresh(stored.principal) }
+    const ended = runBoundsOf(parts).endOf(context)
+    if (ended !== null) throw new OperatingError('denied', `the ${ended} that started this run is no longer valid`)
+    if (!access.mayInvoke(context, queryRun)) throw denial(context, `use a model step, which needs ${queryRun.name}`)
+    const { value, guard } = parts.settings.local.get('llm')
+    return askForTurn(request, {
+      model: parts.model,
+      llm: () => ({ ...value, guard }),
+      entries: request.tools.map((tool) => entryOf(tool, context)),
+      policyOf: servers.policyOf,
+      limits,
+      timeoutMs,
+      cancelled,
+      clock,
+      log,
+    })
+  }
+}
