@@ -6,6 +6,9 @@ export const nodeId = z.string().refine(isNodeId, 'expected a node id: 1 to 64 c
 
 export const timestamp = z.number().describe('Milliseconds since the Unix epoch.')
 
+/** One end of a range, for `parseTime`. */
+export const timeInput = z.union([z.number(), z.string().max(64)])
+
 export const consistency = z
   .enum(['linearizable', 'stale'])
   .default('linearizable')

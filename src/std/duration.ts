@@ -4,6 +4,12 @@ export function parseDuration(text: string): number | null {
   return amount === undefined ? null : Math.round(Number(amount) * (unitMs[unit] ?? 0))
 }
 
+/** Also reads a sum, such as `1h30m`. Null if the text is not a duration. */
+export function durationOfText(text: string): number | null {
+  const parts = text.split(/(?<=[a-z]) ?(?=\d)/).map(parseDuration)
+  return parts.reduce((sum, part) => (sum === null || part === null ? null : sum + part), 0)
+}
+
 const unitMs: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,

@@ -68,7 +68,9 @@ export function handleWorkflows(
   })
   operations.register(declared.runList, async (input, context) => {
     await catchUp(input, context)
-    return state.tables.runs.size === 0 ? { runs: [] } : (await load()).runs.list(input, context)
+    // A bad time is refused even if there is no run.
+    const hasRange = (input.since ?? input.until) !== undefined
+    return state.tables.runs.size === 0 && !hasRange ? { runs: [] } : (await load()).runs.list(input, context)
   })
   operations.register(declared.workflowSchema, async () =>
     (await import('./definition/schema.ts')).definitionJsonSchema(),

@@ -1,6 +1,6 @@
 /** The operations on workflows and runs. */
 import { z } from 'zod'
-import { consistency, managingOwner } from '../../operations/fields.ts'
+import { consistency, managingOwner, timeInput } from '../../operations/fields.ts'
 import { defineOperation, type Operation } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
@@ -198,6 +198,10 @@ export const runList = defineOperation({
       .optional()
       .describe('Only runs that are held up by an approval, or that failed in the last 24 hours.'),
     key: z.string().min(1).max(256).optional().describe('The Idempotency-Key of the start.'),
+    since: timeInput
+      .optional()
+      .describe('Only runs created from then on: an age such as 6h, an ISO 8601 or a Unix time.'),
+    until: timeInput.optional().describe('Only runs created up to then.'),
     ...pageInput,
     consistency,
   }),

@@ -14,17 +14,19 @@ import { verbsOf, type Invocation } from '../../node-command.ts'
 import { allPages } from '../../pages.ts'
 import { nameColumn, printJsonText, printPairs, printRows, timeText, type Column } from '../../printers/printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
+import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
 
 type WatchOptions = NodeOptions & CallFilter
-type ListOptions = WatchOptions & { readonly since?: string; readonly until?: string; readonly limit: string }
+type ListOptions = WatchOptions & RangeOptions & { readonly limit: string }
 
 export function addCall(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('call').description('find recent calls and why they failed'), context)
   const examples = ['call list --outcome failed', 'call list --server files --since 15m']
-  filtered(verb('list', 'list the recent calls of all nodes, newest first', list, ...examples))
-    .option('--since <time>', 'an ISO 8601 time, or an age such as 30m')
-    .option('--until <time>', 'an ISO 8601 time, or an age such as 30m')
-    .option('--limit <n>', 'maximum number of calls', '50')
+  withTimeRange(filtered(verb('list', 'list the recent calls of all nodes, newest first', list, ...examples))).option(
+    '--limit <n>',
+    'maximum number of calls',
+    '50',
+  )
   verb('show <id>', 'show a call by its id or trace id, with its error and attempts', show, 'call show n1.1.42')
   filtered(verb('watch', 'print calls as they end, until interrupted', watch, 'call watch --outcome failed'))
 }
@@ -63,11 +65,12 @@ const gapTexts = {
 }
 
 async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
-  const { url: _, json: __, since: from, until: to, limit: limitText, ...filter } = options
+  const { url: _, json: __, since, until, limit: limitText, ...filter } = options
+  const range = timeRange(terminal, { since, until })
   const limit = wholeNumberOption('--limit', limitText, 1)
   const { calls, names, unreachable, disabled, next } = await allPages(
     'calls',
-    (page) => client.call(callList, { ...filter, from, to, ...page }),
+    (page) => client.call(callList, { ...filter, from: range.since?.sent, to: range.until?.sent, ...page }),
     limit,
   )
   for (const node of unreachable) warn(terminal, `node ${node} ${gapTexts.unreachable}`)

@@ -7,21 +7,24 @@ import type { CommandContext, NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows, timeText, type Column } from '../../printers/printers.ts'
 import { say, type Terminal } from '../../printers/terminal.ts'
+import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
 
 export function addHistory(program: Command, context: CommandContext): void {
   const history = program.command('history').description('show past throughput, errors, latency and resource use')
   const verb = verbsOf(history, context)
-  verb('show', 'show the history of metrics', show)
+  withTimeRange(verb('show', 'show the history of metrics, by default of the last 15 minutes', show))
     .addArgument(history.createArgument('[metrics...]', 'the metrics to show').choices(metricNames))
-    .option('--from <time>', 'an age such as 6h or 7d, or an ISO 8601 time (default: 15m)')
-    .option('--to <time>', 'the end of the range (default: now)')
+    .addOption(new Option('--from <time>', 'another name for --since').conflicts('since'))
+    .addOption(new Option('--to <time>', 'another name for --until').conflicts('until'))
     .option('--step <duration>', 'time between points, such as 5m', stepOf)
     .addOption(new Option('--by <group>', 'one series for each').choices(['cluster', 'node', 'server']))
     .option('--node <id>', 'only this node')
     .option('--server <name>', 'only this server')
 }
 
-type ShowOptions = NodeOptions & Partial<HistoryInput> & { readonly step?: number }
+type ShowOptions = NodeOptions &
+  RangeOptions &
+  Partial<HistoryInput> & { readonly from?: string; readonly to?: string; readonly step?: number }
 type Series = HistoryView['series'][number]
 
 function stepOf(text: string): number {
@@ -35,8 +38,14 @@ async function show(
   metrics: MetricName[],
 ): Promise<void> {
   const { from, to, step, by, node, server } = options
+  const { since, until } = timeRange(
+    terminal,
+    { since: from ?? options.since, until: to ?? options.until },
+    { flags: [from === undefined ? '--since' : '--from', to === undefined ? '--until' : '--to'] },
+  )
+  const range = { from: since?.sent, to: until?.sent, stepMs: step }
   const metric = metrics.length === 0 ? undefined : metrics
-  report(await client.call(historyShow, { metric, from, to, stepMs: step, by, node, server }), (body) => {
+  report(await client.call(historyShow, { metric, ...range, by, node, server }), (body) => {
     if (body.series.every(({ values }) => known(values).length === 0))
       say(terminal, 'nothing was recorded in this range')
     else if (terminal.stdout.isTTY === true) printSummary(terminal, body)

@@ -14,9 +14,11 @@ import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows } from '../../printers/printers.ts'
 import { durationText } from '../../printers/run-printers.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { timeRange, type RangeOptions } from '../../time-range.ts'
 
 type Options = NodeOptions &
-  Partial<Omit<UsageInput, 'limit' | 'sort'>> & {
+  RangeOptions &
+  Partial<Omit<UsageInput, 'limit' | 'sort' | 'since' | 'until'>> & {
     readonly sort?: keyof typeof sortFields
     readonly limit?: string
     readonly csv?: boolean
@@ -29,7 +31,7 @@ const rowsMax = 100_000
 export function addUsage(program: Command, context: CommandContext): void {
   verbsOf(program, context)('usage', 'sum up calls by principal, server or tool', show)
     .addOption(new Option('--by <group>', 'one row for each (default: principal)').choices(Object.keys(unusedLists)))
-    .option('--since <time>', 'an age such as 7d, or a date; whole days in UTC count (default: 30d)')
+    .option('--since <time>', 'an age such as 7d, today, yesterday or a date; whole days in UTC count (default: 30d)')
     .option('--until <time>', 'the last day (default: today)')
     .option('--principal <id>', 'only the calls of this person, by name or id')
     .option('--server <name>', 'only the calls of this server')
@@ -40,9 +42,10 @@ export function addUsage(program: Command, context: CommandContext): void {
 }
 
 async function show({ terminal, client, options, report }: Invocation<Options>): Promise<void> {
-  const { by, since, until, principal, server, unused, sort = 'calls' } = options
+  const { since, until } = timeRange(terminal, options, { countsDays: true })
+  const { by, principal, server, unused, sort = 'calls' } = options
   const limit = options.limit === undefined ? rowsMax : wholeNumberOption('--limit', options.limit, 1)
-  const input = { by, since, until, principal, server, unused, sort: sortFields[sort] }
+  const input = { by, since: since?.sent, until: until?.sent, principal, server, unused, sort: sortFields[sort] }
   const view = await client.call(usageShow, { ...input, limit: Math.min(limit, rowsMax) })
   for (const warning of usageWarnings(view)) warn(terminal, warning)
   report(view, () => {

@@ -6,22 +6,20 @@ import {
   type AuditFilter,
   type AuditRecord,
 } from '../../../features/security/audit/operations.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
 import { wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
-import { parseDuration } from '../../../std/duration.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { allPages } from '../../pages.ts'
 import { nameColumn, printRows, timeText } from '../../printers/printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
+import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
 
 type VerifyOptions = NodeOptions & { readonly node?: string }
-type ListOptions = VerifyOptions &
-  AuditFilter & { readonly since?: string; readonly until?: string; readonly limit: string }
+type ListOptions = VerifyOptions & AuditFilter & RangeOptions & { readonly limit: string }
 
 export function addAudit(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('audit').description('search and verify the audit log'), context)
-  verb('list', 'list the records of all nodes, newest first; text filters accept *', list)
+  withTimeRange(verb('list', 'list the records of all nodes, newest first; text filters accept *', list))
     .option('--principal <id>', 'who acted, such as key:ci or a name')
     .option('--kind <kind>', 'call, step, change, denial, policy or gap')
     .option('--action <name>', 'MCP method or operation, such as tools/call or key.*')
@@ -31,8 +29,6 @@ export function addAudit(program: Command, context: CommandContext): void {
     .option('--run <id>', 'workflow run')
     .option('--trace-id <id>', 'trace id')
     .option('--node <id>', 'node that wrote the record')
-    .option('--since <time>', 'an ISO 8601 time, or an age such as 30m')
-    .option('--until <time>', 'an ISO 8601 time, or an age such as 30m')
     .option('--limit <n>', 'maximum number of records', '100')
   verb('verify', 'find the first altered or missing record on each node', verify).option(
     '--node <id>',
@@ -43,7 +39,8 @@ export function addAudit(program: Command, context: CommandContext): void {
 async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
   const { url: _, json: __, since, until, limit: limitText, ...filter } = options
   const limit = wholeNumberOption('--limit', limitText, 1)
-  const query = { ...filter, from: timeOption('--since', since), to: timeOption('--until', until) }
+  const range = timeRange(terminal, { since, until }, { hasLocalDates: true })
+  const query = { ...filter, from: range.since?.time, to: range.until?.time }
   const { records, names, unreachable, enabled, next } = await allPages(
     'records',
     (page) => client.call(auditList, { ...query, ...page }, { waitMs: 0 }),
@@ -82,14 +79,4 @@ async function verify({ terminal, client, options, report }: Invocation<VerifyOp
   )
   if (result.ok) return exitCodes.done
   return result.nodes.some(({ seq }) => seq !== undefined) ? exitCodes.failed : exitCodes.unavailable
-}
-
-function timeOption(name: string, text: string | undefined): number | undefined {
-  if (text === undefined) return undefined
-  const time = /^\d{4}-\d\d/.test(text) ? Date.parse(text) : Date.now() - (parseDuration(text) ?? NaN)
-  if (!Number.isNaN(time)) return time
-  throw new OperatingError(
-    'bad-request',
-    `${name} must be an ISO 8601 time or an age such as 30m, got ${JSON.stringify(text)}`,
-  )
 }

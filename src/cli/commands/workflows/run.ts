@@ -16,16 +16,18 @@ import { retry } from './run-retry.ts'
 import { rerun, startsRun } from './run-start.ts'
 import { watchRun } from './run-watch.ts'
 import { jsonArgument } from './workflow-inputs.ts'
-import { say, type Terminal } from '../../printers/terminal.ts'
+import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
 
-type ListOptions = NodeOptions & {
-  readonly key?: string
-  readonly attention?: 'approval' | 'failure'
-  workflow?: string
-  status?: RunStatus
-  limit: string
-  after?: string
-}
+type ListOptions = NodeOptions &
+  RangeOptions & {
+    readonly key?: string
+    readonly attention?: 'approval' | 'failure'
+    workflow?: string
+    status?: RunStatus
+    limit: string
+    after?: string
+  }
 type DecideOptions = NodeOptions & { comment?: string; data?: string }
 type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string; all?: true }
 type Target = { readonly id: string; readonly step: string | undefined }
@@ -48,7 +50,7 @@ export function addRun(program: Command, context: CommandContext): void {
       handler(invocation, { id: await fullRunId(invocation.client, given), step }),
     )
 
-  verb('list', about(operations.runList), list)
+  withTimeRange(verb('list', about(operations.runList), list))
     .option('--workflow <name>', 'only runs of this workflow')
     .addOption(new Option('--status <status>', 'only runs with this status').choices(runStatuses))
     .addOption(
@@ -119,11 +121,17 @@ export function addRun(program: Command, context: CommandContext): void {
 async function list({ terminal, client, options, report }: Invocation<ListOptions>): Promise<void> {
   const { workflow, status, attention, key, after } = options
   const limit = wholeNumberOption('--limit', options.limit, 1)
+  const { since, until } = timeRange(terminal, options)
+  const range = { since: since?.sent, until: until?.sent }
   report(
-    await client.call(operations.runList, { workflow, status, attention, key, after, limit }),
+    await client.call(operations.runList, { workflow, status, attention, key, ...range, after, limit }),
     ({ runs, next }) => {
       if (runs.length === 0) say(terminal, 'no runs')
       else printRuns(terminal, runs)
+      if (runs.length === 0 && workflow !== undefined) {
+        const command = onward(terminal, options, `workflow show ${shellWord(workflow)}`)
+        say(terminal, `old runs are deleted; for the last outcomes and the skipped starts, see: ${command}`)
+      }
       if (next !== undefined) say(terminal, `more runs follow; add --after ${next}`)
     },
   )

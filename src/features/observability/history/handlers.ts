@@ -8,7 +8,7 @@ import { addToShare, emptyShare, mergeShares, type Query, type Share } from './c
 import { gridOf, timesOf } from './core/tiers.ts'
 import { historyShow, type HistoryInput } from './operations.ts'
 import type { HistoryStore } from './store.ts'
-import { parseTime } from './times.ts'
+import { parseTime } from '../../../operations/times.ts'
 
 /** Serves history by asking each member for its share. It needs no leader. */
 export function handleHistory(operations: OperationRegistry, parts: HistoryParts): void {

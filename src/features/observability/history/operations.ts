@@ -1,10 +1,9 @@
 /** The operation that reads metric history. */
 import { z } from 'zod'
-import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts'
+import { integerBetween, nodeId, timeInput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { metricNames } from './core/metrics.ts'
 
-const time = z.union([z.number(), z.string().max(64)])
 const timeForms = 'Milliseconds since the Unix epoch, an ISO 8601 time, or an age such as `15m`, `6h` or `30d`.'
 
 const series = z.object({
@@ -27,8 +26,8 @@ export const historyShow = defineOperation({
       .min(1)
       .default(['throughput', 'error_rate', 'latency_p95', 'cpu', 'memory'])
       .describe('Repeat the parameter for several metrics.'),
-    from: time.optional().describe(`${timeForms} Default: 15 minutes before \`to\`.`),
-    to: time.optional().describe(`${timeForms} Default: now.`),
+    from: timeInput.optional().describe(`${timeForms} Default: 15 minutes before \`to\`.`),
+    to: timeInput.optional().describe(`${timeForms} Default: now.`),
     stepMs: integerBetween(1, 2_592_000_000).optional().describe('Rounded up to a multiple of a stored resolution.'),
     by: z.enum(['cluster', 'node', 'server']).default('cluster'),
     node: nodeId.optional(),

@@ -1,10 +1,9 @@
 /** The operation that reads usage. */
 import { z } from 'zod'
-import { integerBetween, namesOutput, timestamp } from '../../../operations/fields.ts'
+import { integerBetween, namesOutput, timeInput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
-const time = z.union([z.number(), z.string().max(64)])
 const sums = z.object({
   calls: z.int(),
   failures: z.int().describe('Errors, and results with `isError`.'),
@@ -21,8 +20,10 @@ export const usageShow = defineOperation({
   path: '/v1/usage',
   input: z.strictObject({
     by: z.enum(['principal', 'server', 'tool']).default('principal'),
-    since: time.default('30d').describe('An age such as 7d, an ISO 8601 time or a Unix time. Its whole day counts.'),
-    until: time.default('now').describe('Its whole day counts.'),
+    since: timeInput
+      .default('30d')
+      .describe('An age such as 7d, an ISO 8601 time or a Unix time. Its whole day counts.'),
+    until: timeInput.default('now').describe('Its whole day counts.'),
     principal: z.string().min(1).max(1024).optional().describe("Only this principal's calls."),
     server: z.string().min(1).max(256).optional().describe("Only this server's calls."),
     sort: sums.keyof().default('calls').describe('The largest come first.'),

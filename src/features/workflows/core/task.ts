@@ -2,7 +2,7 @@
 import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
 import { unreachable } from '../../../std/assert.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { durationHint, durationOfText } from '../definition/duration.ts'
+import { durationHint } from '../definition/duration.ts'
 import type { Action } from '../definition/step.ts'
 import { evaluateFileRequest, evaluateLocatedArguments, hasOtherInputs } from '../files/core/request.ts'
 import { limits, quota } from '../limits.ts'
@@ -15,6 +15,7 @@ import { compensationObstacle, needsCompensation } from './compensation.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
 import { advanceTool, judgeAgain, type ToolRef } from './tool-task.ts'
+import { durationOfText } from '../../../std/duration.ts'
 
 /** `succeeded` includes tasks that were skipped or had nothing to do. */
 export type Verdict = 'succeeded' | 'failed' | 'cancelled'

@@ -1,15 +1,9 @@
 /** Durations in a workflow: milliseconds, or text such as `90s`, `2h` or `1h30m`. */
 import { z } from 'zod'
-import { parseDuration } from '../../../std/duration.ts'
+import { durationOfText } from '../../../std/duration.ts'
 import { limits } from '../limits.ts'
 
 export const durationHint = 'milliseconds, or a duration such as 90s, 2h or 7d'
-
-/** Null if the text is not a duration. */
-export function durationOfText(text: string): number | null {
-  const parts = text.split(/(?<=[a-z]) ?(?=\d)/).map(parseDuration)
-  return parts.reduce((sum, part) => (sum === null || part === null ? null : sum + part), 0)
-}
 
 /** Text becomes a number here, so a stored definition is readable at every feature level. */
 export function duration(minMs: number): z.ZodType<number, number | string> {

@@ -1,9 +1,10 @@
 /** The workflow file format. The published JSON Schema is generated from it. */
 import { z } from 'zod'
 import { limits } from '../limits.ts'
-import { duration, durationHint, durationOfText } from './duration.ts'
+import { duration, durationHint } from './duration.ts'
 import { accessNamePattern } from '../../../model/principal.ts'
 import { schemeNames } from '../state/verification.ts'
+import { durationOfText } from '../../../std/duration.ts'
 
 export const workflowName = z
   .string()

@@ -38,6 +38,7 @@ import type { PreparedRun } from '../driver/definitions.ts'
 import type { RecordView } from '../record/schema.ts'
 import { recordView } from '../record/view.ts'
 import { toleratedFailuresOf } from '../state/tolerated.ts'
+import { parseTime } from '../../../operations/times.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
@@ -47,6 +48,8 @@ type RunFilter = {
   readonly workflow?: string | undefined
   readonly status?: RunStatus | undefined
   readonly key?: string | undefined
+  readonly since?: string | number | undefined
+  readonly until?: string | number | undefined
   readonly after?: string | undefined
   readonly limit: number
 }
@@ -321,16 +324,22 @@ export class RunService {
   }
 
   list(
-    { workflow, status, attention, key, after, limit }: RunFilter,
+    { workflow, status, attention, key, since, until, after, limit }: RunFilter,
     { isVisible, request }: Pick<OperationContext, 'isVisible' | 'request'>,
   ): { runs: RunSummary[]; next: string | undefined } {
     const { specs, runs } = this.#runtime.tables
-    const isFiltered = [isVisible, workflow, status, attention, key].some((filter) => filter !== undefined)
+    const isFiltered = [isVisible, workflow, status, attention, key, since, until].some(
+      (filter) => filter !== undefined,
+    )
     const now = this.#runtime.options.clock.now()
+    const from = since === undefined ? -Infinity : parseTime('since', since, now)
+    const to = until === undefined ? Infinity : parseTime('until', until, now)
+    const isInRange = (time = NaN): boolean => from <= time && time <= to
     const ids = specs
       .keys({ reverse: true, after, limit: isFiltered ? undefined : limit + 1 })
       .filter((id) => isVisible?.(id) !== false)
       .filter((id) => workflow === undefined || specs.get(id)?.workflow === workflow)
+      .filter((id) => isInRange(specs.get(id)?.createdAt))
       .filter((id) => status === undefined || runs.get(id)?.progress.status === status)
       .filter((id) => attention === undefined || needsAttention(attention, runs.get(id), now))
       .filter((id) => key === undefined || wasStartedWith(specs.get(id), key))

@@ -7,7 +7,7 @@ import { addCall, percentile } from '../../../../src/features/observability/hist
 import { addToShare, emptyShare, mergeShares } from '../../../../src/features/observability/history/core/series.ts'
 import { gridOf, tiers, timesOf } from '../../../../src/features/observability/history/core/tiers.ts'
 import { HistoryStore } from '../../../../src/features/observability/history/store.ts'
-import { parseTime } from '../../../../src/features/observability/history/times.ts'
+import { parseTime } from '../../../../src/operations/times.ts'
 import { realDisk } from '../../../../src/node/disk.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 
@@ -149,6 +149,6 @@ it.each([
   `${start / 1000}`,
 ])('reads the time %s', (text) => expect(parseTime('from', text, start + hour)).toBe(start))
 
-it.each(['', 'yesterday', '5 m', '2026-13-01'])('refuses the time "%s"', (text) =>
+it.each(['', 'yesterday', '5 m', '1M'])('refuses the time "%s"', (text) =>
   expect(() => parseTime('from', text, start)).toThrow('expected an age such as 15m'),
 )
