@@ -2,6 +2,7 @@
 import type { VNode } from 'preact'
 import { Card, Page } from '../../components/layout.tsx'
 import { Principal } from '../../components/principal.tsx'
+import { RangeFilter } from '../../components/range-filter.tsx'
 import { Badge, Empty, Loaded, Notice, Unreachable } from '../../components/status.tsx'
 import { CursorPager, pageSize, SearchFilter, SelectFilter, Table } from '../../components/table.tsx'
 import { formatDuration, formatTime, missing } from '../../core/format.ts'
@@ -15,10 +16,11 @@ const outcomes = ['failed', 'ok', 'error', 'denied', 'rate-limited', 'cancelled'
 
 export function CallsPage(): VNode {
   const { outcome, server, node, run, after } = route.value.parameters as Input<'call.list'>
+  const { since: from, until: to } = route.value.parameters
   const patterns = { tool: useContains('tool'), principal: useContains('principal') }
   const query = useQuery(
     'call.list',
-    { ...patterns, outcome, server, node, run, after, limit: pageSize },
+    { ...patterns, outcome, server, node, run, from, to, after, limit: pageSize },
     { everyMs: 3000 },
   )
   const scopes = Object.entries({ server, node, run }).filter(([, value]) => value)
@@ -37,6 +39,7 @@ export function CallsPage(): VNode {
       <SearchFilter name="tool" label="Server or tool" />
       <SearchFilter name="principal" label="Principal" />
       <SelectFilter name="outcome" options={outcomes} />
+      <RangeFilter />
     </>
   )
   const disabled = query.data?.disabled ?? []
