@@ -87,6 +87,7 @@ export const impersonalTables: readonly string[] = [
   'servers.declared',
   'servers.profiles',
   'placement.placements',
+  'placement.absences',
   'processes.servers',
   'audit.chains',
   'audit.closed',

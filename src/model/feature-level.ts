@@ -204,6 +204,10 @@ export const levelOf = {
   workflowRecords: 8,
   /** The owner of a run records when the run has ended. */
   runEndTimes: 8,
+  /** Nodes report that a version has run, and a failed update returns to the last one that has. */
+  provenVersions: 8,
+  /** The cluster records which servers a node was running when it went down. */
+  absences: 8,
   /** Servers with `api`, and their compiled OpenAPI documents. */
   httpApis: 8,
   /** Nodes relay pushed events, and the cluster records who owns a subscription at an HTTP server. */

@@ -11,6 +11,7 @@ import type { Registry } from './registry/registry.ts'
 import type { ReplicaIndex } from '../../model/replica-table.ts'
 import { hasSharedVolume } from '../../model/volume.ts'
 import { RolloutController } from './rollout/controller.ts'
+import { recordAbsences } from './placement/absences.ts'
 import { Liveness, type Contact } from './placement/core/liveness.ts'
 import type { Assignment, PlanInput, PlanNode } from './placement/core/model.ts'
 import { failureMemoryMs, plan } from './placement/core/planner.ts'
@@ -96,6 +97,7 @@ export class Scheduler {
       load: load(member.node),
       isClosed: this.#options.isClosed?.(member.node) === true,
     }))
+    await recordAbsences(this.#options, nodes)
     const isAwaitingNodes = verdicts.some(({ isAwaited }) => isAwaited)
     if (!isAwaitingNodes) await this.#roll(nodes)
     await this.#place(nodes, { defersNewServers: isAwaitingNodes })

@@ -162,7 +162,7 @@ export function serverViewParts(
 ): ServerViewParts {
   const { node, catalog, peers, calls, clock } = parts
   const { registry, placement, replicas } = parts.servers
-  const { placements } = placement.tables
+  const { placements, absences } = placement.tables
   const reachable = (other: NodeId): boolean => other === node || peers.reachable(other)
   return {
     node,
@@ -175,6 +175,7 @@ export function serverViewParts(
       if (reachable(other)) return isClosed(parts, other) ? 'drained' : null
       return peers.gossip.members().some((each) => each.node === other && each.status === 'left') ? 'stopped' : null
     },
+    absences: () => absences.entries(),
     placementOf: (server) => placements.get(server),
     routingOf: (server) => calls.router.of(server).states(clock.monotonic()),
     catalog: () => catalog.current(),

@@ -30,6 +30,25 @@ it.each([null, 2])('names a frozen node that a rollout has left out, until it re
   }),
 )
 
+it.each(['did not run the server', 'has got the new version since'])('does not name a frozen node that %s', (what) =>
+  onThreeNodes(async ({ cluster, api, add, serverWhen }) => {
+    const returns = what.includes('since')
+    await add('other', {}, 3)
+    await add('s', { placement: returns ? {} : { where: { node: 'n1' } } }, returns ? 3 : 1)
+    const thaw = cluster.machine('n3').freeze()
+    await cluster.time.sleep(10_000)
+    await api('PATCH /servers/s', { env: { NEW: '1' } }, 'n1')
+    await serverWhen('s', ({ rollout }) => rollout.status === 'complete', 'n1')
+    if (returns) {
+      thaw()
+      await cluster.time.sleep(10_000)
+      cluster.machine('n3').freeze()
+    }
+    await cluster.time.sleep(10_000)
+    expect((await serverWhen('s', () => true, 'n1')).rollout.unconfirmed).toBeUndefined()
+  }),
+)
+
 it('keeps the old process when a reloaded file cannot start, and replaces it when it can', () =>
   onThreeNodes(async ({ cluster, api, call, hostsOf, serverWhen, underLoad }) => {
     const reload = async (filed: object) => {

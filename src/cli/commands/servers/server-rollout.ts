@@ -77,7 +77,7 @@ export async function followRollout(invocation: ServerInvocation, started: Start
     for (const node of final.rollout.unconfirmed ?? [])
       warn(
         terminal,
-        `the rollout did not reach node ${node}; if it ran server ${name} and is only frozen or cut off, the old process may still answer calls`,
+        `the rollout did not reach node ${node}, which ran server ${name}; if that node is only frozen or cut off, the old process may still answer calls`,
       )
     warnOfRefusals(terminal, final)
     for (const warning of final.warnings) if (warning.includes('its installed package')) warn(terminal, warning)

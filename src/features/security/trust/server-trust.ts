@@ -7,6 +7,7 @@ import type { RequestContext } from '../../../model/principal.ts'
 import { toPolicy } from '../../../model/server-policy.ts'
 import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/volume.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
+import { fallbackOf } from '../../servers/registry/core/rollout.ts'
 import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
 import { alreadyExists } from '../../servers/registry/errors.ts'
 import { checkExchange } from '../identity/registration.ts'
@@ -88,9 +89,11 @@ export class ServerTrust implements ChangeAuthority {
     const { access, registry, named } = this.#ports
     if (access.allows(request, 'admin')) return
     await named.prepare()
-    const { version = 0, previous = 0 } = registry.entries.get(name)?.rollout ?? {}
+    const rollout = registry.entries.get(name)?.rollout
+    if (rollout === undefined) return
+    const previous = fallbackOf(rollout)
     const history = this.#exposure.historyOf(name)
-    const [before, after] = [version, previous].map((wanted) => history.find((each) => each.version === wanted))
+    const [before, after] = [rollout.version, previous].map((wanted) => history.find((each) => each.version === wanted))
     const isOwn = history.every((each) => each.version <= previous || each.by === callerKeys.author(request))
     if (before && after && !isOwn) this.#refuseWidening({ before, after }, callerKeys.author(request))
   }

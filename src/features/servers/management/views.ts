@@ -10,6 +10,7 @@ import { rolloutViewOf } from '../rollout/views.ts'
 import type { ServerView } from './operations.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import type { Absence } from '../placement/state.ts'
 
 /** The servers of the cluster as this node sees them, sorted by name. */
 export function serverViews(
@@ -89,14 +90,15 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
     capabilities: entry?.policy.capabilities ?? {},
     metadata: entry?.policy.metadata ?? {},
     version: entry?.version ?? null,
-    rollout: rolloutViewOf(entry, () => silentNodes(parts)),
+    rollout: rolloutViewOf(entry, (index) => absentHosts(parts, name, index)),
   }
 }
 
-/** The unreachable members, except for those that have announced their stop. */
-function silentNodes({ nodes, reachable, absenceOf }: ServerViewParts): string[] {
-  return nodes()
-    .map(({ id }) => id as NodeId)
+/** The server's nodes that have been down since before this log index, except for those that announced their stop. */
+function absentHosts({ absences, reachable, absenceOf }: ServerViewParts, server: string, index: number): string[] {
+  return absences()
+    .filter(([, { since, servers }]) => since < index && servers.includes(server))
+    .map(([node]) => node as NodeId)
     .filter((node) => !reachable(node) && absenceOf(node) !== 'stopped')
 }
 
@@ -105,6 +107,7 @@ export type ServerViewParts = {
   readonly registry: Registry
   readonly replicas: ReplicaIndex
   readonly placementOf: (server: string) => Placement | undefined
+  readonly absences: () => readonly (readonly [node: string, absence: Absence])[]
   readonly routingOf: (
     server: ServerName,
   ) => readonly Pick<ReplicaView, 'node' | 'health' | 'breaker' | 'isServing' | 'reason'>[]

@@ -1,16 +1,20 @@
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
-import { startsAlike } from '../../../replica/spec.ts'
+import { runsAlike, startsAlike } from '../../../replica/spec.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { coalescingMs } from '../registry/coalescing.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import type { RolloutReport } from '../registry/state/versions.ts'
+import { versionKey, type RolloutReport, type RunningVersion } from '../registry/state/versions.ts'
 import { withReport } from '../registry/core/rollout.ts'
+import { withBoundsOf } from './core/bounds.ts'
 import type { placementState, PlannedChange, ReplicaReport } from './state.ts'
 
-/** Tells the leader what only this node knows: failed starts, returned leases and the progress of its rollout steps. */
+/**
+ * Tells the leader what only this node knows: failed starts, returned leases, the versions that have run, and the
+ * progress of its rollout steps.
+ */
 export class Reporter {
   readonly steps = new Map<string, RolloutReport>()
   readonly #options: ReporterOptions
@@ -24,7 +28,7 @@ export class Reporter {
   }
 
   trigger(): void {
-    this.#loop.trigger(coalescingMs(this.#options.placement.tables.placements.size))
+    this.#loop.trigger(coalescingMs(this.#options.registry.entries.size))
   }
 
   stop(): void {
@@ -43,11 +47,31 @@ export class Reporter {
       const rollout = registry.state.tables.rollouts.get(report.name)
       return rollout?.id === report.id && withReport(rollout, report) !== rollout
     })
+    const running = this.#unverifiedVersions()
     await Promise.all([
+      running.length > 0 && registry.state.propose('markHealthy', firstBatch(running)),
       pardons.length > 0 && placement.propose('commit', firstBatch(pardons)),
       replicas.length > 0 && placement.propose('report', firstBatch(replicas)),
       steps.length > 0 && registry.state.propose('reportSteps', firstBatch(steps)),
     ])
+  }
+
+  /** The versions that run here, and that the history does not show as `healthy` yet. */
+  #unverifiedVersions(): RunningVersion[] {
+    const { registry, upstreams } = this.#options
+    if (!registry.state.supports('markHealthy')) return []
+    return [...registry.entries.values()].flatMap((entry) => {
+      const { name, revision, update, rollout } = entry
+      const version = update && rollout ? rollout.previous : entry.version
+      const current = upstreams.get(name)?.state.current
+      if (version === null || !current?.isReady || current.isUnverified) return []
+      const status = registry.state.tables.versions.get(versionKey(name, version))?.status ?? 'unverified'
+      if (status !== 'unverified') return []
+      const wanted = (update?.previous ?? entry).resolve()
+      if (wanted instanceof OperatingError) return []
+      const running = current.spec.server
+      return runsAlike(running, withBoundsOf(running, wanted.server)) ? [{ name, revision, version }] : []
+    })
   }
 
   #replicaReports(): ReplicaReport[] {

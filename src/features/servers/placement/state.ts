@@ -1,3 +1,4 @@
+import { levelOf } from '../../../model/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import type { Placement } from './core/model.ts'
 
@@ -5,7 +6,11 @@ import type { Placement } from './core/model.ts'
 export const placementState = defineModule({
   name: 'placement',
   level: 2,
-  tables: { placements: table<Placement & { readonly revision: number }>() },
+  tables: {
+    placements: table<Placement & { readonly revision: number }>(),
+    /** By node. */
+    absences: table<Absence>(),
+  },
   commands: {
     /** A change that was planned from an outdated record, as by a deposed leader, is skipped. */
     commit({ tables: { placements }, index }, changes: readonly PlannedChange[]) {
@@ -34,9 +39,18 @@ export const placementState = defineModule({
       }
       return null
     },
+    beginAbsence({ tables, index }, { node, servers }: Pick<Absence, 'servers'> & { readonly node: string }) {
+      if (!tables.absences.has(node)) tables.absences.set(node, { since: index, servers })
+      return null
+    },
+    endAbsence: ({ tables }, node: string) => tables.absences.delete(node),
   },
+  commandLevels: { beginAbsence: levelOf.absences, endAbsence: levelOf.absences },
   // Assignments survive a restore, so that the planner waits out the leases of nodes that are no longer members.
 })
+
+/** The servers that a node was running when it went down. `since` is a log index. */
+export type Absence = { readonly since: number; readonly servers: readonly string[] }
 
 export type PlannedChange = { readonly server: string; readonly revision: number; readonly placement: Placement }
 

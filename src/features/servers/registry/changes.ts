@@ -5,10 +5,11 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { allowingPatch, type Allowances } from './allowances.ts'
-import { isActive, type Rollout } from './core/rollout.ts'
+import { fallbackOf, isActive, type Rollout } from './core/rollout.ts'
 import type { ChangeAuthority } from './credentials-port.ts'
 import { checkInput } from './entry-patch.ts'
 import { alreadyExists, notFound, notRegistered } from './errors.ts'
+import { Fallbacks } from './fallback.ts'
 import { firstRequest, isFloating, keptByTrustRule, maySeeSecrets, newRequest } from './package-changes.ts'
 import { keptReference, referenceFor, requestRefresh, retryInstalls } from './package-changes.ts'
 import { openEntry } from './registration.ts'
@@ -24,6 +25,7 @@ import { historyOf, type Version } from './state/versions.ts'
 export class RegistryChanges {
   readonly #registry: Registry
   readonly #replicas: ReplicaIndex
+  readonly #fallbacks: Fallbacks
   readonly #revisions: Revisions
   readonly #authority: ChangeAuthority | undefined
   readonly #foresee: Foresee | undefined
@@ -33,7 +35,8 @@ export class RegistryChanges {
     this.#foresee = foresee
     this.#replicas = replicas
     this.#registry = registry
-    this.#revisions = new Revisions(registry, replicas)
+    this.#fallbacks = new Fallbacks(registry, replicas)
+    this.#revisions = new Revisions(registry, this.#fallbacks)
   }
 
   /** Returns warnings about the entry. */
@@ -179,7 +182,7 @@ export class RegistryChanges {
         const failure = rollout.failure ?? { node: null, reason: 'rolled back on request' }
         const decided = [{ name, revision: rollout.revision, decision: { kind: 'abort', failure } } as const]
         const [isApplied] = await state.propose('decideRollouts', decided, { timeoutMs: write.timeoutMs })
-        return isApplied ? { warnings: [], rolloutId: rollout.id, restored: rollout.previous } : null
+        return isApplied ? { warnings: [], rolloutId: rollout.id, restored: fallbackOf(rollout) } : null
       }
       const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
       const revision = await this.#revisions.restored(entry, earlier)
@@ -198,7 +201,7 @@ export class RegistryChanges {
     await state.barrier(write.timeoutMs)
     const entry = this.#revisions.registered(name, target.ifRevision)
     const update = updateToEnd(entry, target.version)
-    const version = update?.previous ?? target.version
+    const version = update === undefined ? target.version : fallbackOf(update)
     const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
     const revision = await this.#revisions.restored(entry, earlier)
     if (update === undefined) await this.#authority?.authorize(revision, write.request)
@@ -276,8 +279,8 @@ export class RegistryChanges {
     const change = { name, registration: { ...rest, package: { request: id } }, revision, by, disabled: null }
     await state.propose('change', {
       ...change,
-      isGated: this.#revisions.hasFallback(entry),
-      isServing: this.#isServing(name),
+      isGated: this.#fallbacks.of(entry).isGated,
+      isServing: this.#fallbacks.hasRun(entry),
     })
   }
 
@@ -295,7 +298,8 @@ export class RegistryChanges {
       (await this.#authority?.mayReplaceCode(revision, request)) !== false
     const caveats = mayMove ? ['a newer version of its package would also replace its processes'] : []
     const registration = withReference(revision.registration, reference)
-    return { ...revision, registration, warnings: [...revision.warnings, ...caveats] }
+    const isGated = revision.isGated || (await this.#lastRun(revision, request)) !== undefined
+    return { ...revision, registration, isGated, warnings: [...revision.warnings, ...caveats] }
   }
 
   /** An update that changes nothing else becomes a version only if it finds a newer package. */
@@ -318,7 +322,7 @@ export class RegistryChanges {
     const reference = await referenceFor(registry, server, facts)
     // Even a forced update leaves the running version alone until its package is installed.
     const isForced =
-      force && reference?.request === facts.newRequest && !isDisabled && this.#revisions.hasFallback(entry)
+      force && reference?.request === facts.newRequest && !isDisabled && this.#fallbacks.of(entry).isGated
     return this.#commit(
       {
         ...revision,
@@ -330,8 +334,17 @@ export class RegistryChanges {
     )
   }
 
-  #isServing(name: string): boolean {
-    return [...(this.#replicas().get(name)?.values() ?? [])].some(({ status }) => status === 'ready')
+  /** The earlier version to return to. A failing update must not restore one that its author could not roll back to. */
+  async #lastRun({ entry, earlier }: Revision, request: Write['request']): Promise<number | undefined> {
+    if (earlier === undefined) return undefined
+    try {
+      const restored = await this.#revisions.restored(entry, earlier)
+      await this.#authority?.authorize(restored, request)
+      return earlier.version
+    } catch (error) {
+      if (error instanceof OperatingError) return undefined
+      throw error
+    }
   }
 
   /** Null if another change got in between. */
@@ -341,13 +354,17 @@ export class RegistryChanges {
     const approve = await this.#authority?.authorize(revision, request)
     if (disabled !== null) await (await this.#authority?.authorizeSwitch(entry.name, disabled, request))?.()
     const warnings = [...revision.warnings, ...((await this.#foresee?.(revision)) ?? [])]
+    const lastRun = await this.#lastRun(revision, request)
     await revision.document?.store()
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
-    const isServing = this.#isServing(entry.name)
-    const result = state.supports('change')
-      ? await state.propose('change', { ...update, by: callerKeys.author(request), isGated, isServing }, { timeoutMs })
-      : await state.propose('update', update, { timeoutMs })
+    const change = { ...update, by: callerKeys.author(request), isGated, isServing: this.#fallbacks.hasRun(entry) }
+    const propose = (): Promise<number | null | 'done' | 'stale'> => {
+      if (lastRun !== undefined) return state.propose('repair', { ...change, isGated: true, lastRun }, { timeoutMs })
+      if (state.supports('change')) return state.propose('change', change, { timeoutMs })
+      return state.propose('update', update, { timeoutMs })
+    }
+    const result = await propose()
     return result === 'stale' ? null : { warnings, rolloutId: result === 'done' ? null : result }
   }
 }
@@ -376,7 +393,7 @@ async function untilCurrent<Result>(name: string, change: () => Promise<Result |
 /** The unfinished update that a rollback to `version` ends. */
 function updateToEnd({ rollout }: RegistryEntry, version: number | undefined): Rollout | undefined {
   const isUpdating = isActive(rollout) && rollout.kind === 'update'
-  return isUpdating && (version ?? rollout.previous) === rollout.previous ? rollout : undefined
+  return isUpdating && (version === undefined || version === fallbackOf(rollout)) ? rollout : undefined
 }
 
 function rollbackTarget(entry: RegistryEntry, history: readonly Version[], wanted: number | undefined): Version {

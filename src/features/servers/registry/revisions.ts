@@ -1,18 +1,17 @@
 import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { causeOf, type Replica } from '../../../model/replica.ts'
-import type { ReplicaIndex } from '../../../model/replica-table.ts'
 import { withNamedHosts } from '../../../model/server-defaults.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { lostAllowances } from './allowances.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
 import { patchWithinLimit } from './entry-patch.ts'
 import { notFound, notRegistered } from './errors.ts'
+import { noFallback, type Fallback, type Fallbacks } from './fallback.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import type { Registration } from './state/registry.ts'
-import { historyOf, type Version } from './state/versions.ts'
+import type { Version } from './state/versions.ts'
 import { homeWarnings } from './trust-domain.ts'
 import { withDigest, withDocumentReset, type PreparedDocument } from './api-document.ts'
 import { hasDocument } from '../../../model/http-api.ts'
@@ -23,11 +22,11 @@ import { hasDocument } from '../../../model/http-api.ts'
  */
 export class Revisions {
   readonly #registry: Registry
-  readonly #replicas: ReplicaIndex
+  readonly #fallbacks: Fallbacks
 
-  constructor(registry: Registry, replicas: ReplicaIndex) {
+  constructor(registry: Registry, fallbacks: Fallbacks) {
     this.#registry = registry
-    this.#replicas = replicas
+    this.#fallbacks = fallbacks
   }
 
   /** Throws unless the API defines the server, and its definition has `ifRevision`. */
@@ -87,7 +86,8 @@ export class Revisions {
   async restored(entry: RegistryEntry, { registration: earlier }: Version): Promise<Revision> {
     const revision = await this.revise(entry, () => openEntry(entry.name, earlier, this.#registry), {})
     const reference = earlier.package && { request: earlier.package.request }
-    return { ...revision, registration: withReference(revision.registration, reference) }
+    // A rollback names its version, and goes back no further.
+    return { ...revision, earlier: undefined, registration: withReference(revision.registration, reference) }
   }
 
   async revise(entry: RegistryEntry, edit: (stored: Entry) => Entry, { disabled, force }: Flags): Promise<Revision> {
@@ -98,7 +98,6 @@ export class Revisions {
     const stored = openEntry(name, current, this.#registry)
     const prepared = await this.prepare(name, edit(stored))
     const isDisabled = disabled ?? entry.disabled
-    const isGated = state.supports('change') && force !== true && !isDisabled && this.hasFallback(entry)
     const warnings = [
       ...prepared.warnings,
       ...lostAllowances(name, stored, prepared.written),
@@ -106,19 +105,9 @@ export class Revisions {
     ]
     const { incarnation } = current
     const registration = { ...prepared.registration, ...(incarnation !== undefined && { incarnation }) }
-    return { ...prepared, registration, warnings, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
-  }
-
-  /** Whether there is a working version to protect. The repair of a broken or disabled server takes effect at once. */
-  hasFallback({ name, version, update, disabled }: RegistryEntry): boolean {
-    const replicas = [...(this.#replicas().get(name)?.values() ?? [])]
-    if (update !== undefined) return true
-    // An exclusive server's replica counts as failed while it moves, which says nothing against its version.
-    const isBroken = (replica: Replica): boolean => replica.status === 'failed' && causeOf(replica) !== 'moved'
-    if (disabled || (replicas.length > 0 && replicas.every(isBroken))) return false
-    const history = historyOf(this.#registry.state.tables, name)
-    const wasHealthy = history.some((each) => each.version === version && each.status === 'healthy')
-    return wasHealthy || replicas.some(({ offer }) => offer !== null)
+    const mayRollBack = state.supports('change') && force !== true && !isDisabled
+    const fallback = mayRollBack ? this.#fallbacks.of(entry, withReference(registration, current.package)) : noFallback
+    return { ...prepared, ...fallback, registration, warnings, entry, stored, disabled: disabled ?? null, isDisabled }
   }
 }
 
@@ -127,15 +116,15 @@ export type Condition = { readonly ifRevision?: number | undefined }
 export type Flags = Condition & { readonly [Flag in 'disabled' | 'force' | 'allowNamedHosts']?: boolean | undefined }
 
 /** A validated next version of `entry`. `stored` and `written` are the definitions before and after. */
-export type Revision = Omit<Prepared, 'disabled'> & {
-  readonly entry: RegistryEntry
-  readonly stored: Entry
-  readonly patch?: Entry
-  /** Null leaves the server as it is. */
-  readonly disabled: boolean | null
-  readonly isDisabled: boolean
-  readonly isGated: boolean
-}
+export type Revision = Omit<Prepared, 'disabled'> &
+  Fallback & {
+    readonly entry: RegistryEntry
+    readonly stored: Entry
+    readonly patch?: Entry
+    /** Null leaves the server as it is. */
+    readonly disabled: boolean | null
+    readonly isDisabled: boolean
+  }
 
 type Prepared = {
   registration: Registration

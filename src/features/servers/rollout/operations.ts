@@ -15,7 +15,9 @@ export const rolloutView = z.object({
   unconfirmed: z
     .array(z.string())
     .optional()
-    .describe('Unreachable nodes that a complete rollout has left out. They may still have the old process.'),
+    .describe(
+      'Nodes that ran the server, and that a complete rollout could not reach. They may still have the old process.',
+    ),
 })
 export type RolloutView = View<typeof rolloutView>
 

@@ -7,14 +7,13 @@ import type { RolloutView } from './operations.ts'
 /** The latest rollout of a server. */
 export function rolloutViewOf(
   entry: RegistryEntry | undefined,
-  silentNodes: () => readonly string[] = () => [],
+  absentHosts: (before: number) => readonly string[] = () => [],
 ): RolloutView {
   const rollout = entry?.rollout
   if (entry === undefined || rollout === undefined) return noRollout
   const { id, status, failure, targets, steps, kind } = rollout
-  // The records of a node that is down are deleted, so any silent node may have had a replica.
   const isLeftOut = (node: string): boolean => !steps.some((step) => step.node === node && isVerified(step))
-  const unconfirmed = status === 'complete' ? silentNodes().filter(isLeftOut) : []
+  const unconfirmed = status === 'complete' ? absentHosts(rollout.revision).filter(isLeftOut) : []
   return {
     status,
     reason: failure !== null ? failureText(failure) : status === 'running' ? waitText(rollout, entry) : '',
@@ -47,9 +46,9 @@ export function isReplacedByNodes(entry: RegistryEntry | undefined): boolean {
 export function withReplacements(
   entry: RegistryEntry | undefined,
   replacements: ReadonlyMap<string, Replacement>,
-  silentNodes: () => readonly string[],
+  absentHosts: () => readonly string[],
 ): RolloutView {
-  const view = rolloutViewOf(entry, silentNodes)
+  const view = rolloutViewOf(entry, absentHosts)
   const nodesIn = (state: Replacement['state']): string[] =>
     [...replacements.keys()].filter((node) => replacements.get(node)?.state === state)
   const stderrOn = (node: string | null | undefined): Pick<RolloutView, 'stderr'> => {

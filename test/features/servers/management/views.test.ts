@@ -13,6 +13,7 @@ const partsOf = (state) => ({
   registry: { entries: new Map() },
   replicas: () => state.replicasByServer(),
   placementOf: () => undefined,
+  absences: () => [],
   routingOf: () => [],
   absenceOf: () => null,
   openBreakers: () => [],

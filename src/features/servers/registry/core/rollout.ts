@@ -9,9 +9,11 @@ export type Rollout = {
   /** The log index of its last change. */
   readonly revision: number
   readonly kind: 'update' | 'restart'
-  /** The version being rolled out, and the one to return to. Both are 0 in a restart. */
+  /** The version being rolled out, and the one that it replaces. Both are 0 in a restart. */
   readonly version: number
   readonly previous: number
+  /** The version to return to instead of `previous`, as long as that has never run. Absent below level 8. */
+  readonly fallback?: number | undefined
   readonly status: RolloutStatus
   readonly failure: RolloutFailure | null
   /** The nodes that will run the server afterwards. */
@@ -48,6 +50,11 @@ export type Decision =
 
 export function isActive(rollout: Rollout | undefined): rollout is Rollout & { status: 'running' | 'paused' } {
   return rollout?.status === 'running' || rollout?.status === 'paused'
+}
+
+/** The version that is in force after a rollback. */
+export function fallbackOf({ fallback, previous }: Rollout): number {
+  return fallback ?? previous
 }
 
 export function isVerified({ state }: Step): boolean {

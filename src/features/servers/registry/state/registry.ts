@@ -1,5 +1,5 @@
 import type { ServerPolicy } from '../../../../model/server-policy.ts'
-import { defineModule, table, type Tables } from '../../../../state/machine/module.ts'
+import { defineModule, table, type ApplyContext, type Tables } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import type { PackageReference } from '../core/package-status.ts'
 import type { Guards, Requirements } from '../core/guards.ts'
@@ -8,6 +8,7 @@ import {
   applyReport,
   change,
   firstVersion,
+  markHealthy,
   restartRolling,
   skipRollout,
   versionKey,
@@ -70,6 +71,7 @@ const specs = {
 
 type Named = { readonly name: string }
 type Put = Named & { readonly registration: Registration; readonly disabled: boolean | null }
+type Update = Change & Pick<Put, 'disabled'>
 type Declare = {
   readonly node: string
   readonly servers: readonly (readonly [name: string, declaration: Declaration | null])[]
@@ -137,11 +139,10 @@ export const registryState = defineModule({
       return result
     },
     /** `update`, with a version and a rollout. */
-    change(context, input: Change & Pick<Put, 'disabled'>) {
-      const result = change(context, input)
-      if (result !== 'stale' && input.disabled !== null) setDisabled(context.tables, input.name, input.disabled)
-      return result
-    },
+    change: (context, input: Update) => applyUpdate(context, input),
+    /** `change`, for a server whose current version has never run. */
+    repair: (context, input: Update & { readonly lastRun: number }) => applyUpdate(context, input, input.lastRun),
+    markHealthy,
     restartRolling: (context, { name }: Named) =>
       obstacleToRestart(context.tables, name) ?? restartRolling(context, name),
     decideRollouts: (context, decided: readonly Decided[]) => decided.map((each) => applyDecision(context, each)),
@@ -163,6 +164,8 @@ export const registryState = defineModule({
     describeRemoved: levelOf.keptFiles,
     passOnRemoved: levelOf.keptFiles,
     discardRemoved: levelOf.keptFiles,
+    repair: levelOf.provenVersions,
+    markHealthy: levelOf.provenVersions,
   },
   onRestore({ tables }) {
     tables.declared.clear()
@@ -182,6 +185,12 @@ function add(tables: RegistryTables, index: number, { name, registration, disabl
   tables.registered.set(name, { ...registration, revision: index })
   setDisabled(tables, name, disabled === true)
   return 'done'
+}
+
+function applyUpdate(context: ApplyContext<typeof specs>, input: Update, lastRun?: number): number | null | 'stale' {
+  const result = change(context, input, lastRun)
+  if (result !== 'stale' && input.disabled !== null) setDisabled(context.tables, input.name, input.disabled)
+  return result
 }
 
 function remove(tables: RegistryTables, name: string): 'declared' | 'not-found' | 'done' {

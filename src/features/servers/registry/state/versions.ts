@@ -3,7 +3,7 @@
  */
 import { table, type ApplyContext, type ReadonlyTable } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
-import { isActive, isVerified, withReport } from '../core/rollout.ts'
+import { fallbackOf, isActive, isVerified, withReport } from '../core/rollout.ts'
 import type { Decision, Rollout, RolloutFailure, StepReport } from '../core/rollout.ts'
 import type { Registration } from './registry.ts'
 
@@ -24,7 +24,10 @@ export type Version = {
   readonly registration: Registration
 }
 
-/** `unverified` took effect without a rollout. `superseded` was replaced before its rollout ended. */
+/**
+ * `healthy` has run. `unverified` took effect without a rollout, and is not known to have run. `superseded` was replaced
+ * before its rollout ended.
+ */
 export type VersionStatus = 'healthy' | 'rolling' | 'failed' | 'superseded' | 'unverified'
 
 const versionsMax = 10
@@ -81,12 +84,15 @@ export type Change = {
   readonly by: string | null
   /** False applies the change to all replicas at once. */
   readonly isGated: boolean
-  /** The current version has a ready replica. */
+  /** The version in force has run. */
   readonly isServing: boolean
 }
 
-/** Stores a new version. Returns the id of its rollout, or null if it has none. */
-export function change(context: Context, input: Change): number | null | 'stale' {
+/**
+ * Stores a new version. Returns the id of its rollout, or null if it has none. `lastRun` is the last version that has
+ * run, if the current one has not.
+ */
+export function change(context: Context, input: Change, lastRun?: number): number | null | 'stale' {
   const { tables, index, time } = context
   const { name, registration, by, isGated } = input
   const current = tables.registered.get(name)
@@ -103,7 +109,10 @@ export function change(context: Context, input: Change): number | null | 'stale'
     const key = versionKey(name, each.version)
     if (status !== each.status || !tables.versions.has(key)) tables.versions.set(key, { ...each, status })
   }
-  const oldest = history.length < versionsMax ? undefined : history.find((each) => each.version !== previous)
+  const hasRun = tables.versions.get(versionKey(name, previous))?.status === 'healthy'
+  const fallback = hasRun ? undefined : (earlier?.fallback ?? lastRun)
+  const isDispensable = ({ version }: Version): boolean => version !== previous && version !== fallback
+  const oldest = history.length < versionsMax ? undefined : history.find(isDispensable)
   if (oldest !== undefined) tables.versions.delete(versionKey(name, oldest.version))
 
   const version = (history.at(-1)?.version ?? 0) + 1
@@ -128,8 +137,25 @@ export function change(context: Context, input: Change): number | null | 'stale'
     step.state === 'failed' ? [] : [{ ...step, state: 'starting' as const }],
   )
   const carried = earlier && { targets: earlier.targets, isPlaced: earlier.isPlaced, steps: steps ?? [] }
-  tables.rollouts.set(name, { ...started(index), kind: 'update', version, previous, ...carried })
+  tables.rollouts.set(name, { ...started(index), kind: 'update', version, previous, fallback, ...carried })
   return index
+}
+
+/** `revision` is that of the server's registration when the node saw the version run. */
+export type RunningVersion = { readonly name: string; readonly revision: number; readonly version: number }
+
+/** Records that versions which had no rollout have run. */
+export function markHealthy({ tables }: Context, reports: readonly RunningVersion[]): null {
+  for (const { name, revision, version } of reports) {
+    if (tables.registered.get(name)?.revision !== revision) continue
+    const stored = historyOf(tables, name).find((each) => each.version === version)
+    if (stored?.status !== 'unverified') continue
+    tables.versions.set(versionKey(name, version), { ...stored, status: 'healthy' })
+    const rollout = tables.rollouts.get(name)
+    if (isActive(rollout) && rollout.previous === version)
+      tables.rollouts.set(name, { ...rollout, fallback: undefined })
+  }
+  return null
 }
 
 /** Restarts replica by replica, or resumes a paused rollout. Returns the rollout's id. */
@@ -137,9 +163,9 @@ export function restartRolling({ tables, index }: Context, name: string): number
   const latest = tables.rollouts.get(name)
   if (latest?.status === 'running') return 'running'
   if (latest?.status === 'paused') {
-    const { kind, version, previous, targets, steps } = latest
+    const { kind, version, previous, fallback, targets, steps } = latest
     const resumed = steps.map((step) => ({ ...step, state: 'starting' as const }))
-    tables.rollouts.set(name, { ...started(index), kind, version, previous, targets, steps: resumed })
+    tables.rollouts.set(name, { ...started(index), kind, version, previous, fallback, targets, steps: resumed })
     mark(tables, name, version, { status: 'rolling', failure: null })
   } else tables.rollouts.set(name, { ...started(index), kind: 'restart', version: 0, previous: 0 })
   return index
@@ -175,7 +201,7 @@ export function applyDecision({ tables, index }: Context, { name, revision, deci
   }
   const { failure } = decision
   mark(tables, name, rollout.version, { status: 'failed', failure })
-  const previous = tables.versions.get(versionKey(name, rollout.previous))
+  const previous = tables.versions.get(versionKey(name, fallbackOf(rollout)))
   if (previous === undefined) put({ status: 'failed', failure })
   else if (decision.kind === 'pause')
     put({ status: 'paused', failure, steps: rollout.steps.filter(isVerified), isPlaced: false })

@@ -1,0 +1,94 @@
+/**
+ * Chooses the version to which a failed update returns: the last one that has run.
+ *
+ * The history records such a version as `healthy`, when its rollout completes or a node reports that it has started.
+ * Replica records name no version, and keep the listings of earlier ones, so they are used only where no report can be
+ * expected.
+ */
+import { isPersonal } from '../../../model/credential-references.ts'
+import { causeOf, type Replica } from '../../../model/replica.ts'
+import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import { probesAlike, runsAlike } from '../../../replica/spec.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { Registry, RegistryEntry } from './registry.ts'
+import type { Registration } from './state/registry.ts'
+import { historyOf, type Version } from './state/versions.ts'
+
+export type Fallback = {
+  /** The current version has run or may be serving, so only a rollout may replace it. */
+  readonly isGated: boolean
+  /** The last version that has run, if the current one has not. */
+  readonly earlier?: Version | undefined
+}
+
+export const noFallback: Fallback = { isGated: false }
+
+export class Fallbacks {
+  readonly #registry: Registry
+  readonly #replicas: ReplicaIndex
+
+  constructor(registry: Registry, replicas: ReplicaIndex) {
+    this.#registry = registry
+    this.#replicas = replicas
+  }
+
+  /** Without `next`, the update brings new code. */
+  of(entry: RegistryEntry, next?: Registration): Fallback {
+    if (entry.update !== undefined) return { isGated: true }
+    if (entry.disabled) return noFallback
+    const replicas = this.#replicasOf(entry)
+    const isFailing = replicas.length > 0 && replicas.every(hasFailed)
+    // An outage would fail the rollout of settings that cannot be its cause, such as a denied tool.
+    if (!replicas.some(isReady) && next !== undefined && this.#startsLike(entry, next)) return noFallback
+    if (this.hasRun(entry)) return { isGated: true }
+    if (!this.#hasReports) return { isGated: !isFailing && replicas.some(hasListings) }
+    const earlier = this.#historyOf(entry).findLast(({ status }) => status === 'healthy')
+    if (earlier !== undefined && this.#startsLike(entry, earlier.registration)) return { isGated: true }
+    return { isGated: replicas.some(isReady), earlier }
+  }
+
+  /** Whether the version in force has run. During an update, that is the previous one. */
+  hasRun(entry: RegistryEntry): boolean {
+    const history = this.#historyOf(entry)
+    const inForce = entry.update === undefined ? entry.version : entry.rollout?.previous
+    if (history.some(({ version, status }) => version === inForce && status === 'healthy')) return true
+    const replicas = this.#replicasOf(entry)
+    // A personal server starts nothing until it has a user.
+    if (isPersonal(entry.policy)) return replicas.some(isReady)
+    // Its listings can come from no other version. This covers a server that has been down since before an upgrade.
+    if (history.length === 1) return replicas.some(hasListings)
+    return !this.#hasReports && replicas.some(isReady)
+  }
+
+  get #hasReports(): boolean {
+    return this.#registry.state.supports('markHealthy')
+  }
+
+  /** Whether the two differ only in settings that cannot keep a replica from starting. */
+  #startsLike(entry: RegistryEntry, other: Registration): boolean {
+    const current = entry.resolve()
+    const compared = this.#registry.entryOf(other).resolve()
+    if (!('server' in current && 'server' in compared)) return false
+    return (
+      runsAlike(current.server, compared.server) &&
+      probesAlike(current.server, compared.server) &&
+      current.server.startTimeoutMs === compared.server.startTimeoutMs &&
+      current.server.messageBytesMax === compared.server.messageBytesMax &&
+      sameValue(current.server.placement, compared.server.placement)
+    )
+  }
+
+  #historyOf({ name }: RegistryEntry): Version[] {
+    return historyOf(this.#registry.state.tables, name)
+  }
+
+  #replicasOf({ name }: RegistryEntry): Replica[] {
+    return [...(this.#replicas().get(name)?.values() ?? [])]
+  }
+}
+
+const isReady = ({ status }: Replica): boolean => status === 'ready'
+const hasListings = ({ offer }: Replica): boolean => offer !== null
+
+/** An exclusive server's replica has the status `failed` while it moves, which says nothing against its version. */
+const hasFailed = (replica: Replica): boolean => replica.status === 'failed' && causeOf(replica) !== 'moved'
