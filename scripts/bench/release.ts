@@ -6,8 +6,9 @@
  *
  * - `--only steps,writes` selects benchmarks, and `--no-control` omits the control.
  * - `--against` names another commit, or the directory of a built checkout.
- * - `--rounds` and `--scale` change the number and the size of the rounds, and `--servers` the number of servers to
- *   register.
+ * - `--cpu-only` measures only the CPU time of loads, which other work on the machine disturbs least.
+ * - `--rounds` changes the number of rounds, `--scale` the size of the warm-ups, and `--servers` the number of servers
+ *   to register.
  * - `--profile DIR` runs this build alone, and writes V8 CPU profiles of its nodes and bridges to DIR/BENCHMARK.
  */
 import { existsSync } from 'node:fs'
@@ -19,13 +20,14 @@ import { printTable } from '../lib/table.ts'
 import { bridge, freeze } from './release/bridge.ts'
 import { compare, type Benchmark } from './release/comparison.ts'
 import { memory, register, start, status } from './release/footprint.ts'
-import { calls, list, steps, writes } from './release/rates.ts'
+import { audited, calls, list, steps, writes } from './release/rates.ts'
 import { team } from './release/team.ts'
 
 const benchmarks: Record<string, Benchmark> = {
   steps,
   writes,
   calls,
+  audited,
   team,
   list,
   bridge,
@@ -41,6 +43,7 @@ const { values: flags } = parseArgs({
     only: { type: 'string', default: Object.keys(benchmarks).join() },
     against: { type: 'string', default: lastRelease.commit },
     'no-control': { type: 'boolean', default: false },
+    'cpu-only': { type: 'boolean', default: false },
     profile: { type: 'string' },
     rounds: { type: 'string' },
     scale: { type: 'string', default: '1' },
@@ -60,6 +63,7 @@ const chosen = flags.only.split(',').map((name) => {
 })
 const options = {
   rounds: flags.rounds === undefined ? undefined : positive('rounds', flags.rounds),
+  isCpuOnly: flags['cpu-only'],
   scale: positive('scale', flags.scale),
   servers: positive('servers', flags.servers),
 }
@@ -86,4 +90,4 @@ for (const { name, benchmark } of chosen) {
   )
   console.error(`${name} took ${Math.round((performance.now() - startedAt) / 1000)} s`)
 }
-printTable(['', path.basename(flags.against), 'this build', 'ratio', 'in the rounds', 'control'], rows)
+printTable(['', path.basename(flags.against), 'this build', 'ratio', 'half of the rounds', 'control'], rows)

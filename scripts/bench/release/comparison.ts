@@ -1,8 +1,6 @@
-/** The builds take turns within one run, so that a slow minute of the machine affects them all. */
-import { median } from '../../lib/table.ts'
-
-/** One measurement of each of a benchmark's figures. */
-export type Sample = Readonly<Record<string, number>>
+/** Runs a benchmark on all builds in rounds, and compares their means. `loads.ts` explains the method. */
+import { quantile } from '../../lib/table.ts'
+import { drive, measureCpu, measureLatency, measureRate, rotated, type Load, type Lone, type Sample } from './loads.ts'
 
 export type Benchmark = {
   readonly figures: readonly Figure[]
@@ -14,7 +12,7 @@ export type Benchmark = {
 export type Figure = { readonly key: string; readonly label: string }
 
 export type Settings = {
-  /** Multiplies the number of operations in each warm-up and round. */
+  /** Multiplies the number of operations in a warm-up or a sample. */
   readonly scale: number
   readonly servers: number
   /** The folder for CPU profiles, if they are wanted. */
@@ -24,72 +22,75 @@ export type Settings = {
 }
 
 export type Subject = {
-  sample(): Promise<Sample>
-  /** One client's operation, which returns how many it counts for. Its median time is the figure `lone.us`. */
-  lone?(): Promise<number>
+  /** Called for one build at a time. */
+  readonly sample?: () => Promise<Sample>
+  /** Each gives the figures `NAME.rate`, `NAME.cpuUs` and `NAME.ownUs`. */
+  readonly loads?: Readonly<Record<string, Load>>
+  /** Gives the figure `lone.us`. */
+  readonly lone?: Lone
 }
+
+type Options = Omit<Settings, 'defer'> & { readonly rounds: number | undefined; readonly isCpuOnly: boolean }
+type Side = { readonly subject: Subject; readonly values: Map<string, number[]> }
 
 /**
  * `builds` holds the main.js of this build, then optionally that of the baseline and that of the control. Returns a row
- * for each figure: its label, the medians of the baseline and of this build, their ratio, the range of the rounds'
+ * for each figure: its label, the means of the baseline and of this build, their ratio, the quartiles of the rounds'
  * ratios, and the control's ratio.
  */
-export async function compare(
-  benchmark: Benchmark,
-  builds: readonly string[],
-  options: Omit<Settings, 'defer'> & { readonly rounds: number | undefined },
-): Promise<string[][]> {
+export async function compare(benchmark: Benchmark, builds: readonly string[], options: Options): Promise<string[][]> {
   const stops: (() => unknown)[] = []
   const settings = { ...options, defer: (stop: () => unknown) => void stops.unshift(stop) }
   try {
-    const prepared = builds.map((cli) => benchmark.prepare(cli, settings))
+    const prepared = builds.map(async (cli): Promise<Side> => {
+      const subject = await benchmark.prepare(cli, settings)
+      for (const load of Object.values(subject.loads ?? {})) await drive(load, load.warmUp * options.scale)
+      return { subject, values: new Map() }
+    })
     await Promise.allSettled(prepared)
-    const sides = (await Promise.all(prepared)).map((subject) => ({ subject, samples: [] as Sample[] }))
-    for (let round = 0; round < (options.rounds ?? benchmark.rounds); round += 1) {
-      const order = rotated(sides, round)
-      const samples: Sample[] = []
-      for (const { subject } of order) samples.push(await subject.sample())
-      const lone = await timeLone(
-        order.map(({ subject }) => subject),
-        options.scale,
-      )
-      order.forEach((side, at) => side.samples.push({ ...samples[at], ...lone[at] }))
-    }
-    return benchmark.figures.map(({ key, label }) => {
-      const [current = [], baseline, control] = sides.map(({ samples }) =>
-        samples.map((each) => each[key] ?? Number.NaN),
-      )
-      if (baseline === undefined) return [label, '-', format(median(current))]
-      const ratios = current.map((value, round) => value / (baseline[round] ?? Number.NaN))
-      const range = ratios.length > 1 ? `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}` : ''
-      const ratio = (values?: number[]): string => (values ? (median(values) / median(baseline)).toFixed(2) : '-')
-      return [label, format(median(baseline)), format(median(current)), ratio(current), range, ratio(control)]
+    const sides = await Promise.all(prepared)
+    for (let round = 0; round < (options.rounds ?? benchmark.rounds); round += 1)
+      await playRound(rotated(sides, round), options)
+    return benchmark.figures.flatMap(({ key, label }) => {
+      const [current, baseline, control] = sides.map(({ values }) => values.get(key))
+      return current === undefined ? [] : [[label, ...cellsOf(current, baseline, control)]]
     })
   } finally {
     for (const stop of stops) await stop()
   }
 }
 
-/** No side always runs first. */
-function rotated<Side>(sides: readonly Side[], turn: number): Side[] {
-  return [...sides.slice(turn % sides.length), ...sides.slice(0, turn % sides.length)]
+async function playRound(sides: readonly Side[], { isCpuOnly }: Options): Promise<void> {
+  const record = (prefix: string, samples: readonly Sample[]): void => {
+    for (const [at, { values }] of sides.entries())
+      for (const [key, value] of Object.entries(samples[at] ?? {}))
+        values.set(prefix + key, [...(values.get(prefix + key) ?? []), value])
+  }
+  const subjects = sides.map(({ subject }) => subject)
+  for (const name of Object.keys(subjects[0]?.loads ?? {})) {
+    const loads = subjects.flatMap((subject) => subject.loads?.[name] ?? [])
+    record(`${name}.`, await measureCpu(loads))
+    if (!isCpuOnly) record(`${name}.`, await measureRate(loads))
+  }
+  if (isCpuOnly) return
+  const samples: Sample[] = []
+  for (const { sample } of subjects) samples.push((await sample?.()) ?? {})
+  record('', samples)
+  record('lone.', await measureLatency(subjects.flatMap(({ lone }) => lone ?? [])))
 }
 
-/** A machine's latency drifts within a second by more than two builds differ, so they alternate in short turns. */
-async function timeLone(subjects: readonly Subject[], scale: number): Promise<Sample[]> {
-  const sides = subjects.map((subject) => ({ subject, times: [] as number[] }))
-  for (let turn = 0; turn < loneTurns * scale; turn += 1)
-    for (const { subject, times } of rotated(sides, turn))
-      for (const until = performance.now() + loneTurnMs; subject.lone && performance.now() < until;) {
-        const began = performance.now()
-        const count = await subject.lone()
-        times.push(((performance.now() - began) * 1000) / count)
-      }
-  return sides.map(({ times }): Sample => (times.length === 0 ? {} : { 'lone.us': median(times) }))
+function cellsOf(current: number[], baseline?: number[], control?: number[]): string[] {
+  if (baseline === undefined) return ['-', format(mean(current))]
+  const ratios = current.map((value, round) => value / (baseline[round] ?? Number.NaN))
+  const range = ratios.length > 1 ? [0.25, 0.75].map((share) => quantile(ratios, share).toFixed(2)).join(' to ') : ''
+  const ratio = (values?: number[]): string => (values ? (mean(values) / mean(baseline)).toFixed(2) : '-')
+  return [format(mean(baseline)), format(mean(current)), ratio(current), range, ratio(control)]
 }
 
-const loneTurns = 14
-const loneTurnMs = 100
+/** A median would omit the work that only some rounds contain, such as snapshots and full collections. */
+function mean(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0) / values.length
+}
 
 function format(value: number): string {
   return value.toFixed(value < 100 ? 1 : 0)

@@ -10,7 +10,8 @@ import { residentBytes } from '../../lib/processes.ts'
 import { api } from '../../lib/workflow-api.ts'
 import { timed } from '../lib/workflow-bed.ts'
 import type { Benchmark } from './comparison.ts'
-import { runLoad } from './rates.ts'
+import { drive } from './loads.ts'
+import { callers } from './rates.ts'
 import { startCluster, startRawServer } from './systems.ts'
 import { cpuUsOf } from './threads.ts'
 
@@ -66,9 +67,9 @@ export const memory: Benchmark = {
     const ms = await timed(() => sleep(idleMs / 2))
     const idleCpu = ((cpuMsOf(empty) - before) * 1000) / ms / empty.nodes.length
     const idle = residentMiB(empty)
-    const plan = { bytes: 100, sessions: 4, warmupMs: 0, measureMs: 600_000, callsMax: 500 }
-    for (const { mcpUrl: target } of busy.nodes)
-      for (const tool of ['one__echo', 'two__echo']) await runLoad('load', { ...plan, target, tool }, () => undefined)
+    for (const node of busy.nodes)
+      for (const tool of ['one__echo', 'two__echo'])
+        await drive({ clients: await callers(node, { tool, sessions: 4 }, settings) }, 500)
     const working = residentMiB(busy)
     await sleep(idleMs)
     const rested = residentMiB(busy)

@@ -1,74 +1,65 @@
-/** Workflow steps, writes, calls and lists. Each warms up by count, because V8 optimizes by count. */
-import { request, type Dispatcher } from 'undici'
-import { forkScript, scriptCommand } from '../../lib/child-script.ts'
-import type { KvLoadMessage, KvLoadPlan } from '../lib/kv-load.ts'
-import type { LoadMessage, LoadPlan } from '../../lib/load.ts'
-import type { LocalCluster } from '../../lib/local-cluster.ts'
+/** Workflow steps, writes, calls and lists. */
+import type { Dispatcher } from 'undici'
+import { scriptCommand } from '../../lib/child-script.ts'
+import type { LocalCluster, LocalNode } from '../../lib/local-cluster.ts'
 import { callTool, createAgent, openSession, post, type RawSession } from '../../lib/raw-mcp.ts'
-import { counting, timed, times, WorkflowBed } from '../lib/workflow-bed.ts'
-import type { Benchmark, Figure, Sample, Settings } from './comparison.ts'
+import { encodeRequests, openConnection } from '../lib/kv-wire.ts'
+import { counting, times, WorkflowBed } from '../lib/workflow-bed.ts'
+import type { Benchmark, Figure, Settings } from './comparison.ts'
+import type { Client, Load } from './loads.ts'
 import { startCluster, startRawServer } from './systems.ts'
-import { cpuTimeOf } from './threads.ts'
 
-/** Runs that many operations, and calls `begin` just before the first. Returns the seconds that they took. */
-type Load = (count: number, begin: () => void) => Promise<number>
-
-const byCount = { warmupMs: 0, measureMs: 600_000 }
+const rounds = 15
 
 export const steps: Benchmark = {
   figures: [...rateFigures('steps', 'Workflow steps a second, 50 runs'), loneFigure('step')],
-  rounds: 5,
+  rounds,
   async prepare(cli, settings) {
     const bed = new WorkflowBed(await startCluster(cli, settings, { servers: { fx: scriptCommand('effects-server') } }))
     await bed.apply('ten', counting(10))
-    const runs =
-      (clients: number): Load =>
-      async (count, begin) => {
-        begin()
-        return (await timed(() => bed.load('ten', clients, { runs: count / 10 }))) / 1000
-      }
-    const run = meter(bed.cluster, settings)
-    await run('', runs(50), 12_000)
     // A lone run calls other nodes' replicas, which runs under load do not.
-    await run('', runs(1), 1200)
+    await bed.load('ten', 1, { runs: 60 * settings.scale })
+    let runs = 0
+    const run: Client = () => bed.run('ten', (runs += 1))
+    const clients = times(50, () => run)
     return {
-      sample: () => run('steps', runs(50), 3000),
-      lone: () => bed.load('ten', 1, { runs: 3 }).then(() => 30),
+      loads: { steps: { clients, pids: pidsOf(bed.cluster), warmUp: 1000, turn: 100, weight: 10 } },
+      lone: () => run().then(() => 10),
     }
   },
 }
 
 export const writes: Benchmark = {
   figures: [...rateFigures('writes', 'Synced writes a second, 64 clients'), loneFigure('write')],
-  rounds: 5,
+  rounds,
   async prepare(cli, settings) {
     const cluster = await startCluster(cli, settings)
-    const hosts = cluster.nodes.map(({ url }) => new URL(url).host)
-    const puts: Load = (callsMax, begin) => {
-      const plan = { protocol: 'http', operation: 'put', targets: hosts, clients: 64, keys: 1000, bytes: 256 } as const
-      return runLoad('bench/kv-load', { ...plan, ...byCount, callsMax }, begin)
-    }
-    const run = meter(cluster, settings)
-    await run('', puts, 40_000)
-    const agent = createAgent(1)
-    settings.defer(() => agent.destroy())
-    const body = JSON.stringify('x'.repeat(254))
-    let follower = ''
+    const leader = await cluster.leader()
+    const follower = cluster.node(leader === 'n1' ? 'n2' : 'n1')
+    const byNode = await Promise.all(cluster.nodes.map((node) => writers(node, node.id === leader ? 22 : 21, settings)))
+    const lone = byNode[cluster.nodes.indexOf(follower)]?.[0] as Client
     return {
-      async sample() {
-        const sample = await run('writes', puts, 10_000)
-        const leader = await cluster.leader()
-        follower = cluster.nodes.find(({ id }) => id !== leader)?.url ?? ''
-        return sample
-      },
-      async lone() {
-        const answer = await request(`${follower}/v1/kv/lone`, { method: 'PUT', body, dispatcher: agent })
-        const text = await answer.body.text()
-        if (answer.statusCode >= 300) throw new Error(`a write failed: ${text}`)
-        return 1
-      },
+      loads: { writes: { clients: byNode.flat(), pids: pidsOf(cluster), warmUp: 25_000, turn: 2000 } },
+      lone: () => lone().then(() => 1),
     }
   },
+}
+
+/** Clients that write 256 bytes to each of 1,000 keys in turn. */
+function writers(node: LocalNode, count: number, { defer }: Settings): Promise<Client[]> {
+  const { host, hostname, port } = new URL(node.url)
+  const requests = encodeRequests({ protocol: 'http', operation: 'put', authority: host, keys: 1000, bytes: 256 })
+  let sent = Number(port)
+  const open = async (): Promise<Client> => {
+    const connection = await openConnection('http', hostname, Number(port))
+    defer(() => connection.close())
+    return async () => {
+      const request = requests[(sent += 1) % requests.length] as Buffer
+      const failure = await new Promise<string | null>((resolve) => connection.send(request, resolve))
+      if (failure !== null) throw new Error(`a write failed: ${failure}`)
+    }
+  }
+  return Promise.all(times(count, open))
 }
 
 export const calls: Benchmark = {
@@ -77,35 +68,49 @@ export const calls: Benchmark = {
     ...rateFigures('forwarded', 'Forwarded calls a second, 64 clients'),
     loneFigure('call'),
   ],
-  rounds: 5,
+  rounds,
   async prepare(cli, settings) {
     const http = { url: await startRawServer(settings), placement: { where: { node: 'n1' } } }
     const cluster = await startCluster(cli, settings, { servers: { http } })
-    const through =
-      (node: string): Load =>
-      (callsMax, begin) => {
-        const plan = { target: cluster.node(node).mcpUrl, tool: 'http__echo', bytes: 100, sessions: 64 }
-        return runLoad('load', { ...plan, ...byCount, callsMax }, begin)
-      }
-    const run = meter(cluster, settings)
-    for (const node of ['n1', 'n3']) await run('', through(node), 20_000)
-    const agent = createAgent(1)
-    settings.defer(() => agent.destroy())
-    const session = await openSession(cluster.node('n1').mcpUrl, agent)
-    const input = { text: 'x'.repeat(100) }
-    let id = 0
-    return {
-      sample: async () => ({
-        ...(await run('local', through('n1'), 8000)),
-        ...(await run('forwarded', through('n3'), 8000)),
-      }),
-      async lone() {
-        const failure = await callTool(session, { id: (id += 1), name: 'http__echo', arguments: input })
-        if (failure !== null) throw new Error(`a call failed: ${failure}`)
-        return 1
-      },
-    }
+    const local = await callsThrough(cluster, 'n1', settings)
+    const lone = local.clients[0] as Client
+    return { loads: { local, forwarded: await callsThrough(cluster, 'n3', settings) }, lone: () => lone().then(() => 1) }
   },
+}
+
+export const audited: Benchmark = {
+  figures: rateFigures('audited', 'Calls a second with the audit log, one node'),
+  rounds,
+  async prepare(cli, settings) {
+    const servers = { http: { url: await startRawServer(settings) } }
+    const cluster = await startCluster(cli, settings, { nodes: 1, servers, config: { audit: { enabled: true } } })
+    return { loads: { audited: await callsThrough(cluster, 'n1', settings) } }
+  },
+}
+
+async function callsThrough(cluster: LocalCluster, node: string, settings: Settings): Promise<Load> {
+  const clients = await callers(cluster.node(node), { tool: 'http__echo', sessions: 64 }, settings)
+  return { clients, pids: pidsOf(cluster), warmUp: 15_000, turn: 1500 }
+}
+
+/** Clients that send 100 bytes to a tool, each in a session of its own. */
+export function callers(
+  { mcpUrl }: LocalNode,
+  { tool, sessions }: { readonly tool: string; readonly sessions: number },
+  { defer }: Settings,
+): Promise<Client[]> {
+  const agent = createAgent(sessions)
+  defer(() => agent.destroy())
+  const input = { text: 'x'.repeat(100) }
+  const open = async (): Promise<Client> => {
+    const session = await openSession(mcpUrl, agent)
+    let id = 0
+    return async () => {
+      const failure = await callTool(session, { id: (id += 1), name: tool, arguments: input })
+      if (failure !== null) throw new Error(`a call failed: ${failure}`)
+    }
+  }
+  return Promise.all(times(sessions, open))
 }
 
 /**
@@ -130,45 +135,21 @@ export const list: Benchmark = {
     const whole = await (await ask(0)).body.text()
     const listed = whole.match(/"name":"s\d__/g)?.length
     if (listed !== 5000) throw new Error(`the list has ${listed} tools: ${whole.slice(0, 300)}`)
-    const lists: Load = async (count, begin) => {
-      begin()
-      const startedAt = performance.now()
-      for (let at = 0; at < count; at += 1) {
-        let bytes = 0
-        for await (const chunk of (await ask(at)).body as AsyncIterable<Buffer>) bytes += chunk.length
-        if (bytes < whole.length * 0.99) throw new Error(`a list has only ${bytes} of ${whole.length} bytes`)
-      }
-      return (performance.now() - startedAt) / 1000
+    let asked = 0
+    const client: Client = async () => {
+      let bytes = 0
+      for await (const chunk of (await ask((asked += 1))).body as AsyncIterable<Buffer>) bytes += chunk.length
+      if (bytes < whole.length * 0.99) throw new Error(`a list has only ${bytes} of ${whole.length} bytes`)
     }
-    const run = meter(cluster, settings)
-    await run('', lists, 200)
-    return { sample: () => run('list', lists, 100) }
+    return { loads: { list: { clients: [client], pids: pidsOf(cluster), warmUp: 200, turn: 100 } } }
   },
-}
-
-/** Runs a load generator in a process of its own. */
-export function runLoad(
-  script: 'load' | 'bench/kv-load',
-  plan: LoadPlan | KvLoadPlan,
-  begin: () => void,
-): Promise<number> {
-  const child = forkScript(script)
-  child.send(plan)
-  return new Promise((resolve, reject) => {
-    child.once('close', () => reject(new Error(`${script} ended without a result`)))
-    child.on('message', (message: LoadMessage | KvLoadMessage) => {
-      if (message.kind === 'measuring') begin()
-      else if (message.kind === 'measured' && message.result.failed === 0) resolve(message.result.seconds)
-      else reject(new Error(`the load failed: ${JSON.stringify(message)}`))
-    })
-  })
 }
 
 function rateFigures(key: string, label: string): Figure[] {
   return [
     { key: `${key}.rate`, label },
-    { key: `${key}.ownUs`, label: '  CPU of all nodes for each, µs' },
-    { key: `${key}.v8Us`, label: "  and of V8's threads, µs" },
+    { key: `${key}.cpuUs`, label: `  CPU of all nodes for each (${key}), µs` },
+    { key: `${key}.ownUs`, label: "  without V8's threads, µs" },
   ]
 }
 
@@ -176,21 +157,6 @@ function loneFigure(operation: string): Figure {
   return { key: 'lone.us', label: `  A lone ${operation}, µs` }
 }
 
-function meter(
-  cluster: LocalCluster,
-  { scale }: Settings,
-): (key: string, load: Load, count: number) => Promise<Sample> {
-  const pids = cluster.nodes.map(({ pid }) => pid)
-  return async (key, load, unscaled) => {
-    const count = Math.ceil((unscaled * scale) / 10) * 10
-    let before = cpuTimeOf(pids)
-    const seconds = await load(count, () => (before = cpuTimeOf(pids)))
-    const after = cpuTimeOf(pids)
-    return {
-      [`${key}.rate`]: count / seconds,
-      [`${key}.cpuUs`]: (after.ownUs + after.v8Us - before.ownUs - before.v8Us) / count,
-      [`${key}.ownUs`]: (after.ownUs - before.ownUs) / count,
-      [`${key}.v8Us`]: (after.v8Us - before.v8Us) / count,
-    }
-  }
+function pidsOf({ nodes }: LocalCluster): number[] {
+  return nodes.map(({ pid }) => pid)
 }

@@ -12,8 +12,8 @@ import { waitFor } from '../../../test/wait.ts'
 import type { LocalNode } from '../../lib/local-cluster.ts'
 import { repositoryRoot } from '../../lib/node-process.ts'
 import type { Benchmark, Settings } from './comparison.ts'
+import { drive } from './loads.ts'
 import { bridgeCommand, mustCall, openBridge, startCluster } from './systems.ts'
-import { cpuUsOf } from './threads.ts'
 
 const server = {
   command: process.execPath,
@@ -26,10 +26,10 @@ const server = {
 export const team: Benchmark = {
   figures: [
     { key: 'lone.us', label: 'A call as a team makes it, µs' },
-    { key: 'nodesUs', label: '  CPU of all nodes, µs' },
-    { key: 'bridgeUs', label: '  CPU of the bridge, µs' },
+    { key: 'nodes.cpuUs', label: '  CPU of all nodes, µs' },
+    { key: 'bridge.cpuUs', label: '  CPU of the bridge, µs' },
   ],
-  rounds: 5,
+  rounds: 12,
   async prepare(cli, settings) {
     const { caFile, ...tls } = await writeCertificates(settings)
     const [key, userKey] = [randomUUID(), randomUUID()]
@@ -46,23 +46,14 @@ export const team: Benchmark = {
     const env = { QUORATE_API_KEY: userKey, QUORATE_CA_FILE: caFile }
     const client = await openBridge({ ...bridgeCommand(cli, settings, [entry]), env }, settings)
     const call = (): Promise<void> => mustCall(client, 'own__echo')
-    const repeat = async (count: number): Promise<void> => {
-      for (let at = 0; at < count; at += 1) await call()
-    }
     const shared = new Set(home.children().map(({ pid }) => pid))
     await call()
     if (home.children().every(({ pid }) => shared.has(pid))) throw new Error('the user got no process of their own')
     await waitFor('the call in the audit log', () => hasAudited(entry))
-    await Promise.all(Array.from({ length: 8 }, () => repeat(1000 * settings.scale)))
-    await repeat(1000 * settings.scale)
-    const pids = cluster.nodes.map(({ pid }) => pid)
+    await drive({ clients: Array.from({ length: 8 }, () => call) }, 8000 * settings.scale)
+    const load = { clients: [call], warmUp: 500, turn: 100 }
     return {
-      async sample() {
-        const count = Math.ceil(600 * settings.scale)
-        const [nodes, bridge] = [cpuUsOf(pids), cpuUsOf([client.pid])]
-        await repeat(count)
-        return { nodesUs: (cpuUsOf(pids) - nodes) / count, bridgeUs: (cpuUsOf([client.pid]) - bridge) / count }
-      },
+      loads: { nodes: { ...load, pids: cluster.nodes.map(({ pid }) => pid) }, bridge: { ...load, pids: [client.pid] } },
       lone: () => call().then(() => 1),
     }
   },
