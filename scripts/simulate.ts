@@ -8,6 +8,8 @@
  *   simulate --cluster ...           runs whole nodes with servers and users; --lines all prints every call
  *   simulate --cluster --with a,b    skips the seeds that lack one of these options or events
  *   simulate --cluster --calm        makes every seed quiet: one planned change or a pair, and no fault
+ *   simulate --cluster --minutes 25  plays seeds for that long, instead of a number of them
+ *     --safety-and-status            prints other kinds of failure too, but exits with 0 for them
  *   simulate --joins ...             uses plans in which nodes join and autopilot chooses the voters
  *   simulate --json                  ends with a line of JSON
  *   simulate --report                also reports the speed and statistics of the runs
@@ -37,6 +39,8 @@ const options = {
   'keep-going': { type: 'boolean', default: false },
   cluster: { type: 'boolean', default: false },
   with: { type: 'string' },
+  minutes: { type: 'string' },
+  'safety-and-status': { type: 'boolean' },
   calm: { type: 'boolean', default: false },
   joins: { type: 'boolean', default: false },
   json: { type: 'boolean', default: false },
@@ -48,6 +52,7 @@ function readOptions(): ReturnType<typeof parseArgs<{ options: typeof options }>
     const { values: given } = parseArgs({ options })
     for (const [name, min] of [
       ['seeds', 1],
+      ['minutes', 1],
       ['from', 0],
       ['seed', 0],
       ['shrink', 0],
@@ -56,7 +61,8 @@ function readOptions(): ReturnType<typeof parseArgs<{ options: typeof options }>
       if (text !== undefined && !(/^\d+$/.test(text) && Number(text) >= min))
         throw new Error(`--${name} takes a whole number from ${min}`)
     }
-    if (given.with !== undefined && !given.cluster) throw new Error('--with needs --cluster')
+    for (const name of ['with', 'minutes', 'safety-and-status'] as const)
+      if (given[name] !== undefined && !given.cluster) throw new Error(`--${name} needs --cluster`)
     if (given.plan !== undefined) checkPlan(given.plan)
     return given
   } catch (error) {

@@ -17,6 +17,9 @@ const inProcess = all.filter((file) => !isOnNodes(file))
 const playsShards = (file: string): boolean => /\bshard\(/.test(sourceOf(file))
 const isSeeds = (file: string): boolean => isAt(file, 'cluster-simulation/seeds')
 
+/** The files that test one feature with many seeds. */
+export const featureSeedFiles = inProcess.filter((file) => !isSeeds(file) && playsShards(file))
+
 const tests = (name: string, files: readonly string[]): SoakPart => ({ name, command: [...vitest, ...files], files })
 const suite = (name: Suite, command: readonly string[]): SoakPart => ({ name, command, files: filesOf([name], true) })
 const script = (name: string, ...args: string[]): SoakPart => ({
@@ -42,11 +45,7 @@ export const soakParts: readonly SoakPart[] = [
     'in-process',
     inProcess.filter((file) => !isSeeds(file) && !playsShards(file)),
   ),
-  ...shards(
-    'features',
-    4,
-    inProcess.filter((file) => !isSeeds(file) && playsShards(file)),
-  ),
+  ...shards('features', 4, featureSeedFiles),
   ...shards('seeds', 8, inProcess.filter(isSeeds)),
   ...[...new Set(onNodes.map(folderOf))].map((name) =>
     tests(

@@ -2,6 +2,7 @@ import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it, vi } from 'vitest'
 import { captures } from './markdown.ts'
+import { releaseParts } from './release-parts.ts'
 import { soakParts } from './soak-parts.ts'
 import { shard } from './suite.ts'
 import { ciSuites, filesOf, isAt, pathsOf, sourceOf, suiteOf, testFiles } from './tiers.ts'
@@ -33,6 +34,12 @@ describe('the tiers', () => {
   it('run every file in one part of the soak suite, or in all shards of one', () => {
     const parts = soakParts.filter(({ shard: which = '1/1' }) => which.startsWith('1/'))
     expect(parts.flatMap(({ files }) => files).sort()).toEqual(testFiles)
+  })
+
+  it('name only existing files in the release check, because Vitest ignores others', () => {
+    const named = releaseParts.flatMap(({ command }) => command.filter((word) => word.startsWith('test/')))
+    expect(named).not.toEqual([])
+    expect(named.filter((file) => !testFiles.includes(file))).toEqual([])
   })
 
   it('have a part of .ci/run, and a job of the workflow, for each suite', () => {

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 24]
+        node: [20, 24, 26]
         part: [quick, check, integration, e2e, browser, sandbox, deploy]
     steps:
       - uses: actions/checkout@v4

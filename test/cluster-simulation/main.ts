@@ -51,7 +51,10 @@ async function replay(plan: Plan, { lines, json }): Promise<boolean> {
 }
 
 async function playMany(options): Promise<boolean> {
-  const range = options.list ?? Array.from({ length: Number(options.seeds) }, (_, at) => Number(options.from) + at)
+  const secondsMax = Number(options.minutes ?? Infinity) * 60
+  // No machine plays four seeds a second.
+  const length = options.minutes === undefined ? Number(options.seeds) : secondsMax * 4
+  const range = options.list ?? Array.from({ length }, (_, at) => Number(options.from) + at)
   const seeds = range.filter((seed) => hasAll(planFor(seed, options), options.with?.split(',') ?? []))
   if (seeds.length === 0) {
     console.error(`error: none of these seeds has ${options.with}; --report lists the options and events`)
@@ -64,13 +67,14 @@ async function playMany(options): Promise<boolean> {
   const [failed, hashes] = [[], []]
   for (const seed of seeds) {
     if (failed.length > 0 && !options['keep-going']) break
+    if (performance.now() - startedAt > secondsMax * 1000) break
     const outcome = await play(planFor(seed, options))
     hashes.push(outcome.hash)
     for (const [name, value] of Object.entries(outcome.counts)) add(totals, name, value)
     for (const [name, count] of outcome.history.exemptionsUsed) add(exemptionsUsed, name, count)
     for (const pair of outcome.pairs) add(seedsByPair, pair, 1)
     for (const failure of failuresOf(seed, outcome)) console.log(describe((failed[failed.length] = failure)))
-    if (hashes.length % 25 === 0) console.error(`${hashes.length} of ${seeds.length} seeds played`)
+    if (hashes.length % 25 === 0) console.error(`${hashes.length} seeds played, from ${seeds[0]} to ${seed}`)
   }
   const played = hashes.length
   const seconds = (performance.now() - startedAt) / 1000
@@ -84,7 +88,7 @@ async function playMany(options): Promise<boolean> {
     console.log(`${coverageTable(seedsByPair)}\n${missing.length} pairs of an option and an event have not met`)
   }
   if (options.json) console.log(JSON.stringify({ played, failed, hashes, pairs: [...seedsByPair.keys()] }))
-  return failed.length === 0
+  return failed.every(({ claim }) => options['safety-and-status'] && !['safety', 'status'].includes(questionOf(claim)))
 }
 
 async function printShrunk(plan: Plan): Promise<boolean> {

@@ -168,7 +168,10 @@ async function startLevel7(node: LocalNode) {
   return async (at: LocalNode) => expect((await review(bodyAt(at), id, 'approve')).outputs).toEqual({ added: names })
 }
 
-describe.each(releases)('a cluster of $version', (release) => {
+/** `UPGRADE_FROM=0.1.0,0.7.0` selects releases. */
+const chosen = releases.filter(({ version }) => process.env['UPGRADE_FROM']?.split(',').includes(version) ?? true)
+
+describe.each(chosen)('a cluster of $version', (release) => {
   beforeAll(async () => {
     uploads = []
     releasedCli = (await releasedBuild(release)).cli
