@@ -40,10 +40,20 @@ const featureShards = 40
 
 export const releaseParts: readonly Part[] = [
   { name: 'ci', command: ['bash', '.ci/run'] },
-  ...['24', '26'].map((major) => ({ name: `node-${major}`, command: ['bash', 'scripts/with-node.sh', major, 'npm', 'test'] })),
+  ...['24', '26'].map((major) => ({
+    name: `node-${major}`,
+    command: ['bash', 'scripts/with-node.sh', major, 'npm', 'test'],
+  })),
   {
     name: 'seeds',
-    command: script('simulate', '--cluster', `--from=${freshSeed}`, '--minutes=25', '--keep-going', '--safety-and-status'),
+    command: script(
+      'simulate',
+      '--cluster',
+      `--from=${freshSeed}`,
+      '--minutes=25',
+      '--keep-going',
+      '--safety-and-status',
+    ),
   },
   {
     name: 'features',

@@ -14,7 +14,7 @@ const vitest = ['npx', 'vitest', 'run']
 const all = filesOf(['quick', 'integration', 'e2e'], true)
 const onNodes = all.filter(isOnNodes)
 const inProcess = all.filter((file) => !isOnNodes(file))
-const playsShards = (file: string): boolean => /\bshard\(/.test(sourceOf(file))
+const playsShards = (file: string): boolean => isAt(file, 'cluster-simulation') && /\bseedsOf\(/.test(sourceOf(file))
 const isSeeds = (file: string): boolean => isAt(file, 'cluster-simulation/seeds')
 
 /** The files that test one feature with many seeds. */

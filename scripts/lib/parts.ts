@@ -42,7 +42,11 @@ function isNamed(name: string, word: string): boolean {
 
 function passes({ name, command: [program = '', ...args], env }: Part): boolean {
   console.log(`Running ${name}`)
-  const { status, error } = spawnSync(program, args, { cwd: repositoryRoot, env: { ...process.env, ...env }, stdio: 'inherit' })
+  const { status, error } = spawnSync(program, args, {
+    cwd: repositoryRoot,
+    env: { ...process.env, ...env },
+    stdio: 'inherit',
+  })
   if (error !== undefined) console.error(error.message)
   return status === 0
 }

@@ -3,8 +3,8 @@ import { drawJoiningPlan } from './autopilot-plan.ts'
 import { simulate } from './simulation.ts'
 import type { Outcome } from './simulation.ts'
 
-// JOINING_SEEDS=2000 plays more. To look into one that failed: node --import tsx scripts/simulate.ts --joins --seed 17.
-const seeds = Number(process.env['JOINING_SEEDS'] ?? '120')
+// To look into a seed that failed: node --import tsx scripts/simulate.ts --joins --seed 17.
+const seeds = 120
 
 describe('simulated clusters with joining nodes and autopilot', () => {
   it(

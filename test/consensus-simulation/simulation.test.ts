@@ -7,12 +7,11 @@ import { simulate } from './simulation.ts'
 import type { Outcome } from './simulation.ts'
 import { bySuite } from '../suite.ts'
 
-// SIMULATION_SEEDS=2000 plays more fixed seeds, SIMULATION_FRESH_MS=600000 fresh ones for longer. To look into one that
-// failed: node --import tsx scripts/simulate.ts --seed 17, then --shrink 17.
-const fixedSeeds = Number(process.env['SIMULATION_SEEDS'] ?? bySuite(30, 200))
+// `npm run simulate` plays more seeds. To look into one that failed, pass it --seed 17, and then --shrink 17.
+const fixedSeeds = bySuite(30, 200)
 /** The plans of the first fifty seeds happen to have few disk faults. */
 const firstSeed = 51
-const freshMs = Number(process.env['SIMULATION_FRESH_MS'] ?? '20000')
+const freshMs = 20_000
 
 async function play(seed: number): Promise<Outcome> {
   const outcome = await simulate(drawPlan(seed))

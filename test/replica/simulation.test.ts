@@ -8,9 +8,9 @@ import { acceptsCalls } from '../../src/model/replica.ts'
 import { bySuite } from '../suite.ts'
 import { simulatedCall } from './simulated-processes.ts'
 import { simulatedReplica } from './simulated-replica.ts'
+import { seedsOf } from '../seeds.ts'
 
-const only = process.env['REPLICA_SEED']
-const seeds = only === undefined ? Array.from({ length: bySuite(30, 2000) }, (_, seed) => seed) : [Number(only)]
+const seeds = seedsOf(bySuite(30, 2000), 0)
 
 it.each(seeds)('does what it publishes (seed %i)', async (seed) => {
   const t = simulatedReplica(seed)

@@ -10,10 +10,11 @@ import { Random } from '../../src/std/random.ts'
 import { mutate } from '../net/wire/mutate.ts'
 import { anyEnvelope, anyLog, sessionIdOf } from './arbitrary.ts'
 import { bySuite } from '../suite.ts'
+import { seedOr } from '../seeds.ts'
 
-// Any log entry or snapshot is either decoded or reported as malformed, identically on every node. Set `FUZZ_SEED` and
+// Any log entry or snapshot is either decoded or reported as malformed, identically on every node. Set `TEST_SEED` and
 // `FUZZ_ROUNDS` to search further.
-const seed = Number(process.env['FUZZ_SEED'] ?? 1)
+const seed = seedOr(1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? 20_000)
 
 const packr = new Packr({ useRecords: false, moreTypes: false })

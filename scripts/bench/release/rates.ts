@@ -74,7 +74,10 @@ export const calls: Benchmark = {
     const cluster = await startCluster(cli, settings, { servers: { http } })
     const local = await callsThrough(cluster, 'n1', settings)
     const lone = local.clients[0] as Client
-    return { loads: { local, forwarded: await callsThrough(cluster, 'n3', settings) }, lone: () => lone().then(() => 1) }
+    return {
+      loads: { local, forwarded: await callsThrough(cluster, 'n3', settings) },
+      lone: () => lone().then(() => 1),
+    }
   },
 }
 

@@ -1,11 +1,11 @@
 /**
  * Held calls while nodes crash and are cut off, and proposals are lost or late. Clients cancel, time out and
- * disconnect, keys are replaced, policies change and the feature level rises. `APPROVAL_SEED=N` replays a seed.
+ * disconnect, keys are replaced, policies change and the feature level rises. `TEST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
 import { unmetRequirements } from '../../../src/features/security/approvals/core/approval.ts'
 import { sha256Hex } from '../../../src/std/hash.ts'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import {
   adminKey,
   approvalsState,
@@ -17,11 +17,11 @@ import {
   runningMachines,
   simulate,
 } from '../world/cluster.ts'
+import { replayedSeeds, seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const replayed = process.env['APPROVAL_SEED']
-const seeds = replayed ? [Number(replayed)] : shard(Array.from({ length: bySuite(3, 500) }, (_, at) => at + 1))
+const seeds = seedsOf(bySuite(3, 500))
 
 const policyOf = (name, action) => ({ name, tools: ['pay__*'], ...action })
 const approval = { timeoutMs: 30_000 }
@@ -304,7 +304,7 @@ it.each(seeds)(
     }),
 )
 
-it.skipIf(replayed)('has reached the cases that matter with those seeds', () => {
+it.skipIf(replayedSeeds)('has reached the cases that matter with those seeds', () => {
   const statuses = ['executed', 'expired', 'refused', 'rejected', 'unknown']
   const withdrawals = ['the client cancelled the call', "its caller's key or grant is no longer valid"]
   const others = ['ran under arguments', 'ran under result', 'a binding cancellation', 'an answer']

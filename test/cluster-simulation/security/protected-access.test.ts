@@ -1,13 +1,13 @@
 /**
  * An operator may tune a protected server and narrow access to it. No series of their changes lets anyone call it, or
- * see a user's state, who could not before, and none leads its callers to other code. `ACCESS_SEED=N` replays a seed.
+ * see a user's state, who could not before, and none leads its callers to other code. `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
+import { seedsOf } from '../../seeds.ts'
 
-const replayed = process.env['ACCESS_SEED']
-const seeds = replayed ? [Number(replayed)] : Array.from({ length: byTier(1, 2, 200) }, (_, at) => at + 1)
+const seeds = seedsOf(byTier(1, 2, 200))
 
 const keyOf = (name) => (name === 'admin' ? adminKey : `the-key-of-${name}-0123456789`)
 const rolesOf = { admin: 'admin', ops: 'operator', ada: 'client', guest: 'guest' }

@@ -1,14 +1,14 @@
 /**
  * While people are removed, readmitted and given other roles, and nodes die or are cut off: once a node knows of a
- * removal, nothing there uses the person's rights or accounts. `REMOVAL_SEED=N` replays a seed.
+ * removal, nothing there uses the person's rights or accounts. `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'
 import { adminKey, changeLeader, injectLosses, isolate, onEveryRun } from '../world/cluster.ts'
 import { note, play, tokenFor } from './company.ts'
+import { seedsOf } from '../../seeds.ts'
 
-const replayed = process.env['REMOVAL_SEED']
-const seeds = replayed ? [Number(replayed)] : Array.from({ length: byTier(1, 2, 100) }, (_, at) => at + 1)
+const seeds = seedsOf(byTier(1, 2, 100))
 /** A request that a node has already written still has to reach the server. */
 const transitMs = 20
 

@@ -1,15 +1,15 @@
 /**
  * After any series of operations by an operator, no code that they chose sees another's secret, files or calls, and the
- * users of a server with secrets keep their own homes. `TRUST_SEED=N` replays a seed.
+ * users of a server with secrets keep their own homes. `TEST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import { adminKey, archiveOf, simulate } from '../world/cluster.ts'
+import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const replayed = process.env['TRUST_SEED']
-const seeds = replayed ? [Number(replayed)] : shard(Array.from({ length: bySuite(1, 200) }, (_, at) => at + 1))
+const seeds = seedsOf(bySuite(1, 200))
 
 const keyOf = (name) => (name === 'admin' ? adminKey : `the-key-of-${name}-0123456789`)
 const apiKeys = Object.entries({ admin: 'admin', ops: 'operator', ada: 'client', bob: 'client' }).map(

@@ -1,13 +1,13 @@
-/** One packaged server on four nodes, of which the last needs a build of its own. `PACKAGE_SEED=N` replays a seed. */
+/** One packaged server on four nodes, of which the last needs a build of its own. `TEST_SEED=N` replays a seed. */
 import { expect, it, vi } from 'vitest'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import { changeLeader, injectLosses, suspend } from '../world/cluster.ts'
 import { onFourNodes } from './four-nodes.ts'
+import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const only = process.env['PACKAGE_SEED']
-const seeds = only === undefined ? shard(Array.from({ length: bySuite(1, 150) }, (_, at) => 2 + at)) : [Number(only)]
+const seeds = seedsOf(bySuite(1, 150), 2)
 
 const withPackage = (seed: number, entry: object, scenario) =>
   onFourNodes(seed, async (world) => {

@@ -1,15 +1,14 @@
-/** Updates, drains and crashes of one server on four nodes. `ROLLOUT_SEED=N` replays a seed. */
+/** Updates, drains and crashes of one server on four nodes. `TEST_SEED=N` replays a seed. */
 import { expect, it, vi } from 'vitest'
 import { acceptsCalls, isSleeping } from '../../../src/model/replica.ts'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import { changeLeader, injectLosses, runningMachines, simulate } from '../world/cluster.ts'
 import { onFourNodes, replicaOn, slowStartMs, zoneOf } from './four-nodes.ts'
+import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const only = process.env['ROLLOUT_SEED']
-const seeds = (from: number) =>
-  only === undefined ? shard(Array.from({ length: bySuite(1, 150) }, (_, at) => from + at)) : [Number(only)]
+const seeds = (from: number) => seedsOf(bySuite(1, 150), from)
 
 const recordOn = (machine) => replicaOn(machine)?.published ?? undefined
 const saysItAccepts = (machine) => recordOn(machine) !== undefined && acceptsCalls(recordOn(machine), 'serving')

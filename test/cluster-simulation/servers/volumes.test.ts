@@ -1,9 +1,9 @@
 /**
  * One server with a volume, under every fault that concerns it. Its tool appends a number to a list, and tears the file
- * meanwhile. `VOLUME_SEED=N` replays a seed.
+ * meanwhile. `TEST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import {
   adminKey,
   blobsOn,
@@ -16,11 +16,11 @@ import {
   suspend,
   volumesState,
 } from '../world/cluster.ts'
+import { replayedSeeds, seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const replayed = process.env['VOLUME_SEED']
-const seeds = replayed ? [Number(replayed)] : shard(Array.from({ length: bySuite(2, 1000) }, (_, at) => at + 1))
+const seeds = seedsOf(bySuite(2, 1000))
 
 async function withVolume(cluster, limits) {
   const { random } = cluster
@@ -234,7 +234,7 @@ it.each(seeds)('loses no acknowledged write and nothing saved at exit, and has o
   for (const [name, count] of Object.entries({ ...counts, acknowledged: acknowledged.length })) totals[name] += count
 })
 
-it.skipIf(replayed)('has reached the cases that matter with those seeds', () => {
+it.skipIf(replayedSeeds)('has reached the cases that matter with those seeds', () => {
   expect(Object.entries(totals).filter(([, count]) => count < seeds.length / 4)).toEqual([])
 })
 

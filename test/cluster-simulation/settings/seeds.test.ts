@@ -1,14 +1,14 @@
 /**
  * While admins change settings, and nodes die, lose their disks and are restored: no acknowledged setting is lost, and
- * nobody gets in whom every version of the settings refuses. `SETTINGS_SEED=N` replays a seed.
+ * nobody gets in whom every version of the settings refuses. `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'
 import { adminKey, changeLeader, injectLosses, isolate, restoreBackup } from '../world/cluster.ts'
 import { analyst, apiKeys, noDrop, play } from './team.ts'
+import { seedsOf } from '../../seeds.ts'
 
-const replayed = process.env['SETTINGS_SEED']
-const seeds = replayed ? [Number(replayed)] : Array.from({ length: byTier(1, 2, 200) }, (_, at) => at + 1)
+const seeds = seedsOf(byTier(1, 2, 200))
 
 /** Both refuse ada's `drop`, but the roles of one with the policies of the other would allow it. */
 const versions = [

@@ -1,7 +1,7 @@
 /**
  * Plays applies, prunes, renames, expiries and changes of the issuer. After each, a user's files are either still
  * reachable, or the plan has named that user, and nobody reads another's. Days later, an admin brings all of them back.
- * `FILES_SEED=N` replays a seed.
+ * `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { byTier } from '../../suite.ts'
@@ -9,9 +9,9 @@ import { apply } from '../apply/applying.ts'
 import { jwt, tokenFor } from '../security/company.ts'
 import { changeLeader } from '../world/cluster.ts'
 import { dayMs, entries, inOffice, places } from './office.ts'
+import { seedsOf } from '../../seeds.ts'
 
-const replayed = process.env['FILES_SEED']
-const seeds = replayed ? [Number(replayed)] : Array.from({ length: byTier(1, 2, 40) }, (_, at) => at + 1)
+const seeds = seedsOf(byTier(1, 2, 40))
 const rounds = 3
 
 it.for(seeds)('loses no file, with seed %i', { timeout: 300_000 }, (seed) =>

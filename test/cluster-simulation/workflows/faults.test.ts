@@ -1,17 +1,16 @@
 import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { parseTaskKey } from '../../../src/features/workflows/state/task-key.ts'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { injectLosses, runningMachines } from '../world/cluster.ts'
+import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
 // Random workflows under kills, freezes, partitions, message loss and operator actions, judged by what the servers saw.
-// WORKFLOW_SEED=N replays one seed.
-const seeds = process.env.WORKFLOW_SEED
-  ? [Number(process.env.WORKFLOW_SEED)]
-  : shard(Array.from({ length: bySuite(1, 1000) }, (_, seed) => seed))
+// TEST_SEED=N replays one seed.
+const seeds = seedsOf(bySuite(1, 1000), 0)
 
 function randomWorkflow(random, name, child) {
   const chance = (percent) => random.below(100) < percent

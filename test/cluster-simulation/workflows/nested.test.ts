@@ -1,9 +1,10 @@
 import { expect, it } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
-import { bySuite, shard } from '../../suite.ts'
+import { bySuite } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
+import { seedsOf } from '../../seeds.ts'
 
-const seeds = shard(Array.from({ length: bySuite(2, 200) }, (_, seed) => seed))
+const seeds = seedsOf(bySuite(2, 200), 0)
 const rows = Array.from({ length: 12 }, (_, row) => row)
 const definition = {
   steps: {

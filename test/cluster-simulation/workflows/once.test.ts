@@ -1,12 +1,11 @@
 import { expect, it } from 'vitest'
-import { byTier, shard } from '../../suite.ts'
+import { byTier } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
+import { seedsOf } from '../../seeds.ts'
 
 // Overlapping polls of a growing list, while calls fail, runs are stopped, and nodes die, freeze or are cut off.
-// WORKFLOW_SEED=N replays one seed.
-const seeds = process.env.WORKFLOW_SEED
-  ? [Number(process.env.WORKFLOW_SEED)]
-  : shard(Array.from({ length: byTier(1, 3, 60) }, (_, seed) => seed))
+// TEST_SEED=N replays one seed.
+const seeds = seedsOf(byTier(1, 3, 60), 0)
 
 it.each(seeds)('once handles no key twice, and drops none unseen (seed %i)', async (seed) => {
   const server = { loadBalancing: { strategy: 'round_robin' }, affinity: 'none' }

@@ -2,10 +2,9 @@ import { describe, expect, it } from 'vitest'
 import { runChaos } from './chaos.ts'
 import type { ChaosOutcome } from './chaos.ts'
 import { bySuite } from '../../suite.ts'
+import { replayedSeeds, seedsOf } from '../../seeds.ts'
 
-// `RAFT_SEED=17 npx vitest run test/cluster/raft/random` replays one seed. `RAFT_SEEDS=5000` runs more of them.
-const seedCount = Number(process.env['RAFT_SEEDS'] ?? bySuite(200, 1000))
-const only = process.env['RAFT_SEED']
+const seeds = seedsOf(bySuite(200, 1000))
 const actions = 2_000
 
 describe('random cluster runs', () => {
@@ -24,13 +23,12 @@ describe('random cluster runs', () => {
         reads: 0,
         recovered: 0,
       }
-      const seeds = only === undefined ? Array.from({ length: seedCount }, (_, at) => at + 1) : [Number(only)]
       for (const seed of seeds) {
         let outcome: ChaosOutcome
         try {
           outcome = runChaos(seed, actions)
         } catch (cause) {
-          throw new Error(`seed ${seed}: replay with RAFT_SEED=${seed}`, { cause })
+          throw new Error(`seed ${seed}: replay with TEST_SEED=${seed}`, { cause })
         }
         for (const key of Object.keys(total) as (keyof ChaosOutcome)[]) total[key] += outcome[key]
       }
@@ -38,10 +36,10 @@ describe('random cluster runs', () => {
       expect(total.committed / seeds.length).toBeGreaterThan(5)
       expect(total.terms / seeds.length).toBeGreaterThan(2)
       const rare = Object.entries(total).filter(([, times]) => times < seeds.length / 10)
-      expect(only === undefined ? rare : []).toEqual([])
-      if (process.env['RAFT_SEEDS'] !== undefined) console.log(total)
+      expect(replayedSeeds === undefined ? rare : []).toEqual([])
+      if (replayedSeeds !== undefined) console.log(total)
     },
-    300_000 + 50 * seedCount,
+    300_000 + 50 * seeds.length,
   )
 
   it('are identical when replayed', () => {

@@ -29,10 +29,11 @@ import {
 import { decodeSlots, encodeSlot, slotBytes } from '../../../src/cluster/storage/vote-record.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { mutate } from '../../net/wire/mutate.ts'
+import { seedOr } from '../../seeds.ts'
 
 // Any bytes on disk are either decoded or reported as corrupt. Inputs with recomputed checksums exercise the checks
-// behind them. Set `FUZZ_SEED` and `FUZZ_ROUNDS` to search further.
-const seed = Number(process.env['FUZZ_SEED'] ?? 1)
+// behind them. Set `TEST_SEED` and `FUZZ_ROUNDS` to search further.
+const seed = seedOr(1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? 10_000)
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as NodeId[] as [NodeId, NodeId, NodeId]

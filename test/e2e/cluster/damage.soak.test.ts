@@ -8,9 +8,10 @@ import type { FileKind } from '../../fixtures/damaged-files.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, putUntilDone } from '../http-json.ts'
 import { bySuite } from '../../suite.ts'
+import { seedOr } from '../../seeds.ts'
 
 // Three real processes on a real disk. The seed draws which node, which file and which byte.
-const seed = Number(process.env['DAMAGE_SEED'] ?? 4)
+const seed = seedOr(4)
 const random = new Random(seed)
 let cluster: LocalCluster
 /** Key and value of every write that was acknowledged. */

@@ -16,10 +16,11 @@ import { mutate } from '../../net/wire/mutate.ts'
 import { putUntilDone, request } from '../http-json.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
+import { seedOr } from '../../seeds.ts'
 
 // Non-members connect to a real node's Raft and peer listeners. Whatever they send, every connection is closed, the
 // node keeps serving with bounded memory, and invalid frames are counted.
-const random = new Random(Number(process.env['FUZZ_SEED'] ?? 1))
+const random = new Random(seedOr(1))
 let dir: string
 let node: OneProcess
 const ports = { raft: 0, peer: 0 }

@@ -7,7 +7,7 @@
  * - a client reads its own writes, or is told that they are gone;
  * - nothing that is marked with one user's name reaches the other.
  *
- * `COMBINATION_SEEDS=7` or `=1-50` chooses the seeds, `COMBINATION_RELEASE=COMMIT` tests a release instead of this
+ * `TEST_SEED=7` or `=1-50` chooses the seeds, `COMBINATION_RELEASE=COMMIT` tests a release instead of this
  * build, and `COMBINATION_PARALLEL` the number of clusters at a time. `COMBINATION_SHRINK=0` reports a failure without
  * searching for its shortest series of events.
  */
@@ -18,13 +18,11 @@ import { releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { bySuite } from '../../suite.ts'
 import { play } from './run.ts'
 import { releasedOptions, scenarioOf } from './scenario.ts'
+import { parseSeeds, replayedSeeds } from '../../seeds.ts'
 
 // Seeds 28 and 72 have a kill and a sandbox, which the cluster simulator can only imitate.
-const { COMBINATION_SEEDS = bySuite('28', '1-50,72'), COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
-const seeds = COMBINATION_SEEDS.split(',').flatMap((range) => {
-  const [first, last = first] = range.split('-').map(Number)
-  return Array.from({ length: last - first + 1 }, (_, offset) => first + offset)
-})
+const { COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
+const seeds = replayedSeeds ?? parseSeeds(bySuite('28', '1-50,72'))
 const cli = COMBINATION_RELEASE ? (await releasedBuild({ commit: COMBINATION_RELEASE })).cli : builtCli
 const canSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
 
@@ -46,9 +44,7 @@ it.concurrent.each(seeds)('keeps the four promises with seed %i', async (seed) =
   if (COMBINATION_RELEASE) scenario.options = releasedOptions(scenario.options)
   const { broken, calls } = await play(scenario, cli)
   const events = broken.length > 0 && COMBINATION_SHRINK !== '0' ? await shortest(scenario) : scenario.events
-  expect(broken, `COMBINATION_SEEDS=${seed}: ${JSON.stringify({ ...scenario, events })}\n${broken.join('\n')}`).toEqual(
-    [],
-  )
+  expect(broken, `TEST_SEED=${seed}: ${JSON.stringify({ ...scenario, events })}\n${broken.join('\n')}`).toEqual([])
   // A scenario in which every call fails keeps the promises trivially.
   expect(calls.filter(({ tool, error }) => tool === 'put' && !error)).not.toEqual([])
 })

@@ -43,10 +43,11 @@ import {
 } from './arbitraries.ts'
 import { mutate } from './mutate.ts'
 import { bySuite } from '../../suite.ts'
+import { seedOr } from '../../seeds.ts'
 
-// Any input is either decoded or reported as malformed, in time and memory proportional to its size. Set `FUZZ_SEED`
+// Any input is either decoded or reported as malformed, in time and memory proportional to its size. Set `TEST_SEED`
 // and `FUZZ_ROUNDS` to search further.
-const seed = Number(process.env['FUZZ_SEED'] ?? 1)
+const seed = seedOr(1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(500, 20_000))
 
 /** Tolerance for garbage collection and machine load. Quadratic time would be 16 times worse. */

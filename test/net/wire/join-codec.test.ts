@@ -15,6 +15,7 @@ import {
   encodeJoinRequest,
 } from '../../../src/net/wire/join-codec.ts'
 import { mutate } from './mutate.ts'
+import { seedOr } from '../../seeds.ts'
 
 // Any body of a join request is either decoded, or reported as malformed without revealing its values.
 const bytes = (length: number, fill = 7): Uint8Array => new Uint8Array(length).fill(fill)
@@ -114,7 +115,7 @@ describe('the join codec', () => {
   })
 
   it('decodes or rejects arbitrary, truncated and mutated bytes', () => {
-    const random = new Random(Number(process.env['FUZZ_SEED'] ?? 1))
+    const random = new Random(seedOr(1))
     const samples = [body(plain(request)), Buffer.from(encodeJoinAnswer(welcome)), encodeJoinGrant(grant)]
     const decoders = [decodeJoinBody, decodeJoinAnswer, decodeJoinGrant]
     const read = (given: Uint8Array): void => {
