@@ -18,7 +18,7 @@ export function freezeJson(value: unknown, depth = 0): unknown {
   }
   assert(Object.getPrototypeOf(value) === Object.prototype, 'a replicated object is a plain object')
   const object = value as Record<string, unknown>
-  for (const key of Object.keys(object)) {
+  for (const key in object) {
     const part = object[key]
     const frozen = freezeJson(part, depth + 1)
     if (part === undefined) Reflect.deleteProperty(object, key)

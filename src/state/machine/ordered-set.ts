@@ -10,7 +10,7 @@ export class OrderedSet {
   }
 
   add(key: string): void {
-    const [at, offset] = this.#seek((other) => other < key)
+    const { at, offset } = this.#seek((other) => other < key)
     const chunk = this.#chunks[at]
     if (chunk === undefined) return void this.#chunks.push([key])
     if (chunk[offset] === key) return
@@ -19,7 +19,7 @@ export class OrderedSet {
   }
 
   delete(key: string): void {
-    const [at, offset] = this.#seek((other) => other < key)
+    const { at, offset } = this.#seek((other) => other < key)
     const chunk = this.#chunks[at]
     if (chunk?.[offset] !== key) return
     chunk.splice(offset, 1)
@@ -27,7 +27,7 @@ export class OrderedSet {
   }
 
   scan({ prefix = '', after, limit = Infinity, reverse = false }: KeyRange = {}): string[] {
-    let [at, offset] = this.#seek(
+    let { at, offset } = this.#seek(
       reverse
         ? (key) => (key < prefix || key.startsWith(prefix)) && (after === undefined || key < after)
         : (key) => key < prefix || (after !== undefined && key <= after),
@@ -47,17 +47,18 @@ export class OrderedSet {
   }
 
   /** The position of the first key that is not before the target, or the end of the last chunk. */
-  #seek(isBefore: (key: string) => boolean): [chunk: number, offset: number] {
-    const found = partitionPoint(this.#chunks, (chunk) => isBefore(chunk.at(-1) as string))
+  #seek(isBefore: (key: string) => boolean): { at: number; offset: number } {
+    const found = partitionPoint(this.#chunks, (chunk) => isBefore(chunk[chunk.length - 1] as string))
     const at = Math.min(found, this.#chunks.length - 1)
-    return [at, partitionPoint(this.#chunks[at] ?? [], isBefore)]
+    return { at, offset: partitionPoint(this.#chunks[at] ?? [], isBefore) }
   }
 }
 
 const chunkLengthMax = 256
 
 function partitionPoint<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
-  let [low, high] = [0, items.length]
+  let low = 0
+  let high = items.length
   while (low < high) {
     const middle = (low + high) >>> 1
     if (isBefore(items[middle] as Item)) low = middle + 1

@@ -34,10 +34,8 @@ export class ValueReader {
       if (this.work > this.#workMax)
         throw new ValueError(`the values that are read together exceed the limit of ${this.#workMax} values`)
       this.work += text.length / 64
-      const values = measureJson(text, {
-        ...storedBudget,
-        values: Math.max(0, Math.min(storedBudget.values, this.#valuesLeft)),
-      })
+      const isAmple = this.#valuesLeft >= storedBudget.values
+      const values = measureJson(text, isAmple ? storedBudget : { ...storedBudget, values: Math.max(0, this.#valuesLeft) })
       this.work += values
       this.#valuesLeft -= values
       const countExact = exactNumberLimit()

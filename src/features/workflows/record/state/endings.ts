@@ -33,7 +33,8 @@ export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run 
     record = withUndone(record, kind, { count: 1, firstAt: at, lastAt: at, run: spec.id, step, code })
   if (!isUndone && run.undoneAt !== undefined) record = withSettled(record, kind, run.undoneAt)
   tables.records.set(spec.workflow, record)
-  return { ...run, undoneAt: isUndone ? (run.undoneAt ?? at) : undefined }
+  const undoneAt = isUndone ? (run.undoneAt ?? at) : undefined
+  return undoneAt === run.undoneAt ? run : { ...run, undoneAt }
 }
 
 /** Gives a record to each workflow that has none. */
