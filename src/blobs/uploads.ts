@@ -51,7 +51,8 @@ export class Uploads {
 
   /** A copy that a broken link interrupts is asked for again, and the peer then continues it. */
   async copy(peer: NodeId, blob: StoredBlob, idleMs: number): Promise<void> {
-    const [clock, { signal }] = [this.#clock, this.#stopped]
+    const clock = this.#clock
+    const { signal } = this.#stopped
     const copy: Copy = { peer, key: blob.key, offset: -1, readAt: -Infinity }
     if (blob.bytes > partBytes) this.#largeCopies.add(copy)
     try {

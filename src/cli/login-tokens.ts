@@ -84,7 +84,8 @@ class LoginTokens implements TokenSource {
   }
 
   #load(): Login | undefined {
-    const [saved, secrets] = [this.#store.find(this.#url), this.#store.secretsFor(this.#to)]
+    const saved = this.#store.find(this.#url)
+    const secrets = this.#store.secretsFor(this.#to)
     this.#login = saved && secrets && { ...saved, ...secrets }
     this.#loadedAt = Date.now()
     return this.#login

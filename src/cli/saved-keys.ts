@@ -63,7 +63,8 @@ export async function exchange<Value>(
   attempt: (urls: readonly string[], isRepeat: boolean) => Promise<Value>,
 ): Promise<Value> {
   for (let count = 0; ; count += 1) {
-    const [first, isRepeat] = [count % urls.length, pending.isRepeat || count > 0]
+    const first = count % urls.length
+    const isRepeat = pending.isRepeat || count > 0
     try {
       return await attempt([...urls.slice(first), ...urls.slice(0, first)], isRepeat)
     } catch (error) {

@@ -51,7 +51,8 @@ export async function* counted(
   parts: AsyncIterable<Uint8Array>,
   show: (text: string) => void,
 ): AsyncGenerator<Uint8Array> {
-  let [bytes, shown] = [0, 0]
+  let bytes = 0
+  let shown = 0
   for await (const part of parts) {
     bytes += part.length
     if (bytes - shown >= 2 ** 20) show(sizeText((shown = bytes)))

@@ -37,7 +37,8 @@ export function* matchesIn(text: string, pattern: string, budget: CostBudget): G
   const matcher = program.matcher(counted as unknown as string)
   let paidReads = readsPerCharacter * text.length
   for (let previousEnd = -1; matcher.find(); previousEnd = matcher.end()) {
-    const [start, end] = [matcher.start(), matcher.end()]
+    const start = matcher.start()
+    const end = matcher.end()
     const captured = Array.from({ length }, (_, index) => matcher.group(firstGroup + index) ?? '')
     budget.charge(10 + length + (costPerRead * Math.max(0, counted.reads - paidReads)) / readsPerCharacter)
     paidReads = Math.max(paidReads, counted.reads)

@@ -124,7 +124,8 @@ export function equals(left: unknown, right: unknown, budget: CostBudget, depth 
   }
   if (left instanceof Date) return right instanceof Date && left.getTime() === right.getTime()
   if (left instanceof Duration) return right instanceof Duration && nanosOf(left) === nanosOf(right)
-  const [a, b] = [numberOf(left), numberOf(right)]
+  const a = numberOf(left)
+  const b = numberOf(right)
   return a !== null && b !== null && a <= b && a >= b
 }
 

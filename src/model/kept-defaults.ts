@@ -30,7 +30,8 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
   const isolated = { ...isolationOf({ entry, stored, state }, offered), ...entry }
   const { package: packaged, placement } = offered({ isolation: null, ...isolated })
   const { users, replicas, ...others } = isObject(placement) ? placement : {}
-  const [given, lacking] = [mapAt(entry, 'placement'), mapAt(declined, 'placement')]
+  const given = mapAt(entry, 'placement')
+  const lacking = mapAt(declined, 'placement')
   const isKept = (key: string): boolean => key in given || key in mapAt(stored, 'placement') || !(key in lacking)
   const completed = {
     ...others,
@@ -69,7 +70,8 @@ function sandboxOf(entry: Entry, stored: Entry, { guards }: ClusterFacts): Entry
   const hostsOf = ({ sandbox }: Entry): unknown[] => [isObject(sandbox) ? (sandbox['allowHosts'] ?? []) : []].flat()
   const wanted = withNamedHosts(entry, guards)
   const declined = stored['sandbox'] ? hostsOf(withNamedHosts(stored, guards)) : []
-  const [given, allowed] = [hostsOf(entry), hostsOf(stored)]
+  const given = hostsOf(entry)
+  const allowed = hostsOf(stored)
   const allowHosts = hostsOf(wanted).filter(
     (host) => [given, allowed].some((list) => list.includes(host)) || !declined.includes(host),
   )

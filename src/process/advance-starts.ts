@@ -57,7 +57,8 @@ export class AdvanceStarts {
   }
 
   #watch(): void {
-    const [beganAt, waitedMs] = [this.#clock.monotonic(), this.#cpuWaitMs()]
+    const beganAt = this.#clock.monotonic()
+    const waitedMs = this.#cpuWaitMs()
     this.#timer = this.#clock.after(intervalMs, () => {
       const nowMs = this.#clock.monotonic()
       const isStarved = this.#cpuWaitMs() - waitedMs > (nowMs - beganAt) * waitShareMax

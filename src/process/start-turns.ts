@@ -158,7 +158,8 @@ export class StartTurns {
 
   /** Returns the CPU time that the start has used since the last tick. */
   #observe(start: Start, turn: Turn, now: number): number {
-    const [pid, earlier] = [start.pid(), turn.reading]
+    const pid = start.pid()
+    const earlier = turn.reading
     turn.hadCompany ||= this.#running.size > 1
     // The watch's own samples will do, unless another start waits for this slot.
     const isInTheWay = turn.isComputing && this.#waiting.size > 0 && now - turn.beganAt < slotMsMax

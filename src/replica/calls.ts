@@ -64,7 +64,8 @@ export class ReplicaCalls {
   }
 
   async #queue(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const [replica, clock] = [this.#replica, this.#clock]
+    const replica = this.#replica
+    const clock = this.#clock
     const { name, state } = replica
     const timeoutMs = state.current === null ? 0 : timeOf(call, state.current.spec.server)
     const endsAt = clock.monotonic() + timeoutMs

@@ -166,7 +166,10 @@ export class Instance {
   /** Gives the calls in flight `graceMs` to finish. A second stop can only shorten that time. */
   stop(graceMs = this.spec.server.timeoutMaxMs): void {
     const dueAt = this.#agenda.now + graceMs
-    if (this.phase === 'stopping') return void (this.dueAt = Math.min(this.dueAt, dueAt))
+    if (this.phase === 'stopping') {
+      this.dueAt = Math.min(this.dueAt, dueAt)
+      return
+    }
     const reason = `server ${this.spec.server.name} was stopped`
     Object.assign(this, { phase: 'stopping', reason, isOpen: true, dueAt, retirement: null })
   }

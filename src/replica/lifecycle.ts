@@ -177,7 +177,10 @@ export class ReplicaLifecycle {
       this.trial = { ...trial, spec, gate: gate?.rollout ? { ...trial.gate, rollout: gate.rollout } : trial.gate }
       return void trial.instance.reconfigure(spec)
     }
-    if (gate !== null && this.#mustServeQueue(spec)) return void (this.postponed = { spec, gate })
+    if (gate !== null && this.#mustServeQueue(spec)) {
+      this.postponed = { spec, gate }
+      return
+    }
     const proven = (trial?.instance === current ? trial.fallback : null) ?? current?.spec
     this.#cancelTrial()
     if (current !== null && this.#keeps(current, spec)) this.#applySettings(current, spec, gate)

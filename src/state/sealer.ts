@@ -49,7 +49,8 @@ export class Sealer {
 
   verify(signature: string, text: string, context: string): boolean {
     if (!this.hasKey) return false
-    const [given, expected] = [Buffer.from(signature), Buffer.from(this.sign(text, context))]
+    const given = Buffer.from(signature)
+    const expected = Buffer.from(this.sign(text, context))
     return given.length === expected.length && timingSafeEqual(given, expected)
   }
 

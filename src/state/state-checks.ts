@@ -148,7 +148,8 @@ function outcomeOf({ index, reports }: StateCheck, configuration: Configuration)
     const tally = tallyVotes(configuration, new Map(voted.map(([node, reported]) => [node, reported === digest])))
     isOpen ||= tally === 'open'
     if (tally !== 'won') continue
-    const [agreed, diverged] = [nodes((one) => one === digest), nodes((one) => one !== digest)]
+    const agreed = nodes((one) => one === digest)
+    const diverged = nodes((one) => one !== digest)
     return { index, digest, agreed, diverged, isOpen: false }
   }
   return { index, digest: null, agreed: [], diverged: digests.length > 1 ? nodes(() => true) : [], isOpen }

@@ -11,7 +11,8 @@ export const clockToleranceMs = 2000
 export function agreedClock(system: Clock, epochMs: () => number | null): Clock {
   return {
     now() {
-      const [own, epoch] = [system.now(), epochMs()]
+      const own = system.now()
+      const epoch = epochMs()
       if (epoch === null) return own
       const agreed = epoch + system.monotonic()
       return Math.abs(own - agreed) <= clockToleranceMs ? own : Math.round(agreed)

@@ -23,7 +23,8 @@ export class Freshness {
 
   /** Rejects if the read does, and then changes nothing. Confirmations must not overlap. */
   async confirm(read: () => Promise<unknown>): Promise<void> {
-    const [monotonic, wall] = [this.#clock.monotonic(), this.#systemNow()]
+    const monotonic = this.#clock.monotonic()
+    const wall = this.#systemNow()
     await read()
     this.#monotonic = monotonic
     this.#wall = wall

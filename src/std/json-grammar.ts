@@ -57,8 +57,13 @@ function addString(before: number, inside: number, after: number): void {
 
 /** A number ends with the byte that follows it, so the states in which it may end act like `after`. */
 function addNumber(before: number, after: number): void {
-  const [zero, integer, fraction, exponent] = [newState(after), newState(after), newState(after), newState(after)]
-  const [minus, point, mark] = [on(before, '-', newState()), newState(), newState()]
+  const zero = newState(after)
+  const integer = newState(after)
+  const fraction = newState(after)
+  const exponent = newState(after)
+  const minus = on(before, '-', newState())
+  const point = newState()
+  const mark = newState()
   for (const from of [before, minus, integer]) on(from, digits, integer)
   for (const from of [before, minus]) on(from, '0', zero)
   for (const from of [zero, integer]) on(from, '.', point)
@@ -77,7 +82,8 @@ function addWord(before: number, word: string, after: number): void {
 export type Container = { readonly first: number; readonly afterValue: number }
 
 function addContainer(closer: '}' | ']'): Container {
-  const [beforeValue, afterValue] = [betweenTokens(), betweenTokens()]
+  const beforeValue = betweenTokens()
+  const afterValue = betweenTokens()
   const beforeItem = closer === '}' ? betweenTokens() : beforeValue
   if (closer === '}') {
     const afterName = betweenTokens()

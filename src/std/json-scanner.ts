@@ -64,7 +64,9 @@ export class JsonScanner {
 
   /** Where no shape applies, only brackets and line breaks need more than the table. */
   #skipToEvent(chunk: Buffer, view: DataView, from: number): number {
-    const [table, lastEvent, lastStringState] = [grammar.transitions, grammar.lineBreak, grammar.lastStringState]
+    const table = grammar.transitions
+    const lastEvent = grammar.lineBreak
+    const lastStringState = grammar.lastStringState
     let state = this.#state
     let at = from
     for (; at < chunk.length; at += 1) {
@@ -107,7 +109,10 @@ export class JsonScanner {
   }
 
   #open(byte: number, at: number): void {
-    if (this.#depth === depthMax) return void (this.#state = grammar.invalid)
+    if (this.#depth === depthMax) {
+      this.#state = grammar.invalid
+      return
+    }
     if (this.#shapes.length === this.#depth) this.#followShape(byte, at)
     const { first, afterValue } = byte === openBrace ? grammar.object : grammar.array
     this.#depth += 1

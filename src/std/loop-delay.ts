@@ -23,7 +23,8 @@ export class LoopDelay {
   take(): { readonly meanMs: number; readonly p50Ms: number; readonly p99Ms: number; readonly maxMs: number } {
     const histogram = this.#histogram
     if (histogram.count === 0) return { meanMs: 0, p50Ms: 0, p99Ms: 0, maxMs: 0 }
-    const [p50, p99] = [histogram.percentile(50), histogram.percentile(99)]
+    const p50 = histogram.percentile(50)
+    const p99 = histogram.percentile(99)
     const { mean, max } = histogram
     histogram.reset()
     return { meanMs: mean / 1000, p50Ms: p50 / 1000, p99Ms: p99 / 1000, maxMs: max / 1000 }

@@ -66,7 +66,8 @@ export function readStat(task: number | string): ProcessStat | undefined {
   const text = readKernelFile(`/proc/${task}/stat`)
   // The second field is the command in parentheses and may contain anything, so split after the last parenthesis.
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ', 22)
-  const [state, startTime] = [fields[0], fields[19]]
+  const state = fields[0]
+  const startTime = fields[19]
   if (startTime === undefined) return undefined
   /** By its number in proc_pid_stat(5). */
   const field = (number: number): number => Number(fields[number - 3])

@@ -20,7 +20,8 @@ export class TextSearch {
 
   /** None of the strings may be empty. */
   constructor(strings: ReadonlySet<string>) {
-    let [window, longest] = [windowMax, 0]
+    let window = windowMax
+    let longest = 0
     for (const { length } of strings) [window, longest] = [Math.min(window, length), Math.max(longest, length)]
     this.#strings = strings
     this.#window = window
@@ -97,7 +98,8 @@ export class TextSearch {
 
   #firstAfter(text: string): string | undefined {
     const sorted = (this.#sorted ??= [...this.#strings].sort())
-    let [low, high] = [0, sorted.length]
+    let low = 0
+    let high = sorted.length
     while (low < high) {
       const middle = (low + high) >>> 1
       if ((sorted[middle] ?? '') <= text) low = middle + 1

@@ -12,7 +12,8 @@ export const metadataPath = '/.well-known/oauth-protected-resource'
 export function sendMetadata(res: ServerResponse, path: string, settings: ResourceSettings): void {
   const { jwt, isIssuing, scopes } = settings
   const base = baseUrlOf(res.req, settings)
-  const [prefix, rest] = [prefixOf(base), path.slice(metadataPath.length)]
+  const prefix = prefixOf(base)
+  const rest = path.slice(metadataPath.length)
   // The challenge names a URL below the prefix. A client that has seen none asks at the root, with the prefix in the
   // path.
   const isPrefixed = rest.startsWith(prefix) && /^\/(?:mcp(?:\/|$)|sse$)/.test(rest.slice(prefix.length))

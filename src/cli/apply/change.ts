@@ -31,7 +31,8 @@ export function keysBetween(before: unknown, after: unknown): KeyChange[] {
 }
 
 export function settingChange(change: SettingChange, before: Sections, after: Sections): Change {
-  const [section, affects] = [change.section as SettingSection, affectedText(change)]
+  const section = change.section as SettingSection
+  const affects = affectedText(change)
   const valueIn = (sections: Sections): unknown =>
     settingsIn(section, sections[section]).find(({ name }) => name === change.name)?.value
   const showsValues = change.action === 'change' && !sectionRules[section].isSealed

@@ -171,7 +171,8 @@ function refuseOtherSections(root: MapEditor): void {
 
 /** Removes the servers before variables are expanded, because each node expands theirs. */
 function takeServers(root: MapEditor, source: Source, file: string): Readonly<Record<string, unknown>> {
-  const [tree, servers] = [root.get('mcpServers'), root.value('mcpServers') ?? {}]
+  const tree = root.get('mcpServers')
+  const servers = root.value('mcpServers') ?? {}
   if (!isObject(servers)) root.reject('mcpServers', 'expected a map with an entry for each server')
   for (const [name, entry] of Object.entries(isObject(servers) ? servers : {})) {
     const map = root.child('mcpServers')

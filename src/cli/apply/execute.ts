@@ -79,7 +79,8 @@ export class Execution {
     const { kind, name, action } = step
     const { client, follow, say, warn } = this.#ports
     const { owner } = this.#plan
-    const [declaration, version] = [this.#declarations.get(managedKey(step)), this.#versions.get(managedKey(step))]
+    const declaration = this.#declarations.get(managedKey(step))
+    const version = this.#versions.get(managedKey(step))
     if (action === 'await-start') return void this.#starting.push(name)
     if (action === 'await-rollout') return follow(name, null)
     if (action === 'pause' || action === 'resume') {

@@ -21,7 +21,8 @@ export async function exportDocuments(client: Client, owner?: string): Promise<E
   const owned = claims && new Set(claims.map(managedKey))
   const isWanted = (object: ManagedObject): boolean => owned?.has(managedKey(object)) ?? true
   const sections: Record<string, unknown> = {}
-  const [inFiles, notes] = [[] as string[], [] as string[]]
+  const inFiles = [] as string[]
+  const notes = [] as string[]
 
   const { authentication, operations } = await client.call(authWhoami, {})
   if (!authentication || operations.includes(settingsShow.name)) {

@@ -19,7 +19,8 @@ export function mergeSettings(
       objects
         .filter((object) => sectionOfObject(object) === section)
         .map(({ kind, name, value }) => ({ section, name: kind === 'section' ? null : name, value }))
-    const [own, gone] = [asSettings(declared), asSettings(removed)]
+    const own = asSettings(declared)
+    const gone = asSettings(removed)
     if (own.length + gone.length === 0) return []
     const [ownNames, goneNames] = [own, gone].map((settings) => new Set(settings.map(({ name }) => name)))
     const waiting = [...own]

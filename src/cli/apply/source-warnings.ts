@@ -13,7 +13,8 @@ type Run = Intent &
 
 export function sourceWarnings({ ofNamesakes, toRemove }: Ownership, run: Run): string[] {
   const { owner, source, prune, takeOver, isOwnerGiven } = run
-  const [declared, changed] = [new Set(run.declared.map(managedKey)), new Set(run.changes.map(managedKey))]
+  const declared = new Set(run.declared.map(managedKey))
+  const changed = new Set(run.changes.map(managedKey))
   const spared = prune ? ofNamesakes.filter((claim) => !declared.has(managedKey(claim))) : []
   const overwritten = takeOver ? [] : ofNamesakes.filter((claim) => changed.has(managedKey(claim)))
   const unknown = isOwnerGiven ? [] : toRemove.filter((claim) => claim.source === undefined && !isLeftover(claim))

@@ -29,7 +29,8 @@ export function bridgeCommand(
   env: Environment,
   own: Installation = { node: process.execPath, script: path.join(packageRoot, 'dist/cli/main.js') },
 ): BridgeCommand {
-  const [node, script] = [stablePath(own.node, env), stablePath(own.script, env)]
+  const node = stablePath(own.node, env)
+  const script = stablePath(own.script, env)
   // A link of Node.js may move to a version in which Quorate has not been installed.
   const nodeFolder = versionIn(real(own.node))?.folder
   const isInsideNode = nodeFolder !== undefined && nodeFolder === versionIn(real(own.script))?.folder

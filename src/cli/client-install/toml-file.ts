@@ -75,7 +75,8 @@ function memberOfHeader(block: string, path: readonly string[]): string | null {
 
 /** A value may span several lines, so lines are collected until they parse. */
 function withoutMembers(lines: readonly string[], isRemoved: (name: string) => boolean): string {
-  let [kept, statement] = ['', '']
+  let kept = ''
+  let statement = ''
   for (const line of lines) {
     statement += line
     const members = parsed(statement)

@@ -118,7 +118,8 @@ export class ClusterTime {
   }
 
   #followOwn(): void {
-    const [own, nowMs] = [this.#ownEpochMs(), this.#options.clock.monotonic()]
+    const own = this.#ownEpochMs()
+    const nowMs = this.#options.clock.monotonic()
     const hasJumped = Math.abs(own - this.#epochMs) > clockToleranceMs
     if (hasJumped && nowMs - (this.#jumpedAtMs ??= nowMs) < loneJumpMs) return
     this.#epochMs = own

@@ -117,7 +117,8 @@ export class LogWriter {
 
   async #timed(isSynced: boolean, write: (store: LogStore) => Promise<void>): Promise<void> {
     const { store, clock, counters, pausedMs = () => 0 } = this.#options
-    const [startMs, pausedBeforeMs] = [clock.monotonic(), pausedMs()]
+    const startMs = clock.monotonic()
+    const pausedBeforeMs = pausedMs()
     this.#inFlightSinceMs ??= startMs
     await write(store)
     counters.persistBatches += 1

@@ -207,7 +207,8 @@ export class PeerLinks implements TransportEvents {
   #isRepeat(message: Message): boolean {
     if (message.kind !== 'heartbeat-response') return false
     const { clock, heartbeatMs } = this.#options
-    const [last, atMs] = [this.#lastResponse, clock.monotonic()]
+    const last = this.#lastResponse
+    const atMs = clock.monotonic()
     if (last !== null && atMs - last.atMs < heartbeatMs / 2 && isSameResponse(last.message, message)) return true
     this.#lastResponse = { message, atMs }
     return false

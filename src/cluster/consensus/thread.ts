@@ -184,7 +184,8 @@ class ConsensusThread implements Consensus {
   }
 
   #flush(): void {
-    const [commands, ids] = [this.#outbox, this.#readsOutbox]
+    const commands = this.#outbox
+    const ids = this.#readsOutbox
     this.#flushIsDue = false
     // Unsent proposals get no outcome, as if they had been lost in transit.
     if (this.#state !== 'running') return

@@ -55,7 +55,8 @@ export class OwnerValues {
     this.stateVersion = upTo
     this.forgottenUpTo = Math.max(this.forgottenUpTo, forgottenUpTo)
     return [...new Set([...before.keys(), ...after.keys()])].flatMap((key) => {
-      const [was, is] = [before.get(key)?.value ?? null, after.get(key)?.value ?? null]
+      const was = before.get(key)?.value ?? null
+      const is = after.get(key)?.value ?? null
       return was === is ? [] : [{ key, value: is }]
     })
   }

@@ -119,7 +119,8 @@ export async function salvage(folder: string): Promise<RecordReader> {
   const manifest = await readManifest(folder)
   // Skip files that the manifest has retired, because they hold data that was deleted since.
   const isLive = (name: string): boolean => {
-    const [table, log] = [fileNumber(name, 'table'), fileNumber(name, 'log')]
+    const table = fileNumber(name, 'table')
+    const log = fileNumber(name, 'log')
     if (table !== null) return typeof manifest === 'string' || manifest.tables.some(({ number }) => number === table)
     return log !== null && (typeof manifest === 'string' || log >= manifest.logNumber)
   }

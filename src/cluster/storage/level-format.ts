@@ -112,7 +112,10 @@ export function parseManifest(records: readonly Uint8Array[]): Manifest | undefi
         tables.delete(reader.varint() ?? -1)
       } else if (tag === editTags.newFile) {
         reader.varint()
-        const [number, size, smallest, largest] = [reader.varint(), reader.varint(), reader.sized(), reader.sized()]
+        const number = reader.varint()
+        const size = reader.varint()
+        const smallest = reader.sized()
+        const largest = reader.sized()
         if (number === undefined || size === undefined || smallest === undefined || largest === undefined)
           return undefined
         tables.set(number, { number, size })
@@ -193,7 +196,8 @@ function decompress(stored: Uint8Array): Uint8Array {
   const plain = new Uint8Array(Math.min(reader.varint() ?? 0, 22 * stored.length))
   for (let at = 0; !reader.isAtEnd;) {
     const tag = integer(1)
-    const [kind, rest] = [tag & 3, tag >> 2]
+    const kind = tag & 3
+    const rest = tag >> 2
     if (kind === 0) {
       for (const byte of reader.take((rest < 60 ? rest : integer(rest - 59)) + 1) ?? []) plain[at++] = byte
       continue
@@ -214,7 +218,9 @@ function blockRows(block: Uint8Array): [Uint8Array, Uint8Array][] {
   const reader = new Reader(block.subarray(0, end), 0)
   let key = new Uint8Array()
   while (!reader.isAtEnd) {
-    const [shared, own, length] = [reader.varint() ?? 0, reader.varint() ?? 0, reader.varint() ?? 0]
+    const shared = reader.varint() ?? 0
+    const own = reader.varint() ?? 0
+    const length = reader.varint() ?? 0
     const rest = reader.take(own)
     const value = reader.take(length)
     if (rest === undefined || value === undefined || shared > key.length || shared + own < 8) return rows
@@ -271,7 +277,8 @@ class Reader {
   }
 
   handle(): BlockHandle | undefined {
-    const [at, size] = [this.varint(), this.varint()]
+    const at = this.varint()
+    const size = this.varint()
     return at === undefined || size === undefined ? undefined : { at, size }
   }
 }

@@ -65,7 +65,8 @@ export const snapshotKey = Uint8Array.of(0x03)
 /** Pass `key` to reuse a buffer. */
 export function entryKey(index: Index, key: Uint8Array = new Uint8Array(entryKeyBytes)): Uint8Array {
   key[0] = entryPrefix
-  const [high, low] = [Math.floor(index / 2 ** 32), index >>> 0]
+  const high = Math.floor(index / 2 ** 32)
+  const low = index >>> 0
   for (let at = 0; at < 4; at += 1) {
     key[4 - at] = high >>> (8 * at)
     key[8 - at] = low >>> (8 * at)

@@ -103,7 +103,8 @@ export class LogScrub {
       this.#stage = 'vote'
       return { records: 0, bytes: 0, isRoundDone: false, damage: { why: error.message, mend: 'restart' } }
     }
-    let [records, bytes] = [0, 0]
+    let records = 0
+    let bytes = 0
     for (const [key, value] of rows) {
       const index = indexOfKey(key) ?? this.#next
       const damage = await this.#missingBefore(index)

@@ -41,7 +41,9 @@ export function advanceTail(tail: LogTail, batch: LogBatch, keptTerm: Term): Log
   let lastIndex = keptIndex(tail, batch)
   let lastTerm = install?.term ?? keptTerm
   for (const entry of entries) {
-    const [{ index, term }, afterIndex, afterTerm] = [entry, lastIndex, lastTerm]
+    const { index, term } = entry
+    const afterIndex = lastIndex
+    const afterTerm = lastTerm
     assert(index === afterIndex + 1, () => `append of ${index} after ${afterIndex}`)
     assert(term >= afterTerm, () => `entry ${index} of term ${term} after term ${afterTerm}`)
     lastIndex = index

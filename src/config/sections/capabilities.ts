@@ -40,7 +40,8 @@ export function checkCapabilities(path: readonly string[], server: ServerConfig,
 
 /** The server's filters with the declaration added. They hide entries from lists, and refuse calls that name them. */
 export function enforcedFilters(server: ServerConfig): Record<'allow' | 'deny', OfferedNames> {
-  const [allow, deny] = [{ ...server.allow }, { ...server.deny }]
+  const allow = { ...server.allow }
+  const deny = { ...server.deny }
   for (const kind of kinds) {
     const names = declared(server, kind)
     if (Array.isArray(names)) allow[kind] = names

@@ -28,7 +28,8 @@ export function checkServerTls(path: readonly string[], server: ServerConfig, so
   if (tls === null || server.command !== null) return
   const reject = (key: string, text: string): void => source.reject([...path, 'tls', key], text)
   for (const part of tlsParts) {
-    const [name, file] = [tls[part], tls[`${part}File`]]
+    const name = tls[part]
+    const file = tls[`${part}File`]
     if (name !== null && file !== null) reject(part, `conflicts with ${part}File; keep one`)
     else if (name !== null && !credentialNamePattern.test(nameIn(name)))
       reject(

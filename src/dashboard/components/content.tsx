@@ -7,7 +7,8 @@ import { Code } from './layout.tsx'
 /** `block` is a content block or the contents of a resource. */
 export function ContentBlock({ block }: { block: JsonObject }): VNode {
   if (block.type === 'resource') return <ContentBlock block={{ ...objectOf(block.resource), type: undefined }} />
-  const [mimeType, data] = [stringOf(block.mimeType), stringOf(block.data ?? block.blob)]
+  const mimeType = stringOf(block.mimeType)
+  const data = stringOf(block.data ?? block.blob)
   const source = `data:${mimeType};base64,${data}`
   if (data && /^image\/(?:png|jpeg|gif|webp)$/.test(mimeType)) return <img src={source} alt="Returned by the server" />
   if (data && /^audio\/[\w-]+$/.test(mimeType)) return <audio src={source} controls />

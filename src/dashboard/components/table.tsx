@@ -80,7 +80,8 @@ export function Table<Row>({
 export function PagedTable<Row>({ rows, ...table }: TableProps<Row>): VNode {
   const pages = Math.ceil(rows.length / pageSize)
   const page = Math.max(1, Math.min(pages, Math.trunc(Number(route.value.parameters.page)) || 1))
-  const [start, end] = [(page - 1) * pageSize, Math.min(rows.length, page * pageSize)]
+  const start = (page - 1) * pageSize
+  const end = Math.min(rows.length, page * pageSize)
   return (
     <>
       <Table {...table} rows={rows.slice(start, end)} />

@@ -26,7 +26,8 @@ export function trendOf(values: Values, stepMs: number, capacity: number): Trend
   const points = values.flatMap((y, index) => (y === null ? [] : [{ x: index * stepMs, y }]))
   if (points.length < pointsMin) return null
   const xs = points.map(({ x }) => x)
-  const [meanX, meanY] = [sum(xs) / xs.length, sum(points.map(({ y }) => y)) / xs.length]
+  const meanX = sum(xs) / xs.length
+  const meanY = sum(points.map(({ y }) => y)) / xs.length
   const slope = sum(points.map(({ x, y }) => (x - meanX) * (y - meanY))) / sum(xs.map((x) => (x - meanX) ** 2))
   const end = Math.max(...xs)
   const spanMs = end - Math.min(...xs)

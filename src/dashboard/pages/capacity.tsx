@@ -138,7 +138,8 @@ function CurrentUse(): VNode {
 
 function Meter({ capacity, use }: { capacity: Series; use?: Series }): VNode {
   const latest = capacity.values.findLastIndex((value) => value !== null)
-  const [limit, used] = [capacity.values[latest] ?? 0, use?.values[latest] ?? 0]
+  const limit = capacity.values[latest] ?? 0
+  const used = use?.values[latest] ?? 0
   const share = Math.min(1, used / limit || 0)
   const format = formatOf(capacity.resource)
   return (

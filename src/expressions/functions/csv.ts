@@ -72,7 +72,8 @@ function mayBeOneColumn(titles: readonly CsvRow[], header: CsvRow, body: readonl
 function withoutTitle(rows: readonly CsvRow[]): readonly CsvRow[] {
   const filledIn = ({ cells }: CsvRow): number => cells.filter((cell) => isFilled(cell)).length
   const start = rows.findIndex((row) => filledIn(row) > 1 || !isFilled(row.cells[0]))
-  const [title, header] = [rows[start - 1], rows[start]]
+  const title = rows[start - 1]
+  const header = rows[start]
   if (title === undefined || header === undefined) return rows
   const table = rows.slice(start)
   if (mayBeOneColumn(rows.slice(0, start), header, table.slice(1))) return rows

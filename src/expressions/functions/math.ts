@@ -12,7 +12,8 @@ function shift(value: number, places: number): number {
 
 /** Halves round away from zero. */
 function round(_: CostBudget, value: Numeric, digits: Numeric = 0): Numeric {
-  const [number, places] = [Number(value), Number(digits)]
+  const number = Number(value)
+  const places = Number(digits)
   if (!Number.isInteger(places) || Math.abs(places) > 20)
     throw new ValueError('math.round() takes a whole number of decimals from -20 to 20')
   if (isLargeInteger(value) && places >= 0) return value

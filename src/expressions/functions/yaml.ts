@@ -42,7 +42,8 @@ function fromYaml(budget: CostBudget, text: string): unknown {
     const own = new Map<string, unknown>()
     const merged = new Map<unknown, unknown>()
     for (const pair of items) {
-      const [key, value] = [valueOf(pair.key, depth + 1), valueOf(pair.value, depth + 1)]
+      const key = valueOf(pair.key, depth + 1)
+      const value = valueOf(pair.value, depth + 1)
       const offset = (isScalar(pair.key) ? pair.key.range : range)?.[0]
       checkKey(key, budget)
       if (own.has(String(key))) throw invalid(offset, 'the key occurs twice')

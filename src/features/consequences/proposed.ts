@@ -125,7 +125,8 @@ function proposedWorkflows(
   proposal: Proposal,
   { request }: OperationContext,
 ): Pick<Situation, 'workflows' | 'schedules' | 'webhooks' | 'memories'> {
-  const [workflows, schedules] = [new Map(before.workflows), new Map(before.schedules)]
+  const workflows = new Map(before.workflows)
+  const schedules = new Map(before.schedules)
   const webhooks = new Map(before.webhooks)
   const memories = new Map(before.memories)
   for (const [name, written] of Object.entries(proposal.workflows ?? {})) {

@@ -125,7 +125,8 @@ export class StoredSettings implements StoredSections {
   }
 
   #open(section: SettingSection): Opened {
-    const [content, known] = [this.state.tables.sections.get(section), this.#opened.get(section)]
+    const content = this.state.tables.sections.get(section)
+    const known = this.#opened.get(section)
     if (known !== undefined && known.content === content) return known
     const opened = { ...this.#decode(section, content), content }
     this.#opened.set(section, opened)

@@ -94,7 +94,8 @@ async function localRows({ stored, nodeFiles, members }: SettingsPorts): Promise
 
 function takenAwayWith({ stored, declared, access, nodeFiles, definedOnlyBy }: SettingsPorts, node: NodeId): string[] {
   const replicated = [...filesByKey(declared.flatMap((section) => section.all()))].filter(([, versions]) => {
-    const [winner, next] = [versions.at(-1), versions.findLast(({ file }) => file !== node)]
+    const winner = versions.at(-1)
+    const next = versions.findLast(({ file }) => file !== node)
     if (winner === undefined || winner === next) return false
     return next === undefined ? stored.compare(winner) !== 'same' : !sameValue(next.value, winner.value)
   })

@@ -144,7 +144,8 @@ function pairsOfIssuer(
   const policy = access.policies.current
   const { jwt } = policy
   if (jwt === null) throw new OperatingError('not-configured', 'the cluster has no issuer now; set auth.jwt first')
-  const [before, now] = [realmOf({ ...jwt, issuer }), realmOf(jwt)]
+  const before = realmOf({ ...jwt, issuer })
+  const now = realmOf(jwt)
   const earlier = owners.realms().filter((realm) => realm !== now && partsOfRealm(realm).issuer === issuer)
   const hadOtherClaim = earlier.length > 0 && !earlier.includes(before)
   if (hadOtherClaim || partsOfRealm(issuer).issuer !== issuer)

@@ -23,7 +23,8 @@ export const boundRunHoldings: HoldingSource = {
   list({ module }, principal) {
     const { unfinished, specs, runs } = module(workflowState).tables
     return unfinished.keys().flatMap((id) => {
-      const [spec, run] = [specs.get(id), runs.get(id)]
+      const spec = specs.get(id)
+      const run = runs.get(id)
       if (spec === undefined || run === undefined || spec.parent !== undefined || isStopping(run)) return []
       const { principal: starter, isOneOff, grant } = boundsOf(spec)
       if (starter?.id !== principal.id || (!isOneOff && grant === undefined)) return []
@@ -48,7 +49,8 @@ export const activeRunHoldings: HoldingSource = {
   list({ module }, principal) {
     const { unfinished, specs, runs } = module(workflowState).tables
     return unfinished.keys().flatMap((id) => {
-      const [spec, run] = [specs.get(id), runs.get(id)]
+      const spec = specs.get(id)
+      const run = runs.get(id)
       if (spec === undefined || run === undefined || spec.parent !== undefined || isStopping(run)) return []
       return nameOf(spec.context) === principal.id ? [{ id, origin: { at: spec.createdAt } }] : []
     })

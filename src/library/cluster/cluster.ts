@@ -28,7 +28,8 @@ export function clusterOver(backend: Backend): Cluster {
       (await Reflect.apply((loaded ?? (await loadOperations())).stateOver(backend)[name], undefined, args)) as never
   const keyedBy = (key: string) => (name: Name) => (subject: string, input?: object, options?: CallOptions) =>
     method(name)({ ...input, [key]: subject }, options)
-  const [byName, byId] = [keyedBy('name'), keyedBy('id')]
+  const byName = keyedBy('name')
+  const byId = keyedBy('id')
   return {
     async callTool(name, args = {}, { timeoutMs, idempotencyKey, signal } = {}) {
       const { result } = await backend.call(

@@ -40,7 +40,8 @@ export async function runTool(
   const { item: tool, owner } = entry
   const { parameters, timeoutMs } = tool
   const args = parameters ? await validate(parameters, given, (issues) => invalidArguments(owner, name, issues)) : given
-  const [outerHook, ownHook] = [server.options.onToolCall, owner.options.onToolCall]
+  const outerHook = server.options.onToolCall
+  const ownHook = owner.options.onToolCall
   if (outerHook) await outerHook({ toolName: name, arguments: args })
   if (ownHook && ownHook !== outerHook) await ownHook({ toolName: tool.name, arguments: args })
   if (forward) return forward()

@@ -84,7 +84,8 @@ export function hasLogMember(text: string): boolean {
 
 function hasBadOutcome(envelope: Envelope): boolean {
   const { text, members } = envelope
-  const [result, error] = [memberText(envelope, 'result'), memberText(envelope, 'error')]
+  const result = memberText(envelope, 'result')
+  const error = memberText(envelope, 'error')
   if (typeof jsonScalar(text, members.get('method')) === 'string') return false
   return result === undefined ? error !== undefined && !isErrorObject(error) : jsonKind(result) !== 'object'
 }

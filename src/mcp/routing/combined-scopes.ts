@@ -102,7 +102,9 @@ export class CombinedScopes {
   }
 
   #layOver(shared: CombinedScopes): Merged {
-    const [below, replaced, naming] = [shared.#mergedAll(), this.affected, this.#naming]
+    const below = shared.#mergedAll()
+    const replaced = this.affected
+    const naming = this.#naming
     const layered = (own: PublicLists): PublicLists => {
       const of = (list: ListKind): Listing => new Listing(list, { shared: below.scope[list], replaced, own: own[list] })
       return {

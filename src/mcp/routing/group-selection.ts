@@ -74,7 +74,8 @@ function select(definition: GroupDefinition, source: ListingSource, isWhole: boo
     const text = presented(real.shared.text, { name, isRenamed: name !== real.own }, tool)
     return [{ server, name, own: real.own, priority, text, fixed: tool.arguments, defaults: tool.defaults }]
   })
-  const [isIncluded, isExcluded] = [entryMatcher(definition.include), entryMatcher(definition.exclude)]
+  const isIncluded = entryMatcher(definition.include)
+  const isExcluded = entryMatcher(definition.exclude)
   // A placeholder lists only `connect_account`, which stands in for the tools that the definition names.
   const takesAll = isWhole || (isPlaceholder(contents) && namesServer(definition, server))
   const isNamed = (own: string): boolean => (takesAll || isIncluded(server, own)) && !isExcluded(server, own)

@@ -70,7 +70,8 @@ export function withViews(endpoint: Endpoint, part: CatalogScope = endpoint.list
     if (text === tool.text) return tool
     // The list entry of a view can carry its content security policy.
     for (const { uri } of viewUrisOf(tool.text)) {
-      const [view, name] = [own?.sharedResource(uri), linkTo(endpoint, tool.server, uri)]
+      const view = own?.sharedResource(uri)
+      const name = linkTo(endpoint, tool.server, uri)
       if (view !== undefined && name !== uri && lists.resources.find(name) === undefined)
         views.set(name, { ...view, name, text: withJsonMember(view.text, 'uri', toJsonText(name)) })
     }

@@ -82,7 +82,8 @@ export class Listing {
   filtered(isKept: (entry: ListingEntry) => boolean, ofShared?: (shared: Listing) => Listing): Listing {
     const { layers } = this
     if (layers !== null && ofShared !== undefined) {
-      const [shared, own] = [ofShared(layers.shared), layers.own.filtered(isKept)]
+      const shared = ofShared(layers.shared)
+      const own = layers.own.filtered(isKept)
       return shared === layers.shared && own === layers.own ? this : new Listing(this.kind, { ...layers, shared, own })
     }
     const entries = this.entries.filter((entry) => isKept(entry))

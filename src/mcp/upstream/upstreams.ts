@@ -162,7 +162,8 @@ export class Upstreams {
 
   /** Three limits follow the server's settings, unless the node's options fix them. */
   #limitsOf(isInProcess: boolean, latest: ConnectionOwner['latest']): UpstreamLimits {
-    const [{ limits: fixed }, { callsInFlightMax }] = [this.#options, this.limits]
+    const { limits: fixed } = this.#options
+    const { callsInFlightMax } = this.limits
     return {
       ...this.limits,
       ...(isInProcess && inProcessLimits),

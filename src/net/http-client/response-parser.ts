@@ -151,7 +151,8 @@ function parseHeaders(head: string): IncomingHttpHeaders {
 
 /** `trim` would also remove a no-break space, which other parsers keep. */
 function withoutBlanks(text: string, from: number, to: number): string {
-  let [start, end] = [from, to]
+  let start = from
+  let end = to
   while (start < end && text.charCodeAt(start) <= space) start += 1
   while (start < end && text.charCodeAt(end - 1) <= space) end -= 1
   return text.slice(start, end)

@@ -76,7 +76,8 @@ const grant = z.object({
 /** The bytes that the proof covers. */
 export function encodeJoinRequest(request: JoinRequest): Uint8Array {
   const { versions, tokenId, clusterName, node, clock, version } = request
-  const [key, nonce] = [text(request.key), text(request.nonce)]
+  const key = text(request.key)
+  const nonce = text(request.nonce)
   const said = { versions, tokenId, clusterId: request.clusterId, clusterName, node, clock, version, key, nonce }
   return new Uint8Array(Buffer.from(JSON.stringify({ ...said, featureLevel: request.featureLevel })))
 }

@@ -60,7 +60,8 @@ export function wireQueries(
     unmounted: ({ mcp }) => (mcp?.origin ? parts.sessionSettings.unmounted(mcp.origin.session) : []),
     async sources(context) {
       await catchUp()
-      const [grants, visible] = [access.grantsOf(context.request), access.catalog(context.request).servers]
+      const grants = access.grantsOf(context.request)
+      const visible = access.catalog(context.request).servers
       const readsResources = grants.role.resources.length > 0
       const passesFilter = (name: string): boolean => access.filter?.(context.request.principal)?.allows(name) ?? true
       return sourcesOf(parts.storedCredentials.listings.catalogOf(context.request), servers.registry.entries)

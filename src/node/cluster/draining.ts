@@ -34,7 +34,8 @@ export function wireDraining(
   // A draining node asks after every call, and the answer takes a pass over all servers.
   let known = { index: -1, untilMs: 0, isHeld: false }
   const isHeld = (): boolean => {
-    const [index, nowMs] = [cluster.state.appliedIndex, clock.monotonic()]
+    const index = cluster.state.appliedIndex
+    const nowMs = clock.monotonic()
     if (index !== known.index || nowMs >= known.untilMs)
       known = {
         index,

@@ -47,7 +47,8 @@ export function wireManaged(parts: ManagedParts): Stage<Invoke> {
     },
   }
   handleClaims(operations, ports)
-  const [ending, warning] = [endStaleClaims(ports), warnOfEdits(ports.state)]
+  const ending = endStaleClaims(ports)
+  const warning = warnOfEdits(ports.state)
   return (next) => ending(warning(next))
 }
 

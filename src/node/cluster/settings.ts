@@ -42,7 +42,9 @@ type SettingsParts = Parts<
 
 export function wireSettings(parts: SettingsParts, hasModelFunction: boolean): Settings {
   const { node, config, consensus, peers, reloader, events, storedSettings: stored } = parts
-  const [access, policies, { sealer }] = [parts.access.policies, parts.policies.declared, consensus]
+  const access = parts.access.policies
+  const policies = parts.policies.declared
+  const { sealer } = consensus
   const members = (): NodeId[] => configuredMembers(parts)
   const local = new LocalSections(config, stored, hasModelFunction)
   reloader.handle(localSectionNames, (reloaded) => () => local.reload(reloaded))

@@ -36,7 +36,8 @@ export function wireInbox(parts: InboxParts, loadWorkflows: () => Promise<Workfl
       return names.length === 0 || names.some((to) => isSecretName(to))
     },
   }
-  const [state, { sealer }] = [cluster.module(approvalsState), consensus]
+  const state = cluster.module(approvalsState)
+  const { sealer } = consensus
   const approversOf = (policy: string): readonly string[] | undefined => {
     const approval = parts.policies.declared.current.find(({ name }) => name === policy)?.approval
     return approval ? (approval.roles ?? []) : undefined

@@ -25,7 +25,9 @@ export function watchRules(
   workflows.watch(({ keys }) => keys.workflows.size > 0 && (known = null))
   servers.registry.onChange(() => (known = null))
   return () => {
-    const [current, policy, missing] = [catalog.current(), access.policies.current, servers.missingSandboxPaths()]
+    const current = catalog.current()
+    const policy = access.policies.current
+    const missing = servers.missingSandboxPaths()
     const { policies, find } = policyWarnings() ?? {}
     const inputs = [current, policy, missing, policies]
     if (known?.inputs.every((input, at) => input === inputs[at])) return known.warnings

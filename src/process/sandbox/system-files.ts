@@ -17,7 +17,8 @@ export function systemFiles(home: string, hasOwnNetwork: boolean): GeneratedFile
  * all.
  */
 function userDatabase(home: string): string {
-  const [uid, gid] = [String(process.getuid?.()), String(process.getgid?.())]
+  const uid = String(process.getuid?.())
+  const gid = String(process.getgid?.())
   const others = readHead('/etc/passwd')
     .split('\n')
     .filter((line) => line.split(':')[2] !== uid)

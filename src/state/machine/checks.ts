@@ -100,7 +100,8 @@ export function checkOf(fields: readonly unknown[]): CheckRecord | undefined {
   if (!isWhole(index) || !isCheckIndex(index) || pairs.length % 2 !== 0) return undefined
   const reports: { node: NodeId; digest: string }[] = []
   for (let at = 0; at < pairs.length; at += 2) {
-    const [node, digest] = [pairs[at], pairs[at + 1]]
+    const node = pairs[at]
+    const digest = pairs[at + 1]
     if (!isText(node) || !isNodeId(node) || !isDigest(digest)) return undefined
     reports.push({ node, digest })
   }

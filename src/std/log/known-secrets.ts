@@ -86,7 +86,8 @@ const thorough = { undoesEscapes: true }
 type Searches = { readonly whole: TextSearch; readonly heads: TextSearch }
 
 function searchesFor(values: readonly string[]): Searches {
-  const [whole, heads] = [new Set<string>(), new Set<string>()]
+  const whole = new Set<string>()
+  const heads = new Set<string>()
   let characters = 0
   for (const value of values.toSorted((a, b) => a.length - b.length)) {
     characters += value.length
@@ -266,7 +267,8 @@ function viewsOf(text: string, isThorough = true, applied = layers): string[] {
 
 /** Maps sorted, disjoint spans of the view at `depth` back to the text. */
 function inSource(spans: readonly Span[], views: readonly string[], depth: number): readonly Span[] {
-  const [layer, source] = [layers[depth - 1], views[depth - 1]]
+  const layer = layers[depth - 1]
+  const source = views[depth - 1]
   if (spans.length === 0 || layer === undefined || source === undefined) return spans
   if (source === views[depth]) return inSource(spans, views, depth - 1)
   const escapes = source.matchAll(layer.pattern)

@@ -97,7 +97,8 @@ export async function warnOfDeparture(
 ): Promise<void> {
   const settings = await onlyIn(client, id)
   const stays = (key: string): boolean => isReplaced && /^(?:policies|auth\.(?!apiKeys\.))/.test(key)
-  const [staying, going] = [settings.filter(stays), settings.filter((key) => !stays(key))]
+  const staying = settings.filter(stays)
+  const going = settings.filter((key) => !stays(key))
   if (going.length > 0) {
     const end = isReplaced ? 'they end unless its new file has them' : 'they end with it'
     warn(terminal, `only the file of ${id} has these settings, and ${end}: ${going.join(', ')}`)

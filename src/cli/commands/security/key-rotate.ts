@@ -21,7 +21,8 @@ type Rotated = Partial<Result<typeof keyRotate.output>> & { readonly name: strin
 export async function rotate(invocation: Invocation<RotateOptions>, name: string | undefined): Promise<void> {
   const { terminal, options } = invocation
   const change = { overlapMs: durationOption('--overlap', options.overlap), endGrants: options.endGrants }
-  const [store, urls] = [SavedLogins.of(terminal.env), urlsOf(terminal, options.url)]
+  const store = SavedLogins.of(terminal.env)
+  const urls = urlsOf(terminal, options.url)
   const saved = store?.destinationAmong(urls, ({ isKey }) => isKey === true)
   const savedName = keyNameOf(saved?.login.principal)
   const given = terminal.env['QUORATE_API_KEY']?.trim()

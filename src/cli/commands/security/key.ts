@@ -116,7 +116,8 @@ async function create({ terminal, client, options, report }: Invocation<CreateOp
 }
 
 function printSaved(terminal: Terminal, options: NodeOptions): ExitCode {
-  const [store, urls] = [SavedLogins.require(terminal.env), urlsOf(terminal, options.url)]
+  const store = SavedLogins.require(terminal.env)
+  const urls = urlsOf(terminal, options.url)
   const saved = store.secretsFor({ urls: urls.filter((url) => store.find(url)?.isKey).slice(0, 1), isPrinted: true })
   if (saved === undefined)
     throw new OperatingError('not-configured', `no key is saved for ${urls.join(', ')}; run "${terminal.self} login"`)

@@ -103,7 +103,8 @@ async function save(
   credential: Omit<SavedLogin, 'urls' | 'members'> & Secrets,
 ): Promise<void> {
   const store = SavedLogins.require(terminal.env)
-  const [own, given] = [signedIn.map(clusterUrl), urlsOf(terminal, url).map(clusterUrl)]
+  const own = signedIn.map(clusterUrl)
+  const given = urlsOf(terminal, url).map(clusterUrl)
   const { members, listed } = await addressesOf(terminal, { urls: [at], ca, apiKey: credential.token }, at)
   await store.update(at, (old) => {
     const wanted = [...new Set([...(old?.isDefault ? old.urls : []), ...given])]
@@ -138,7 +139,8 @@ async function addressesOf(
 }
 
 async function logout({ terminal, options }: Invocation): Promise<void> {
-  const [store, urls] = [SavedLogins.require(terminal.env), urlsOf(terminal, options.url)]
+  const store = SavedLogins.require(terminal.env)
+  const urls = urlsOf(terminal, options.url)
   const url = urls.find((each) => store.find(each) !== undefined)
   let removed: SavedLogin | undefined
   let ended: { readonly to: Destination; readonly session: string } | undefined

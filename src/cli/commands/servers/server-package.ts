@@ -60,7 +60,8 @@ export async function followInstall(
   { terminal, client, name }: ServerInvocation,
   first: Server,
 ): Promise<{ server: Server; failed: InstallView | null }> {
-  let [server, shown] = [first, '']
+  let server = first
+  let shown = ''
   const isAwaited = (): boolean => server.updating && Boolean(server.install) && server.install?.error === null
   if (!isAwaited()) return { server, failed: null }
   await withProgressLine(terminal, async (show) => {

@@ -71,7 +71,8 @@ function markPrograms(terminal: Terminal, { directory, entry }: Source, tree: Pa
 }
 
 function headOf(file: string): string {
-  const [descriptor, head] = [fs.openSync(file, 'r'), Buffer.alloc(256)]
+  const descriptor = fs.openSync(file, 'r')
+  const head = Buffer.alloc(256)
   try {
     return head.toString('latin1', 0, fs.readSync(descriptor, head))
   } finally {

@@ -21,7 +21,8 @@ export function SetupPage(): VNode {
   const offer = useQuery('offer.show', {})
   const [choice, setChoice] = useState<Choice>({ servers: [], groups: [], search: false })
   const connections = useQuery('connection.list', authentication ? {} : null).data?.connections ?? []
-  const [own, key] = [ownKeyName(), issuedKey.value]
+  const own = ownKeyName()
+  const key = issuedKey.value
   const [rotated, setRotated] = useState<Output<'key.rotate'> | null>(null)
   const showRotated = (result: Output<'key.rotate'>): void => {
     issuedKey.value = result.key

@@ -161,7 +161,8 @@ function GroupDialog({ group }: { group?: Group }): VNode {
   const [current, setCurrent] = useState<Group | null>(null)
   const [findings, setFindings] = useState<readonly Finding[]>([])
   const save = async ({ name: entered = '' }: FormValues): Promise<void> => {
-    const [name, isOnPage] = [group?.name ?? entered.trim(), rememberPage()]
+    const name = group?.name ?? entered.trim()
+    const isOnPage = rememberPage()
     setFindings([])
     try {
       await call('group.apply', { name, definition: text, ifRevision })

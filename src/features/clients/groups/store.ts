@@ -51,7 +51,8 @@ export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
 
   /** Also withdraws the declarations of nodes that are no longer members. */
   async replicate(members: readonly string[]): Promise<void> {
-    const [state, self] = [this.state, this.#node]
+    const state = this.state
+    const self = this.#node
     if (!state.isEnabled || !members.includes(self)) return
     for (const [name, definition] of this.#unpublished())
       await state.propose(hasDefaults(definition) ? 'declareWithDefaults' : 'declare', { name, node: self, definition })

@@ -60,7 +60,8 @@ export function registerAnswerBlobs(
   function update(user: string): void {
     const answer = keys.get(user)?.answer
     const stored = answer && 'digest' in answer ? answer : undefined
-    const [before, after] = [blobByUser.get(user), stored && answerKey(stored.digest)]
+    const before = blobByUser.get(user)
+    const after = stored && answerKey(stored.digest)
     if (before === after) return
     blobByUser.delete(user)
     const users = before === undefined ? undefined : kept.get(before)?.users

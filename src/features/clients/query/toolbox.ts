@@ -38,7 +38,8 @@ export function selectTools(
   policyOf: PolicyLookup,
   adaptSchema?: (schema: ModelTool['inputSchema']) => ModelTool['inputSchema'],
 ): ToolSelection {
-  const [isAllowed, isDenied] = [matcherOf(allowTools), matcherOf(denyTools)]
+  const isAllowed = matcherOf(allowTools)
+  const isDenied = matcherOf(denyTools)
   const isReadOnly = ({ server, own, text }: ListingEntry): boolean =>
     policyOf(server)?.tools[own]?.readOnly === true ||
     (trustAnnotations && jsonScalarAt(text, 'annotations', 'readOnlyHint') === true)

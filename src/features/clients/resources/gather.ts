@@ -20,7 +20,8 @@ export async function gather(ports: GatherPorts, input: GatherInput, context: Ac
   const { domain, failFast = orchestration.failFast.gather, timeoutMs = limits.timeoutMs } = input
   const sources = inDomain(await ports.sources(context), domain)
   const total = sources.length
-  let [progress, bytes] = [0, 0]
+  let progress = 0
+  let bytes = 0
   context.progress({ progress, total, message: 'gathering resources' })
 
   const results = await pLimit(limits.concurrency).map(sources, async (source): Promise<GatheredServer | Failure> => {

@@ -63,7 +63,8 @@ function withinLength(message: string): string {
 
 /** The server wrote its JSON-RPC error for the caller, so the caller receives all of it. */
 function serverError(said: JsonText): OperatingError {
-  const [code, message] = [jsonScalarAt(said, 'code'), jsonScalarAt(said, 'message')]
+  const code = jsonScalarAt(said, 'code')
+  const message = jsonScalarAt(said, 'message')
   const what = typeof code === 'number' ? `error ${code}` : 'an error'
   const detail = typeof message === 'string' ? `: ${JSON.stringify(withinLength(message))}` : ''
   return new OperatingError('server-failed', `the server returned ${what}${detail}`, { said })

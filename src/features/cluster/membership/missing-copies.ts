@@ -41,7 +41,8 @@ export class MissingCopies {
     const { node: self, members, referencedCount } = this.#options
     const { voters, learners } = members()
     return [...voters, ...learners].flatMap((node) => {
-      const [isVoter, isReachable] = [voters.includes(node), node === self || this.#options.isReachable(node)]
+      const isVoter = voters.includes(node)
+      const isReachable = node === self || this.#options.isReachable(node)
       const count = isReachable ? this.#reportOf(node).count : isVoter ? referencedCount() : 0
       return count > 0 ? [{ node, count, isVoter, isReachable }] : []
     })

@@ -37,7 +37,8 @@ export class PeerAddresses {
       if (other === node || (known !== undefined && known.generation > told.generation)) return
       // Addresses never change within a generation, so two reports of it can be merged.
       const isSame = known !== undefined && known.generation === told.generation
-      const [peer, raft] = [told.peer ?? (isSame ? known.peer : null), told.raft ?? (isSame ? known.raft : null)]
+      const peer = told.peer ?? (isSame ? known.peer : null)
+      const raft = told.raft ?? (isSame ? known.raft : null)
       places.set(other, { generation: told.generation, peer, raft })
     }
     for (const { node: other, generation, addresses } of [...listed, ...linked()]) {

@@ -17,7 +17,8 @@ export function serverGauges(
   const gauges = new Map([['serversLeftOut', servers.size]])
   let bytes = [...others.keys(), ...gauges.keys()].reduce((sum, key) => sum + gaugeEntryBytes({ key }), 0)
   for (const [at, [server, { calls, failed, totalMs }]] of mostCalled.entries()) {
-    const [latency, errors] = [`latencyMs.${server}`, `errorRate.${server}`]
+    const latency = `latencyMs.${server}`
+    const errors = `errorRate.${server}`
     bytes += gaugeEntryBytes({ key: latency }) + gaugeEntryBytes({ key: errors })
     if (bytes > gaugeOwnerBytesMax || others.size + gauges.size + 2 > gaugeKeysMax) break
     gauges.set(latency, rounded(totalMs / calls))

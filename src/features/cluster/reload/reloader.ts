@@ -206,7 +206,8 @@ function withValuesOf(before: Config, keys: readonly string[], next: Config): Co
 
 function changedKeys(before: Section, after: Section): string[] {
   return changedMembers(before, after).flatMap((section) => {
-    const [a, b] = [before[section], after[section]]
+    const a = before[section]
+    const b = after[section]
     return isObject(a) && isObject(b) ? changedMembers(a, b).map((name) => `${section}.${name}`) : [section]
   })
 }

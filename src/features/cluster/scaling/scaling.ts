@@ -119,7 +119,10 @@ export class Scaling {
         log.info('pod-removed', { node, replicas: scale.desired })
       })
       // The next removal needs a new reading.
-      if (!this.#problems.has('removal')) return void (this.#readAt = -Infinity)
+      if (!this.#problems.has('removal')) {
+        this.#readAt = -Infinity
+        return
+      }
     }
   }
 

@@ -148,7 +148,8 @@ function* heldRoleFaults({ access, groups, servers }: Situation): Generator<Faul
 
 function* missingRoles({ access: { activeKeys, jwt, roles } }: Situation): Generator<Fault> {
   const ofKeys = [...activeKeys.values()].flatMap((key) => key.roles)
-  const [ofTokens, ofGroups] = [jwt?.defaultRoles ?? [], Object.values(jwt?.roleMap ?? {}).flat()]
+  const ofTokens = jwt?.defaultRoles ?? []
+  const ofGroups = Object.values(jwt?.roleMap ?? {}).flat()
   for (const name of new Set([...ofKeys, ...ofTokens, ...ofGroups].filter((role) => !roles.has(role)))) {
     const count = ofKeys.filter((role) => role === name).length
     const holders = [

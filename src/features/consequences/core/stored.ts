@@ -104,7 +104,8 @@ function serverText({ cause, place, server, items }: Loss, whose: string, { keep
 }
 
 function identityText(loss: Loss, whose: string, { before, after }: Change): string {
-  const [old, next] = [before.access.jwt, after.access.jwt]
+  const old = before.access.jwt
+  const next = after.access.jwt
   const what = isAccount(loss) ? `the stored accounts of ${whose}` : `the files of ${whose} on server ${loss.server}`
   if (next === null) return `without auth.jwt, ${what} are unreachable until the issuer returns`
   const hasSameClaim = old !== null && subjectClaimOf(old) === subjectClaimOf(next)

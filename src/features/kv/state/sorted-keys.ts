@@ -62,9 +62,11 @@ const runLength = 1024
 
 function* merging(left: readonly string[], right: readonly string[]): Generator<void, string[], void> {
   const merged: string[] = []
-  let [fromLeft, fromRight] = [0, 0]
+  let fromLeft = 0
+  let fromRight = 0
   for (;;) {
-    const [a, b] = [left[fromLeft], right[fromRight]]
+    const a = left[fromLeft]
+    const b = right[fromRight]
     if (a === undefined && b === undefined) return merged
     if (b === undefined || (a !== undefined && compareBytewise(a, b) <= 0)) {
       merged.push(a as string)

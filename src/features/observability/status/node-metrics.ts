@@ -11,7 +11,8 @@ export function handleNodeMetrics(operations: OperationRegistry, { self, rpc, is
     return Object.fromEntries(
       samples.flatMap((line) => {
         const at = line.lastIndexOf(' ')
-        const [series, value] = [line.slice(0, at), Number(line.slice(at))]
+        const series = line.slice(0, at)
+        const value = Number(line.slice(at))
         return series.includes(match) && Number.isFinite(value) ? [[series, value]] : []
       }),
     )

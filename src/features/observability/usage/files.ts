@@ -37,7 +37,8 @@ export class UsageFiles {
 
   /** Returns false, and visits nothing, if the day is damaged. */
   async visit(day: number, visitor: Visitor): Promise<boolean> {
-    const [names, bytes] = [await this.#names(monthOf(day)), await this.#read(`${dateOf(day)}.sums`)]
+    const names = await this.#names(monthOf(day))
+    const bytes = await this.#read(`${dateOf(day)}.sums`)
     return names !== null && bytes !== null && decodeDay(bytes, names, visitor)
   }
 

@@ -71,7 +71,8 @@ export class KeyRevocations implements Revocations {
   }
 
   #noteEnded(): void {
-    const [before, now] = [this.#active, this.#ports.policies.current.activeKeys]
+    const before = this.#active
+    const now = this.#ports.policies.current.activeKeys
     this.#active = now
     const continuing = new Set([...before].flatMap(([key, { id }]) => (now.has(key) ? [id] : [])))
     for (const [key, principal] of before) {

@@ -73,7 +73,8 @@ export function belongsTo(sealer: Opener, approval: Approval, caller: CallerIden
 
 /** Whether another subject claim named the user who made the call. Their ids then do not show who is who. */
 export function hasOtherSubjectClaim(sealer: Opener, approval: Approval, { principal }: CallerIdentity): boolean {
-  const [id, realm] = [approval.principal, principal?.issuer]
+  const id = approval.principal
+  const realm = principal?.issuer
   if (realm === undefined || !id?.startsWith('jwt:')) return false
   // The usual case needs no decryption.
   if (credentialIn(approval.caller ?? '') === credentialKey({ id, issuer: realm, roles: [] })) return false

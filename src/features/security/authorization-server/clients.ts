@@ -97,7 +97,8 @@ export class Clients {
     const { sealer, state } = this.#ports
     // Another node may have created the data key a moment ago.
     if (id.startsWith(idPrefix) && !sealer.hasKey) await catchUpFor('client ID', state.barrier(), () => sealer.hasKey)
-    const [text, signature] = [id.slice(0, id.lastIndexOf('.')), id.slice(id.lastIndexOf('.') + 1)]
+    const text = id.slice(0, id.lastIndexOf('.'))
+    const signature = id.slice(id.lastIndexOf('.') + 1)
     if (!id.startsWith(idPrefix) || !sealer.verify(signature, text, idContext))
       throw new InvalidClientError('this cluster did not issue the client ID; the client must register again')
     return JSON.parse(Buffer.from(text.slice(idPrefix.length), 'base64url').toString()) as Signed

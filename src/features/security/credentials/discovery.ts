@@ -145,7 +145,8 @@ async function challengeOf(http: OAuthHttp, server: URL): Promise<string> {
 }
 
 async function describeIssuer(http: OAuthHttp, issuer: URL): Promise<IssuerMetadata> {
-  const [origin, path] = [issuer.origin, pathOf(issuer)]
+  const origin = issuer.origin
+  const path = pathOf(issuer)
   const { found, invalid } = await firstDocument(http, issuerMetadata, 'issuer', [
     `${origin}/.well-known/oauth-authorization-server${path}`,
     `${origin}/.well-known/openid-configuration${path}`,

@@ -40,7 +40,8 @@ export async function beginLogin(
   const isOffline = found.scope !== '' && metadata.scopes_supported?.includes('offline_access')
   const wanted = { ...found, scope: joinScopes(found.scope, isOffline ? 'offline_access' : '') }
   const client = clientId ? { ...wanted, id: clientId } : await obtainClient(http, wanted, redirectUri)
-  const [state, verifier] = [oauth.generateRandomState(), oauth.generateRandomCodeVerifier()]
+  const state = oauth.generateRandomState()
+  const verifier = oauth.generateRandomCodeVerifier()
   const page = authorizationUrl(url, authorizationParameters, {
     client_id: client.id,
     redirect_uri: redirectUri,

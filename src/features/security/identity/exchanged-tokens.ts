@@ -74,7 +74,8 @@ export class ExchangedTokens implements TokenSource {
   }
 
   async #request(): Promise<string> {
-    const [subject, startedAt] = [this.#subject, this.#clock.monotonic()]
+    const subject = this.#subject
+    const startedAt = this.#clock.monotonic()
     if (subject === null || subject.expiresAt <= this.#clock.now())
       throw new OperatingError(
         'credential-required',

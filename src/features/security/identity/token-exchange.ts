@@ -81,7 +81,8 @@ export class TokenExchange {
 
   async #exchange(target: Target, subjectToken: string): Promise<Exchanged> {
     const { policies, stopping: signal, log } = this.#ports
-    const [signIn, { issuerGuard }] = [policies.loginSettings(), policies]
+    const signIn = policies.loginSettings()
+    const { issuerGuard } = policies
     const exchange = { target, subjectToken, issuer: this.#issuer, issuerGuard, signIn, signal }
     const { requestExchange } = await import('./exchange-request.ts')
     return requestExchange(exchange).catch((error: unknown) => {

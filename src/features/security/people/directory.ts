@@ -45,8 +45,12 @@ export class PeopleDirectory {
     if (principal === null) return
     const { clock, policies, state } = this.#ports
     const { id, issuer = null } = principal
-    const [note, usedAt] = [this.#unwritten.get(id), Math.floor(clock.now())]
-    if (note?.principal === principal) return void (note.usedAt = usedAt)
+    const note = this.#unwritten.get(id)
+    const usedAt = Math.floor(clock.now())
+    if (note?.principal === principal) {
+      note.usedAt = usedAt
+      return
+    }
     if (id.length > idLengthMax || (note === undefined && this.#unwritten.size >= peopleMax)) return
     const roles = principal.roles.filter((role) => policies.current.roles.has(role)).slice(0, rolesMax)
     const { name = null, issuedAt = 0, grounds } = profile ?? {}
@@ -73,7 +77,8 @@ export class PeopleDirectory {
   }
 
   find(id: string): Sighting | undefined {
-    const [stored, note] = [this.#ports.state.tables.seen.get(id), this.#unwritten.get(id)]
+    const stored = this.#ports.state.tables.seen.get(id)
+    const note = this.#unwritten.get(id)
     return note === undefined ? stored : merged(stored, { ...note.sighting, usedAt: note.usedAt })
   }
 

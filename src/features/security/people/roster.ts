@@ -42,14 +42,17 @@ export class Roster {
   }
 
   sightingOf(id: string): Sighting | undefined {
-    const [here, elsewhere] = [this.#people.find(id), this.#elsewhere.get(id)]
+    const here = this.#people.find(id)
+    const elsewhere = this.#elsewhere.get(id)
     return elsewhere === undefined ? here : merged(here, elsewhere)
   }
 
   personOf(id: string): Person {
-    const [seen, removal] = [this.sightingOf(id), this.#policies.state.tables.removals.get(id)]
+    const seen = this.sightingOf(id)
+    const removal = this.#policies.state.tables.removals.get(id)
     const status = this.#statusOf(id)
-    const [keyName, isRemoved] = [keyNameOf(id), status === 'removed']
+    const keyName = keyNameOf(id)
+    const isRemoved = status === 'removed'
     const keyRoles = this.keysOf(id).flatMap((key) => (key.status === 'active' ? key.roles : []))
     return {
       id,

@@ -107,7 +107,8 @@ function verdictOf(outcome: Outcome, on: string, failed: (problem: string) => Gu
     return failed(`is not available (${'error' in outcome ? outcome.error.code : 'stopped'})`)
   if (jsonScalarAt(outcome.result, 'isError') === true) return failed('returned an error')
   const answer = answerIn(outcome.result)
-  const [decision, reason] = [jsonScalarAt(answer, 'decision'), jsonScalarAt(answer, 'reason')]
+  const decision = jsonScalarAt(answer, 'decision')
+  const reason = jsonScalarAt(answer, 'reason')
   if (decision === 'allow') return { decision }
   if (decision === 'deny')
     return { decision, reason: typeof reason === 'string' ? reason.slice(0, reasonLengthMax) : 'its guard refused' }

@@ -144,7 +144,8 @@ export class SignIn {
   async #post(url: string, fields: Fields): Promise<Response> {
     const { clientId: id, clientSecret, clientAuthMethod } = this.settings.login
     const metadata = await this.#metadata()
-    const [body, headers] = [formOf(fields), new Headers({ 'content-type': 'application/x-www-form-urlencoded' })]
+    const body = formOf(fields)
+    const headers = new Headers({ 'content-type': 'application/x-www-form-urlencoded' })
     const authenticate = authenticationOf({ id, metadata, authMethod: clientAuthMethod ?? undefined }, clientSecret)
     await authenticate(metadata as oauth.AuthorizationServer, { client_id: id }, body, headers)
     const request = { purpose: 'OAuth', timeoutMs: requestTimeoutMs, guard: this.settings.guard }

@@ -29,7 +29,8 @@ export async function authorizeGroup(
   exposure: ServerExposure,
   { name, text, request }: GroupChange,
 ): Promise<void> {
-  const [role, caller] = [exposure.roleHeldTo(name), callerKeys.author(request)]
+  const role = exposure.roleHeldTo(name)
+  const caller = callerKeys.author(request)
   if (role !== undefined && !access.grantsOf(request).isUnrestricted)
     throw new OperatingError(
       'denied',

@@ -111,7 +111,8 @@ export class ServedNames {
       this.trustChanged()
     }
     if (!isNeeded()) return this.#overlays.clear()
-    const [overlays, names] = [[...this.#overlays], new Map<string, Set<string>>()]
+    const overlays = [...this.#overlays]
+    const names = new Map<string, Set<string>>()
     if ([...catalog.current().servers.keys()].some(isRecorder)) this.#collect(catalog.current(), isRecorder, names)
     for (const own of overlays) {
       const isOwn = (server: ServerName): boolean => own.servers.get(server) !== own.overlay?.shared.servers.get(server)

@@ -284,7 +284,8 @@ export class ServerTrust implements ChangeAuthority {
 
   #mayInherit(server: string, caller: string | null): boolean {
     const { state, volumeWriter } = this.#ports
-    const [writer, heir] = [volumeWriter(server), state.tables.volumeHeirs.get(server)]
+    const writer = volumeWriter(server)
+    const heir = state.tables.volumeHeirs.get(server)
     return writer === undefined || (heir?.writer === writer && (heir.only ?? caller) === caller)
   }
 }

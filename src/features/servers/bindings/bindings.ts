@@ -49,7 +49,8 @@ export function makeBindings(options: BindingsOptions): BindingStores {
   const asks: CallSessions['asks'] = (session) => options.sessions.asks(session)
   const sessions = Object.assign(sessionPins(options.sessions, log), { asks })
   const onSessionUse = (server: string, session: string): void => {
-    const [id, name] = [session as SessionId, server as ServerName]
+    const id = session as SessionId
+    const name = server as ServerName
     if ((sessions.pinOf(id, name) ?? node) !== node) sessions.pin(id, name, node)
   }
   const processes = new StoredProcessRecords({ ...options, state: cluster.module(processesState), onSessionUse })

@@ -183,7 +183,8 @@ export class StoredProcessRecords implements ProcessRecords {
   #put({ server, owner, client, process }: ProcessUse, list: 'current' | 'behind'): void {
     const { state, clock, node } = this.#options
     const key = `${server}/${owner}`
-    const [local, stored] = [this.#local.get(key), state.tables.records.get(key)]
+    const local = this.#local.get(key)
+    const stored = state.tables.records.get(key)
     const from = local === undefined ? (stored?.process ?? null) : local.from
     const before = this.#recordOf(key)
     if (before?.process !== process) this.#formerNodes.delete(key)

@@ -17,7 +17,8 @@ export function planUpdate(
 ): UpdatePlan {
   const { registry, replicas, placementOf } = parts
   const next = registry.entryOf(revision.registration)
-  const [from, to] = [maskDefinition(entry.name, stored), maskDefinition(entry.name, written)]
+  const from = maskDefinition(entry.name, stored)
+  const to = maskDefinition(entry.name, written)
   const changes = changedPaths(stored, written).map((path) => ({
     key: path.join('.'),
     from: valueAt(from, path) ?? null,
@@ -44,7 +45,8 @@ export function planUpdate(
   const planned = revision.isDisabled ? [] : targets.map(({ node }) => node)
   // A rollout that finds no node changes nothing.
   const nodes = problem !== null && revision.isGated ? hosts : planned
-  const [a, b] = [entry.resolve(), next.resolve()]
+  const a = entry.resolve()
+  const b = next.resolve()
   const isAlike = 'server' in a && 'server' in b && runsAlike(a.server, b.server)
   const keepsProcesses = isAlike && entry.placement.exclusive === next.placement.exclusive
   const isReplaced = (node: string): boolean => problem === null && (!keepsProcesses || alsoReplaced.includes(node))

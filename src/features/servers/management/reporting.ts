@@ -39,7 +39,8 @@ export function reportServers({ registry, placement, views, publish, metrics }: 
   const known = new Map(placement.tables.placements.entries())
   placement.watch(({ keys }) => {
     for (const server of keys.placements) {
-      const [before, after] = [known.get(server), placement.tables.placements.get(server)]
+      const before = known.get(server)
+      const after = placement.tables.placements.get(server)
       if (after === undefined) known.delete(server)
       else known.set(server, after)
       const earlier = new Map(before?.assignments.map(({ node, epoch }) => [node, epoch]))
@@ -67,7 +68,8 @@ export type ReportingParts = {
 
 /** The install that a definition has waited for has ended. */
 function packageEvent({ name: server, before, after }: EntryChange): [string, Record<string, unknown>] | null {
-  const [was, is] = [before?.package, after?.package]
+  const was = before?.package
+  const is = after?.package
   if (was?.stored !== null || is?.request !== was.request) return null
   if (is.stored !== null) return ['package-installed', { server }]
   return is.failure !== null && was.failure === null ? ['package-failed', { server, reason: is.failure }] : null

@@ -161,7 +161,8 @@ export class Copies {
     if (notesOf(from).isInVolume) return
     const madeAt = (copy: string): number =>
       notesOf(copy).isLayer ? -Infinity : fs.statSync(`${copy}/notes.json`).mtimeMs
-    const [sourceAt, targetAt] = [madeAt(from), madeAt(to)]
+    const sourceAt = madeAt(from)
+    const targetAt = madeAt(to)
     // File times advance in ticks, and a file that arrived in the tick of a new copy would pass for a shipped one.
     await pause(fileTimeTickMs, { clock: this.#ports.clock })
     const written = this.writtenFiles(from, Infinity)

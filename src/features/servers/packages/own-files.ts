@@ -39,7 +39,8 @@ export function ownFilesOf({ entries }: PackageTree, directory: string): OwnFile
   const prefix = directory === '' ? '' : `${directory}/`
   const isDependency = (file: string): boolean => /^node_modules(?:\/|$)/.test(file)
   const paths: string[] = []
-  let [bytes, isMovable] = [0, true]
+  let bytes = 0
+  let isMovable = true
   for (const [full, entry] of entries) {
     if (!full.startsWith(prefix)) continue
     const file = full.slice(prefix.length)
@@ -79,7 +80,8 @@ export function linkToVolume(copy: string, { directory }: OwnFiles, volume: stri
   if (fs.existsSync(`${copy}/own/node_modules`))
     fs.renameSync(`${copy}/own/node_modules`, `${copy}/code/.own/node_modules`)
   if (directory === '') return
-  const [link, kept] = [path.join(copy, 'code', directory), `${copy}/code/.own/main`]
+  const link = path.join(copy, 'code', directory)
+  const kept = `${copy}/code/.own/main`
   if (volume !== null) return fs.symlinkSync(placeInVolume(volume), link)
   fs.renameSync(`${copy}/own`, kept)
   for (const each of [link, `${copy}/own`]) fs.symlinkSync(path.relative(path.dirname(each), kept), each)
@@ -98,7 +100,8 @@ export function linkInLayer(layer: string, { directory }: OwnFiles): void {
 
 /** The link of a copy or a layer names the data directory, which may have been moved since. */
 export function pointAtVolume(copy: string, { directory }: OwnFiles, volume: string): void {
-  const [link, main] = [path.join(copy, 'code', directory), placeInVolume(fs.realpathSync(volume))]
+  const link = path.join(copy, 'code', directory)
+  const main = placeInVolume(fs.realpathSync(volume))
   if (directory === '' || !isReal(path.dirname(link))) return
   if (!fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() || fs.readlinkSync(link) === main) return
   fs.unlinkSync(link)
@@ -160,7 +163,8 @@ async function replaceCode(
   const conflicts: Conflict[] = []
   const due: string[] = []
   for (const file of own.paths) {
-    const [wanted, found] = [(await fingerprintOf(path.join(from, file))) ?? '', await present(file)]
+    const wanted = (await fingerprintOf(path.join(from, file))) ?? ''
+    const found = await present(file)
     const earlier = before.get(file) ?? []
     const asShipped = before.get(file.replace(/\/$/, '')) ?? []
     const isWritten = found !== wanted && found?.startsWith('file ') === true && !asShipped.includes(found)
@@ -231,7 +235,8 @@ export async function setAside(from: string, own: OwnFiles, volume: string): Pro
 
 /** Moves the files that were set aside to their places beside the code. It may be interrupted and repeated. */
 export async function takeEarlierFiles(volume: string): Promise<void> {
-  const [earlier, main] = [earlierIn(volume), placeInVolume(fs.realpathSync(volume))]
+  const earlier = earlierIn(volume)
+  const main = placeInVolume(fs.realpathSync(volume))
   const pending = isReal(earlier) ? [''] : []
   for (let at = pending.pop(); at !== undefined; at = pending.pop())
     for (const entry of fs.readdirSync(path.join(earlier, at), { withFileTypes: true })) {
@@ -262,7 +267,8 @@ function removeCode(place: string): void {
  * own.
  */
 async function copyFile(from: string, main: string, file: string): Promise<void> {
-  const [staged, to] = [path.join(main, '../file.new'), path.join(main, file)]
+  const staged = path.join(main, '../file.new')
+  const to = path.join(main, file)
   await removeNoFollow(Buffer.from(staged))
   if (fs.lstatSync(from).isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from), staged)
   else await fs.promises.copyFile(from, staged, fs.constants.COPYFILE_EXCL)

@@ -14,7 +14,8 @@ export async function moveMissing(whole: string, damaged: string): Promise<strin
   try {
     await setImmediate()
     for (const entry of fs.readdirSync(whole, { withFileTypes: true })) {
-      const [from, to] = [`${whole}/${entry.name}`, `${directory.path}/${entry.name}`]
+      const from = `${whole}/${entry.name}`
+      const to = `${directory.path}/${entry.name}`
       if (entry.isDirectory() && !fs.lstatSync(to, { throwIfNoEntry: false })) fs.mkdirSync(to)
       const found = fs.lstatSync(to, { throwIfNoEntry: false })
       const isEmptied = found?.isFile() && found.size === 0 && entry.isFile() && fs.statSync(from).size > 0

@@ -42,7 +42,8 @@ export class Reporter {
 
   async #pass(): Promise<void> {
     const { placement, registry } = this.#options
-    const [pardons, replicas] = [this.#pardons(), this.#replicaReports()]
+    const pardons = this.#pardons()
+    const replicas = this.#replicaReports()
     const steps = [...this.steps.values()].filter((report) => {
       const rollout = registry.state.tables.rollouts.get(report.name)
       return rollout?.id === report.id && withReport(rollout, report) !== rollout
@@ -117,7 +118,8 @@ const startFailuresMax = 3
 
 function failsAlike(failed: RegistryEntry | undefined, entry: RegistryEntry): boolean {
   if (failed === undefined || failed.restartedAt !== entry.restartedAt) return false
-  const [a, b] = [failed.resolve(), entry.resolve()]
+  const a = failed.resolve()
+  const b = entry.resolve()
   if (a instanceof OperatingError) return b instanceof OperatingError && a.message === b.message
   return !(b instanceof OperatingError) && startsAlike(a.server, b.server)
 }

@@ -56,10 +56,8 @@ export class RegistryChanges {
     await prepared.document?.store()
     if (!this.#registry.entries.has(name)) await approve?.()
     const { state } = this.#registry
-    const [input, options] = [
-      { name, registration, disabled },
-      { timeoutMs, idempotencyKey },
-    ]
+    const input = { name, registration, disabled }
+    const options = { timeoutMs, idempotencyKey }
     const propose = (): Promise<string> =>
       state.supports('register')
         ? state.propose('register', { ...input, by: callerKeys.author(request) }, options)
@@ -285,7 +283,8 @@ export class RegistryChanges {
   }
 
   async #previewed(revision: Revision, { request }: Write): Promise<Revision> {
-    const [{ name }, { disabled }] = [revision.entry, revision]
+    const { name } = revision.entry
+    const { disabled } = revision
     await this.#authority?.authorize(revision, request)
     if (disabled !== null) await this.#authority?.authorizeSwitch(name, disabled, request)
     const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }

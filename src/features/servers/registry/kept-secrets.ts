@@ -64,12 +64,14 @@ export function withSecrets(name: string, supplied: Entry, stored: Entry | null)
 
 /** Where the stored entry has the secret. An argument is known by the one before it, which also makes it a secret. */
 function originOf(path: Path, supplied: Entry, marked: Entry): Path | undefined {
-  const [list, at] = [path.slice(0, -1), path.at(-1)]
+  const list = path.slice(0, -1)
+  const at = path.at(-1)
   if (typeof at !== 'number') return valueAt(marked, path) === keptSecret ? path : undefined
   const [given, stored] = [supplied, marked].map((entry) => valueAt(entry, list)) as [unknown[], unknown]
   const places = (items: unknown): number[] =>
     [items].flat().flatMap((item, index, all) => (item === keptSecret && all[index - 1] === given[at - 1] ? index : []))
-  const [wanted, present] = [places(given), places(stored)]
+  const wanted = places(given)
+  const present = places(stored)
   // A secret that follows no flag is masked wherever it stands, and the argument before it may be a package's version.
   const isInPlace = Array.isArray(stored) && stored.length === given.length && stored[at] === keptSecret
   const index =

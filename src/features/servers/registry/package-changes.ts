@@ -69,7 +69,8 @@ export function keptReference(registry: Registry, update: Update): PackageRefere
   if (isSame && (namesProcessKey || Object.keys(patch).length === 0)) return undefined
   const { isForced: _isForced, ...unforced } = current.package
   const reference = isSame ? current.package : unforced
-  const [before, after] = [entry.resolve(), registry.entryOf({ ...registration, package: reference }).resolve()]
+  const before = entry.resolve()
+  const after = registry.entryOf({ ...registration, package: reference }).resolve()
   return 'server' in before && 'server' in after && runsAlike(before.server, after.server) ? reference : undefined
 }
 

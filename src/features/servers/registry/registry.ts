@@ -173,7 +173,8 @@ export class Registry implements RegistrationContext {
 
   #refresh(names: readonly string[]): void {
     const changes = [...new Set(names)].map((name) => {
-      const [before, after] = [this.#entries.get(name), this.#build(name)]
+      const before = this.#entries.get(name)
+      const after = this.#build(name)
       if (after === undefined) this.#entries.delete(name)
       else this.#entries.set(name, after)
       return { name, before, after }

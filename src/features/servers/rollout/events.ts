@@ -4,7 +4,8 @@ import { rolloutViewOf } from './views.ts'
 
 /** The event for a change of a server's rollout, if there is one. */
 export function rolloutEvent({ name, before, after }: EntryChange): [string, Record<string, unknown>] | null {
-  const [earlier, rollout] = [before?.rollout, after?.rollout]
+  const earlier = before?.rollout
+  const rollout = after?.rollout
   // A record that arrives together with its server was loaded from a snapshot.
   if (before === undefined || rollout === undefined || earlier?.revision === rollout.revision) return null
   const { status, ...view } = rolloutViewOf(after)

@@ -22,7 +22,8 @@ export function historyView(
   const entries = new Map(history.map((each) => [each.version, tryOpen(registry, name, each)]))
   const packageStatuses = new Map(history.map((each) => [each.version, registry.entryOf(each.registration).package]))
   const versions = history.map(({ version, status, by, at, failure, replaces }) => {
-    const [earlier, packageStatus] = [packageStatuses.get(replaces), packageStatuses.get(version)]
+    const earlier = packageStatuses.get(replaces)
+    const packageStatus = packageStatuses.get(version)
     const [before = null, entry = null] = [entries.get(replaces), entries.get(version)]
     const keys = before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.'))
     const isResolvedAnew = earlier?.stored && packageStatus?.stored && earlier.stored !== packageStatus.stored

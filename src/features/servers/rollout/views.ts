@@ -56,7 +56,9 @@ export function withReplacements(
     return lines.length === 0 ? {} : { stderr: [...lines] }
   }
   if (entry !== undefined && isReplacedByNodes(entry) && view.status !== 'running') {
-    const [[failed], starting, draining] = [nodesIn('failed'), nodesIn('starting'), nodesIn('draining')]
+    const [failed] = nodesIn('failed')
+    const starting = nodesIn('starting')
+    const draining = nodesIn('draining')
     const reason = replacements.get(failed ?? '')?.failure?.reason
     if (failed !== undefined && reason !== undefined) {
       const text = `${failureText({ node: failed, reason })}; the previous definition is still serving`
@@ -109,7 +111,9 @@ function progressText(starting: readonly string[], draining: readonly string[], 
 
 /** Empty while no user waits for a new process. */
 function usersText(entry: RegistryEntry | undefined, replacements: ReadonlyMap<string, Replacement>): string {
-  let [moved, total, isAnyDue] = [0, 0, false]
+  let moved = 0
+  let total = 0
+  let isAnyDue = false
   for (const [node, { users: { active, due } = { active: 0, due: 0 } }] of replacements) {
     if (!awaitsTurn(entry, node)) moved += active - due
     total += active

@@ -22,7 +22,8 @@ export function healthEvents({ servers, statesOf, publish }: HealthPorts): (chan
     const changed = due ?? []
     due = null
     for (const server of changed) {
-      const [before, states] = [known.get(server), statesOf(server)]
+      const before = known.get(server)
+      const states = statesOf(server)
       if (states.length === 0) known.delete(server)
       else known.set(server, new Map(states.map(({ node, health }) => [node, health])))
       for (const { node, health, reason } of states) {

@@ -121,7 +121,8 @@ export class Inventory {
 
   async #findHere(query: FileQuery): Promise<FoundFiles[]> {
     const { local } = this.#ports
-    const [servers, owners] = [query.servers && new Set(query.servers), query.owners && new Set(query.owners)]
+    const servers = query.servers && new Set(query.servers)
+    const owners = query.owners && new Set(query.owners)
     const matching = (await local.all()).filter(
       ({ server, account = null }) => servers?.has(server) !== false && owners?.has(account) !== false,
     )

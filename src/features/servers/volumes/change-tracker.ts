@@ -110,7 +110,8 @@ export class ChangeTracker implements InotifyListener {
     // In this order, a file that is no longer held has already raised its event.
     const held = this.#processes.heldInodes()
     await this.#inotify.drain()
-    const [scope, events] = [this.#unread, this.#events]
+    const scope = this.#unread
+    const events = this.#events
     this.#unread = emptyScope()
     this.#events = []
     for (const inode of held ?? []) for (const path of this.#byInode.get(inode)?.paths ?? []) scope.paths.add(path)

@@ -282,9 +282,11 @@ function inspect(directory: OpenDirectory, name: string, relative: string): Foun
 /** Unlike the modification time, the change time cannot be set by a program. */
 function fileOf(relative: string, stats: BigIntStats): Found {
   const { ino: inode, size, blocks, ctimeNs, mtimeNs } = stats
-  const [mode, mtimeMs] = [modeOf(stats), Math.round(Number(mtimeNs / 1000n) / 1000)]
+  const mode = modeOf(stats)
+  const mtimeMs = Math.round(Number(mtimeNs / 1000n) / 1000)
   const stamp = `${inode}:${size}:${ctimeNs}:${mtimeNs}:${mode}`
-  const [bytes, dataBytes] = [Number(size), Math.min(Number(size), Number(blocks) * 512)]
+  const bytes = Number(size)
+  const dataBytes = Math.min(Number(size), Number(blocks) * 512)
   return { path: relative, kind: 'file', mode, mtimeMs, bytes, dataBytes, inode, ctimeNs, stamp }
 }
 

@@ -113,7 +113,8 @@ export function watchChanges(state: HandlerParts['state'], listener: (name: stri
   const known = new Map(volumes.entries())
   state.watch(({ keys, restored }) => {
     for (const name of keys.volumes) {
-      const [before, after] = [known.get(name), volumes.get(name)]
+      const before = known.get(name)
+      const after = volumes.get(name)
       if (after === undefined) known.delete(name)
       else known.set(name, after)
       if (restored) continue

@@ -129,7 +129,8 @@ export class Inotify {
     return this.#ask(['read', ...unused.map(String)], (reply) => {
       const data = Buffer.from(reply ?? '', 'hex')
       for (let at = 0; at + 16 <= data.length; at += 16 + data.readUInt32LE(at + 12)) {
-        const [watch, mask] = [data.readInt32LE(at), data.readUInt32LE(at + 4)]
+        const watch = data.readInt32LE(at)
+        const mask = data.readUInt32LE(at + 4)
         const listeners = mask & masks.overflow ? this.#listeners : this.#watches.get(watch)
         // Every scan opens directories.
         if (listeners === undefined || mask === (masks.opened | isDirectory)) continue

@@ -32,7 +32,10 @@ export class ServerProcesses {
     for (let round = 0; this.#stopped.length > 0 && performance.now() < deadline; round++) {
       const tree = processTree(this.#root)
       const running = tree.filter((pid) => !isStopped(pid))
-      if (running.length === 0) return void (this.#frozenTree = tree)
+      if (running.length === 0) {
+        this.#frozenTree = tree
+        return
+      }
       // A descendant may have left the group, as the server in a sandbox can.
       const strays = running.filter((pid) => groupOf(pid) !== this.#root && !this.#stopped.includes(pid))
       if (strays.length > 0 && !this.#stop(strays)) return

@@ -199,7 +199,10 @@ export class Session {
     const leave = this.#gate.enter(-Infinity)
     const review = (): void => {
       const afterMs = Math.round(clock.monotonic() - since)
-      if (this.#next === null && afterMs < abandonedMs.atMost) return void (timer = clock.after(1000, review))
+      if (this.#next === null && afterMs < abandonedMs.atMost) {
+        timer = clock.after(1000, review)
+        return
+      }
       if (this.isRunning) log.warn('volume-call-stuck', { afterMs })
       this.abandon()
     }

@@ -76,7 +76,8 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
 
   return (next) => {
     const store: Execute = (call, listener, cancelled) => {
-      const [shared, ofUsers] = [definitionWith(hasSharedVolume, call), definitionWith(hasUserVolumes, call)]
+      const shared = definitionWith(hasSharedVolume, call)
+      const ofUsers = definitionWith(hasUserVolumes, call)
       if (shared === undefined && ofUsers === undefined) return next(call, listener, cancelled)
       const { freeSlot } = listener
       const send = (): Promise<Outcome> => next(call, listener, cancelled)

@@ -143,7 +143,8 @@ export class Survey {
   async #scan(tracker: ChangeTracker | null): Promise<Differences> {
     const { directory, clock } = this.#options
     if (tracker === null) this.#tracker?.clear()
-    const [scannedAt, pending] = [this.#scannedAt, this.#pending]
+    const scannedAt = this.#scannedAt
+    const pending = this.#pending
     // A scan that fails has used up its events.
     this.#scannedAt = null
     this.#pending = new Set()

@@ -137,7 +137,8 @@ export class Volume {
       const message = `server ${serverOf(name)} waited ${timeoutMs} ms for a writing call to end, so that its volume can be stored`
       return { kind: 'rejected', error: new OperatingError('overloaded', message, { retry: 'after' }) }
     }
-    const [session, lastLoss] = [this.#session, this.#lastLoss]
+    const session = this.#session
+    const lastLoss = this.#lastLoss
     // Only if a checkpoint may be held up is it worth knowing whether this call changed anything.
     const mayBeHeldUp = session?.isRunning === true && (session.isFailing || this.#gate.hasWriters)
     const since = clock.monotonic()
@@ -235,7 +236,8 @@ export class Volume {
   }
 
   async #acquire(): Promise<Deferred<void>> {
-    const [previous, done] = [this.#released, deferred<void>()]
+    const previous = this.#released
+    const done = deferred<void>()
     this.#released = done.promise
     await previous
     return done

@@ -20,9 +20,11 @@ export type Difference = Pick<Setting, 'section' | 'name'> & {
 export function differencesIn(section: string, before: unknown, after: unknown): Difference[] {
   const byName = (value: unknown): Map<string | null, unknown> =>
     new Map(settingsIn(section, value).map((setting) => [setting.name, setting.value]))
-  const [old, next] = [byName(before), byName(after)]
+  const old = byName(before)
+  const next = byName(after)
   const differences = [...new Set([...next.keys(), ...old.keys()])].flatMap((name): Difference[] => {
-    const [was, is] = [old.get(name), next.get(name)]
+    const was = old.get(name)
+    const is = next.get(name)
     if (was === undefined) return [{ section, name, action: 'add', keys: [], values: [is] }]
     if (is === undefined) return [{ section, name, action: 'remove', keys: [], values: [was] }]
     const keys = differingKeys(was, is)

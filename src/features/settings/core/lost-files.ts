@@ -28,7 +28,8 @@ export function fileToKeep(
   node: string,
   except: ReadonlySet<string>,
 ): DeclaredFile | null {
-  const [byKey, file] = [filesByKey(files), lostFileOf(node)]
+  const byKey = filesByKey(files)
+  const file = lostFileOf(node)
   const kept = winnersOf(files, file)
   const known = new Set([...except, ...kept.map(keyOf)])
   const added = settingsOf(files, node).filter(

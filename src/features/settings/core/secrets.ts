@@ -23,7 +23,9 @@ export type Restored = {
 }
 
 export function withSecrets(section: string, given: unknown, stored: unknown): Restored {
-  const [kept, missing, root] = [[] as string[], [] as string[], section.split('.')]
+  const kept = [] as string[]
+  const missing = [] as string[]
+  const root = section.split('.')
   const written = mapStrings(given, root, (text, path) => {
     if (text.includes(redacted) || (text !== keptSecret && text.includes(keptSecret))) missing.push(keyText(path))
     if (text !== keptSecret) return text

@@ -120,7 +120,8 @@ export class StepGraph implements Group {
   }
 
   advance(): void {
-    const [draft, block] = [this.#draft, this.#block]
+    const draft = this.#draft
+    const block = this.#block
     if (block === null || this.#tally.open > 0) return
     if (block.isCompensation || !this.#tally.isClean) return this.#tally.finish(draft, block)
     draft.finish(block, 'succeeded', { result: draft.ports.store(evaluate(draft, block.action.input, block)) })

@@ -186,7 +186,8 @@ function planRollback({ tasks, before, after, keep, isExact }: RetrySetup): Plan
   const rerun: string[] = []
   for (const [key, task] of tasks) {
     const name = stepNameOf(key)
-    const [old, step] = [before.steps.get(name), after.steps.get(name)]
+    const old = before.steps.get(name)
+    const step = after.steps.get(name)
     if (!isSameShape(old, step) || (old?.compensate === null) !== (step?.compensate === null))
       throw conflict(
         `the latest version removes step "${name}", changes its kind, or adds or removes its compensation; restore it, or terminate the run`,

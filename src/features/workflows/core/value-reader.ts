@@ -35,7 +35,10 @@ export class ValueReader {
         throw new ValueError(`the values that are read together exceed the limit of ${this.#workMax} values`)
       this.work += text.length / 64
       const isAmple = this.#valuesLeft >= storedBudget.values
-      const values = measureJson(text, isAmple ? storedBudget : { ...storedBudget, values: Math.max(0, this.#valuesLeft) })
+      const values = measureJson(
+        text,
+        isAmple ? storedBudget : { ...storedBudget, values: Math.max(0, this.#valuesLeft) },
+      )
       this.work += values
       this.#valuesLeft -= values
       const countExact = exactNumberLimit()

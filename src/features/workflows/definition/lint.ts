@@ -24,7 +24,8 @@ export function checkSize(definition: Readonly<Record<string, unknown>>): void {
     .flatMap(uncheckedSteps)
     .flatMap((step) => [step.signal, step.approval, step.model])
     .flatMap((request) => (isObject(request) && isObject(request.schema) ? [request.schema] : []))
-  let [size, dataSize] = [0, 0]
+  let size = 0
+  let dataSize = 0
   try {
     size = schemaSize(inputs)
     for (const schema of dataSchemas) dataSize += schemaSize(schema) + validatorSize

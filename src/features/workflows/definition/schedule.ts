@@ -24,7 +24,8 @@ export function nextFiring({ cron, timezone = 'UTC' }: Schedule, after: number):
 
 /** The last firing up to `now`, given that `due` is one. It bisects, because an outage may span millions of ticks. */
 export function latestFiring(schedule: Schedule, due: number, now: number): number {
-  let [latest, limit] = [due, now]
+  let latest = due
+  let limit = now
   for (let probe = due; probe < limit; probe = Math.floor((latest + limit) / 2)) {
     const next = nextFiring(schedule, probe) ?? Infinity
     if (next <= limit) latest = next

@@ -17,7 +17,8 @@ export function signalTarget({ steps }: Pick<CompiledWorkflow, 'steps'>, key: st
   }
   for (const each of lineageOf(key)) {
     const { step: name, item } = parseTaskKey(each)
-    const [hasItems, rest] = [steps.get(stepNameOf(each))?.forEach !== null, key.slice(each.length)]
+    const hasItems = steps.get(stepNameOf(each))?.forEach !== null
+    const rest = key.slice(each.length)
     if (!hasItems && item !== null) throw new ValueError(`step "${name}" has no items; use "${name}${rest}"`)
     if (hasItems && (item ?? Infinity) >= limits.items)
       throw new ValueError(`step "${name}" takes one signal per item; name the item, as in "${name}[0]${rest}"`)

@@ -338,7 +338,8 @@ export class OwnedRun {
 
   #reopenChild(id: string, kind: 'retry' | 'rollback'): RunRequest {
     const { tables, options } = this.#services
-    const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+    const spec = tables.specs.get(id)
+    const run = tables.runs.get(id)
     if (spec === undefined || run === undefined || !options.state.supports('retry')) return { kind }
     const followsLatest = tables.runs.get(this.#spec.id)?.followsLatest === true
     const isMended = followsLatest && run.progress.status === 'compensation-failed'

@@ -50,7 +50,8 @@ export class Probation {
     return new Promise((resolve, reject) => {
       const settle = (round: number | null): void => {
         if (round === null) return resolve(undefined)
-        const [startedAt, cpuBefore] = [clock.monotonic(), cpuMs()]
+        const startedAt = clock.monotonic()
+        const cpuBefore = cpuMs()
         this.#blame.turnBegins(target.run)
         try {
           resolve(turn())

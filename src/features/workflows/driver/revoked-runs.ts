@@ -37,7 +37,8 @@ export class RevokedRuns {
   /** Null also for a run that is stopping already, and for a child, which its parent cancels. */
   #endOf(id: string): 'person' | 'key' | 'grant' | null {
     const { specs, runs } = this.#options.state.tables
-    const [spec, run] = [specs.get(id), runs.get(id)]
+    const spec = specs.get(id)
+    const run = runs.get(id)
     if (spec === undefined || spec.parent !== undefined || run === undefined || isStopping(run)) return null
     return this.#options.bounds.endOf(boundsOf(spec))
   }

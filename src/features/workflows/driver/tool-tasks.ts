@@ -57,7 +57,8 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
     let answer = await request('tasks/get', Math.min(requestTimeoutMs, leftMs()), cancelled)
     if (answer.kind === 'result') {
       const state = answer.result
-      const [status, message] = [jsonScalarAt(state, 'status'), jsonScalarAt(state, 'statusMessage')]
+      const status = jsonScalarAt(state, 'status')
+      const message = jsonScalarAt(state, 'statusMessage')
       const wanted = jsonScalarAt(state, task.era === 'modern' ? 'pollIntervalMs' : 'pollInterval')
       if (typeof wanted === 'number') intervalMs = Math.min(pollMs.max, Math.max(pollMs.min, wanted))
       if (typeof message === 'string') observer.progress({ message })
@@ -93,7 +94,8 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
 }
 
 function finalOutcome(state: JsonText): Outcome | null {
-  const [result, error] = [objectAt(state, 'result'), objectAt(state, 'error')]
+  const result = objectAt(state, 'result')
+  const error = objectAt(state, 'error')
   if (error !== undefined) return { kind: 'error', error }
   return result !== undefined && jsonScalarAt(state, 'status') === 'completed' ? { kind: 'result', result } : null
 }

@@ -131,7 +131,8 @@ export class RunControls {
     checkValue('output', output)
     if (resolution.all && resolution.step === undefined)
       throw new OperatingError('bad-request', 'name the step whose items you want to resolve')
-    const [unresolved, condition] = [this.#unresolved(id), 'has an unknown outcome']
+    const unresolved = this.#unresolved(id)
+    const condition = 'has an unknown outcome'
     const tasks = resolution.all
       ? matching(resolution, unresolved, condition)
       : [pick(resolution, unresolved, condition, ', or add --all')]

@@ -289,7 +289,8 @@ export class RunService {
 
   find(id: string): { spec: RunSpec; run: Run } {
     const { specs, runs } = this.#runtime.tables
-    const [spec, run] = [specs.get(id), runs.get(id)]
+    const spec = specs.get(id)
+    const run = runs.get(id)
     if (spec === undefined || run === undefined) throw runNotFound(id)
     return { spec, run }
   }
@@ -388,7 +389,8 @@ export class RunService {
     if (step === undefined || (task === undefined && key !== step.name))
       throw new OperatingError('not-found', `run ${id} has no step ${JSON.stringify(key)}`)
     const read = await loadValues(this.#runtime.blobs, id, [task?.result, task?.input])
-    const [view, result] = [taskView(snapshot, step, key, read), read(task?.result)]
+    const view = taskView(snapshot, step, key, read)
+    const result = read(task?.result)
     return mask === null ? { ...view, result } : { ...maskedTask(view, mask), result: mask.value(result) }
   }
 

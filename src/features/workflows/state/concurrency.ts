@@ -22,7 +22,8 @@ export function admitToGroup(context: Context, group: string): void {
   const { tables } = context
   for (;;) {
     const [id = ''] = tables.groupQueue.values({ prefix: `${group}/`, limit: 1 })
-    const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+    const spec = tables.specs.get(id)
+    const run = tables.runs.get(id)
     if (spec?.concurrency === undefined || run === undefined) return
     if ((tables.groupSizes.get(group) ?? 0) >= spec.concurrency.max) return
     tables.groupQueue.delete(`${group}/${id}`)

@@ -7,7 +7,8 @@ import { deleteRun } from './runs.ts'
 export function expireRuns(context: Context, { ids, keyTtlMs }: { ids: readonly string[]; keyTtlMs: number }): void {
   const { tables, time } = context
   for (const id of ids) {
-    const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+    const spec = tables.specs.get(id)
+    const run = tables.runs.get(id)
     if (!deleteRun(context, id) || spec?.idempotency === undefined || run === undefined) continue
     const { version, createdAt, idempotency } = spec
     const { progress, updatedAt: finishedAt } = run

@@ -210,7 +210,8 @@ function fire(context: Context, { name, at, run, report }: Firing): void {
 function updateRun(context: Context, update: RunUpdate): boolean {
   const { tables, time } = context
   const { run: id, sequence, progress } = update
-  const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+  const spec = tables.specs.get(id)
+  const run = tables.runs.get(id)
   if (spec === undefined || run?.epoch !== update.epoch) return false
   if (sequence !== run.sequence + 1) return sequence <= run.sequence
 

@@ -47,7 +47,8 @@ export function probeRuns(context: Context, { round, close, open }: ProbeCommand
 
   const quarantined: string[] = []
   for (const { run: id, epoch } of open) {
-    const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+    const spec = tables.specs.get(id)
+    const run = tables.runs.get(id)
     if (spec === undefined || run?.epoch !== epoch || run.owner === null || isFinished(run) || isQuarantined(run))
       continue
     if (run.probe?.epoch === epoch && run.probe.round >= round) continue

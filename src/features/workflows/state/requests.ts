@@ -19,7 +19,8 @@ export function requestRun(
   { run: id, request }: { run: string; request: RunRequest },
 ): RequestResult {
   const { tables } = context
-  const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+  const spec = tables.specs.get(id)
+  const run = tables.runs.get(id)
   if (spec === undefined || run === undefined) return 'not-found'
   if (isFinished(run)) return reopen(context, spec, run, request)
   if (request.kind === 'retry' || request.kind === 'rollback') return 'wrong-run-status'

@@ -17,7 +17,9 @@ export function resetSteps(
   const changes = new Map<string, Task | null>()
   const repeated = new Set(repeatedFinally)
   const continued = new Set(plan?.continued)
-  const [stale, settled, removed] = [new Set(plan?.stale), new Set(plan?.settled), new Set(plan?.removed)]
+  const stale = new Set(plan?.stale)
+  const settled = new Set(plan?.settled)
+  const removed = new Set(plan?.removed)
   const reopened = new Set(plan?.reopened)
   // Steps in a block are kept by the position of their item, so even a stale block must still compare its list.
   const blocksWithKeptSteps = new Set(

@@ -94,7 +94,8 @@ export function admitQueued({ tables, time }: Context, workflow: string): void {
 /** Deletes a finished run with its children. */
 export function deleteRun(context: Context, id: string): boolean {
   const { tables } = context
-  const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+  const spec = tables.specs.get(id)
+  const run = tables.runs.get(id)
   if (spec === undefined || run === undefined || !isFinished(run)) return false
   const range = { prefix: `${id}/` }
   for (const child of tables.children.values(range)) deleteRun(context, child)

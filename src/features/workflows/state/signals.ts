@@ -26,7 +26,8 @@ export type SignalResult =
 
 export function signalRun(context: Context, { run: id, task: key, data, digest, round }: SignalCommand): SignalResult {
   const { tables } = context
-  const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+  const spec = tables.specs.get(id)
+  const run = tables.runs.get(id)
   if (spec === undefined || run === undefined) return 'not-found'
   if (spec.digest !== digest) return 'definition-changed'
   const task = tables.tasks.get(`${id}/${key}`)

@@ -11,7 +11,8 @@ export const canTerminate = (run: Run): boolean => !isFinished(run) || run.progr
 
 export function terminateRun(context: Context, id: string): TerminateResult {
   const { tables, time } = context
-  const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+  const spec = tables.specs.get(id)
+  const run = tables.runs.get(id)
   if (spec === undefined || run === undefined) return 'not-found'
   if (!canTerminate(run)) return 'wrong-run-status'
 

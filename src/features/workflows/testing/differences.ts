@@ -15,7 +15,8 @@ export function* differences(expected: unknown, actual: unknown, path: Path): Ge
     for (let index = 0; index < Math.max(expected.length, actual.length); index++)
       yield* differences(expected[index], actual[index], [...path, index])
   } else if (!matchesMasked(expected, actual)) {
-    const [wanted, found] = [textOf(expected), textOf(actual)]
+    const wanted = textOf(expected)
+    const found = textOf(actual)
     if (wanted !== found) yield `${keyText(path)}: expected ${excerpt(wanted, found)}, got ${excerpt(found, wanted)}`
   }
 }

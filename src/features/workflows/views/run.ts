@@ -251,10 +251,8 @@ export function taskView(snapshot: RunSnapshot, step: Step, key: string, read: R
   const compensation = isCompensation ? undefined : snapshot.tasks.get(taskKey(path, item, true))
   const { attempts = 0, polls, node, server, startedAt, finishedAt, wakeAt, error } = task
   const kind = isCompensation ? 'tool' : step.action.kind
-  const [input, result] = [
-    read?.(task.input ?? 'null'),
-    read?.(task.result ?? 'null', kind === 'tool' ? 'output' : undefined),
-  ]
+  const input = read?.(task.input ?? 'null')
+  const result = read?.(task.result ?? 'null', kind === 'tool' ? 'output' : undefined)
   const request: unknown =
     kind !== 'approval' && kind !== 'signal'
       ? null

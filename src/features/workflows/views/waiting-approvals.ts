@@ -43,7 +43,8 @@ export class WaitingApprovals {
 
   /** Includes those that have ended. */
   askedIn(id: string): readonly WaitingApproval[] {
-    const [spec, run] = [this.#tables.specs.get(id), this.#tables.runs.get(id)]
+    const spec = this.#tables.specs.get(id)
+    const run = this.#tables.runs.get(id)
     if (spec === undefined || run === undefined) return []
     const asked = this.#byRun.get(run) ?? this.#find(spec)
     this.#byRun.set(run, asked)

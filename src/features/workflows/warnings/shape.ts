@@ -51,7 +51,8 @@ function typesOf({ type }: Schema): string[] {
 
 /** Follows constant keys into a schema. `problem` describes the first key that cannot exist. */
 export function follow(root: Schema, name: string, keys: readonly string[]): { schema?: Schema; problem?: string } {
-  let [schema, reached] = [root, name]
+  let schema = root
+  let reached = name
   for (const key of keys) {
     const types = typesOf(schema)
     if (types.length > 0 && !types.includes('object'))

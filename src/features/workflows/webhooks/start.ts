@@ -70,7 +70,8 @@ export async function startDelivery(
   const idempotency = key === undefined ? undefined : { key, inputsHash: '', holder: holderOf(context.request) }
   const start = (id: string): Promise<string> =>
     runs.startPrepared({ ...prepared, spec: { ...prepared.spec, id } }, idempotency, context)
-  const [firstId, secondId] = [prepared.spec.id, options.newRunId()]
+  const firstId = prepared.spec.id
+  const secondId = options.newRunId()
   const id = await start(firstId).catch((error: unknown) => {
     const { code } = error as OperatingError
     // The leader was lost. The key makes a second try safe, but if that fails too, the first one's outcome is still

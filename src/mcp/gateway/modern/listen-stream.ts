@@ -101,7 +101,8 @@ export class ListenStream {
 
   #announceLists(): void {
     if (this.#known === null) return
-    const [before, now] = [this.#known, this.#digests()]
+    const before = this.#known
+    const now = this.#digests()
     this.#known = now
     for (const list of this.#filter.lists)
       if (before[list] !== now[list]) this.#send(`notifications/${list}/list_changed`, emptyObject)

@@ -25,7 +25,8 @@ export function choiceOf(context: Choosing): ToolChoice | undefined {
 export function withChoices(access: GatewayAccess): GatewayAccess {
   return {
     catalog(context) {
-      const [catalog, choice] = [access.catalog(context), choiceOf(context)]
+      const catalog = access.catalog(context)
+      const choice = choiceOf(context)
       return choice === undefined ? catalog : chosenCatalog(catalog, choice)
     },
     mayReceive: (context, notification) =>

@@ -43,7 +43,8 @@ export async function findGroupTarget(params: JsonText, at: GroupCall): Promise<
   const given = objectAt(params, 'arguments') ?? emptyObject
   if (name === searchToolName) return search(given, at)
   if (name !== callToolName) return realCall(params, at)
-  const [tool, args] = [jsonScalarAt(given, 'name'), textAt(given, 'arguments')]
+  const tool = jsonScalarAt(given, 'name')
+  const args = textAt(given, 'arguments')
   if (typeof tool !== 'string') return toolError(`name must be the name of a tool; find one with ${searchToolName}`)
   if (!isArguments(args)) return toolError('arguments must be a JSON object')
   const target = await realCall(patched(params, { name: toJsonText(tool), arguments: args }), at)
@@ -76,7 +77,8 @@ async function finalArguments(given: JsonText, tool: ListingEntry, at: GroupCall
     membersOf(await at.services.evaluate(values, at.context))
   const { fixed = {}, defaults = {} } = tool
   const declared = jsonMembers(objectAt(tool.text, 'inputSchema', 'properties') ?? emptyObject)
-  const [fixedNames, spellings] = [new Set(Object.keys(fixed).map(folded)), new Set<string>()]
+  const fixedNames = new Set(Object.keys(fixed).map(folded))
+  const spellings = new Set<string>()
   const members = new Map<string, JsonText>()
   for (const [name, value] of membersOf(given)) {
     // A server could take an argument that it does not declare for one that is spelled alike.

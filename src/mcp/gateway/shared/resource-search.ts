@@ -91,7 +91,8 @@ class SearchRun {
     }
     this.#count += 1
     this.#next = clock.after(limits.searchNextMs, () => this.#probeNext())
-    const [cancelled, left] = [new LightSignal(), new LightSignal()]
+    const cancelled = new LightSignal()
+    const left = new LightSignal()
     const probe: Probe = { candidate, cancelled, left, node: null, held: [], heldLength: 0 }
     this.#open.add(probe)
     const own: Caller = {

@@ -19,7 +19,8 @@ export function asResponse(text: string): BrokenResponse {
   if (isRecord(text)) return { ids: [], isJsonRpc: false, fault: faultOf(text, false) }
   const edges = text.length <= 2 * edgeLength ? text : text.slice(0, edgeLength) + text.slice(-edgeLength)
   const at = (name: string): number => edges.search(new RegExp(`["'](?:${name})["']\\s*:`))
-  const [outcome, method] = [at('result|error'), at('method')]
+  const outcome = at('result|error')
+  const method = at('method')
   const isRequest = method !== -1 && (outcome === -1 || method < outcome)
   const isJsonRpc = !isRequest && at('jsonrpc') !== -1
   // A structured log line has the id too, and often a member `error`.

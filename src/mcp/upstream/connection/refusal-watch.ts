@@ -75,7 +75,8 @@ export class RefusalWatch {
     if (failure === null && (outcome.kind !== 'result' || (since === this.#position && !this.#lacksPath)))
       return outcome
     const { record, clock, server } = this.#options
-    const [params, answer] = [call.params.slice(0, readMax), failure ?? '']
+    const params = call.params.slice(0, readMax)
+    const answer = failure ?? ''
     const isOwn = (refusal: Refusal): boolean => quotes(params, refusal) || quotes(answer, refusal)
     const during = [...this.#recent.values()].flatMap(({ refusal, position }) => (position > since ? [refusal] : []))
     const ofCaller = this.#isShared ? [] : during

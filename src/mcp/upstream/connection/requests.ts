@@ -262,7 +262,8 @@ export class Requests {
 
   #timedOut(delivery: 'withdrawn' | 'sent', pending: Pending): Outcome {
     const { server } = this.#options
-    const [label, ms] = [pending.label(), pending.tookMs()]
+    const label = pending.label()
+    const ms = pending.tookMs()
     if (delivery === 'withdrawn') return notSent(server, `did not accept ${label} within ${ms} ms`)
     if (pending.call !== undefined && this.#options.transit?.hasDelayed(pending.call) === true)
       return crowdedOut(`the response of server ${server} to ${label} was not read within ${ms} ms`)

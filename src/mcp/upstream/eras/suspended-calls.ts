@@ -135,7 +135,8 @@ class OpenCall implements CallListener {
   readonly cancel = (): void => this.#abort({ kind: 'cancelled' })
 
   onEvent(message: JsonText, flow: Flow): void {
-    const [id, method] = [jsonScalarAt(message, 'id'), jsonScalarAt(message, 'method')]
+    const id = jsonScalarAt(message, 'id')
+    const method = jsonScalarAt(message, 'method')
     const params = objectAt(message, 'params') ?? emptyObject
     if (typeof id === 'string') return this.#ask(id as ServerRequestId, method, params)
     if (method === 'notifications/cancelled') {

@@ -34,7 +34,8 @@ export function isErrorFor(id: number, refusal: HttpRefusal, isCall: boolean): b
  */
 export function wasRejectedUnread(id: number, refusal: HttpRefusal, ping: HttpRefusal): boolean {
   if (refusal.status < 400 || refusal.status >= 500) return false
-  const [own, other] = [errorIn(refusal), errorIn(ping)]
+  const own = errorIn(refusal)
+  const other = errorIn(ping)
   if (own?.id !== id) return true
   if (own.code === rpcCodes.internalError && !/session/i.test(refusal.body)) return false
   return refusal.status === ping.status && own.code === other?.code && own.message === other?.message

@@ -230,7 +230,8 @@ type SeenLists = {
 
 function difference(own: JsonText, shared: JsonText): string {
   if (own === shared) return ''
-  const [a, b] = [itemsOf(own), itemsOf(shared)]
+  const a = itemsOf(own)
+  const b = itemsOf(shared)
   const more = [...a].filter((item) => !b.has(item))
   const less = [...b].filter((item) => !a.has(item))
   return more.length + less.length === 0 ? '' : sha256Hex(JSON.stringify([more.sort(), less.sort()]))

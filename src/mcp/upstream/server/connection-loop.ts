@@ -197,7 +197,8 @@ export class ConnectionLoop {
         const refusal = checking && (await checking)
         if (cancelled.aborted) return { kind: 'cancelled' }
         if (refusal) return refusal
-        const [attempt, connection] = [this.#attempt, this.connection]
+        const attempt = this.#attempt
+        const connection = this.connection
         if (attempt === null || connection === null)
           return failure ?? notSent(server.name, `lost its ${this.#options.title}`)
         const { process } = this

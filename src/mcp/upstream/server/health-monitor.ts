@@ -79,7 +79,8 @@ export class HealthMonitor {
 
   async #check(): Promise<void> {
     const { connection, clock, log } = this.#options
-    const [{ intervalMs, logLevel }, stopped] = [this.#policy, this.#stopped]
+    const { intervalMs, logLevel } = this.#policy
+    const stopped = this.#stopped
     this.#timer = null
     const startedAt = clock.monotonic()
     if (this.#failures === 0) this.#responses = connection.responses
@@ -119,7 +120,8 @@ export class HealthMonitor {
   }
 
   #isOwedCpu(): boolean {
-    const [silence, reading] = [this.#silence, this.#measure()]
+    const silence = this.#silence
+    const reading = this.#measure()
     if (silence === null || reading === undefined) return false
     // One check may find a working process in a short wait.
     const isWorking = reading.runnable > 0 || silence.wasRunnable === true

@@ -36,7 +36,8 @@ export function growing(resource: Resource, trend: Trend, { free }: Room): strin
 }
 
 export function overBudget(trend: Trend, budget: number): string {
-  const [growth, allowed] = [amountOf('memory', growthOf(trend)), amountOf('memory', budget)]
+  const growth = amountOf('memory', growthOf(trend))
+  const allowed = amountOf('memory', budget)
   return `has grown by ${growth} of memory, which is more than node.processMemory (${allowed}); check the server for a leak, or raise that setting`
 }
 

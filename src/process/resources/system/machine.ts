@@ -167,7 +167,8 @@ export class SystemMachine implements Machine {
   }
 
   #countOomKills(): { unexplained: number } {
-    const [total, at] = [oomKills(readKernelFile), performance.now()]
+    const total = oomKills(readKernelFile)
+    const at = performance.now()
     const before = (this.#oomKills ??= { total, at, unexplained: 0 })
     if (at - before.at > oomKillKeptMs) before.unexplained = 0
     if (total > before.total) this.#oomKills = { total, at, unexplained: before.unexplained + total - before.total }

@@ -21,7 +21,8 @@ export function sourcesOf(
   return ([...new Set([...registry.keys(), ...published])] as ServerName[])
     .filter((name) => registry.get(name)?.disabled !== true)
     .map((name) => {
-      const [policy, listed] = [registry.get(name)?.policy, catalog.servers.get(name)]
+      const policy = registry.get(name)?.policy
+      const listed = catalog.servers.get(name)
       const rank = policy?.priority ?? listed?.priority ?? 0
       const { declaredPriority: priority = rank, domains = [], capabilities = {}, concurrencyMax = 1024 } = policy ?? {}
       const hasResources =

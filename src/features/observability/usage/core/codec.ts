@@ -51,7 +51,8 @@ export function encodeDay(day: DaySums, names: Names): Uint8Array {
 export function decodeDay(bytes: Uint8Array, names: Names, visit: Visitor): boolean {
   const numbers = unpacked(bytes)
   const at = (index: number): number => numbers[index] ?? 0
-  const [users, cells] = [at(1), at(2)]
+  const users = at(1)
+  const cells = at(2)
   const first = 3 + 2 * users
   if (at(0) !== format || numbers.length !== first + 5 * cells) return false
   const walk = (each: (user: number, target: number, cell: number) => void): void => {
@@ -94,7 +95,9 @@ function packed(columns: readonly (readonly number[])[]): Uint8Array {
 
 function unpacked(bytes: Uint8Array): Float64Array {
   const numbers = new Float64Array(bytes.length)
-  let [count, value, scale] = [0, 0, 1]
+  let count = 0
+  let value = 0
+  let scale = 1
   for (let at = 0; at < bytes.length; at += 1) {
     const byte = bytes[at] ?? 0
     value += (byte & 127) * scale

@@ -37,7 +37,8 @@ export function issuerMakesAdmins(policy: Policy): boolean {
 }
 
 function isAdminUser(user: SeenUser, policy: Policy, present: Policy): boolean {
-  const [{ jwt }, earlier] = [policy, present.jwt]
+  const { jwt } = policy
+  const earlier = present.jwt
   if (jwt === null || earlier === null || !user.id.startsWith('jwt:')) return false
   if (policy.isBarred(user.id) || !isInRealm(user, jwt) || !acceptsSameTokens(earlier, jwt)) return false
   const { grounds, roles } = user

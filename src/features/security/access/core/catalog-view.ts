@@ -109,7 +109,8 @@ export class CatalogView {
 
   #filterList(listing: Listing): Listing {
     const { kind } = listing
-    const [view, shared] = [this.#shared, this.whole.overlay?.shared]
+    const view = this.#shared
+    const shared = this.whole.overlay?.shared
     return listing.filtered(
       ({ server, own }) => this.#allows(kind, server, own),
       view && shared && ((): Listing => view.#filterLists(shared.all)[kind]),

@@ -274,7 +274,8 @@ export type Leak = { readonly principal: Principal; readonly at: number; readonl
 function leakOf(key: KnownKey, tables: Tables): Leak | null {
   const { name, status, rotation } = key
   if (status !== 'active' || rotation?.grantsEndedAt === undefined) return null
-  const [at, stored] = [rotation.grantsEndedAt, tables.leaks.get(name)]
+  const at = rotation.grantsEndedAt
+  const stored = tables.leaks.get(name)
   const earlier = stored?.firstHash === rotation.firstHash ? stored.count : undefined
   return { principal: principalOf(key), at, count: at === rotation.at ? rotation.count : earlier }
 }

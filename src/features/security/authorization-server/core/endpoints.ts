@@ -9,7 +9,8 @@ export function endpointOfPath(path: string): Scope | undefined {
 /** `base` has no trailing slash. Some clients name only the base URL, which stands for `/mcp`. */
 export function endpointOfResource(resource: string, base: string): Scope | undefined {
   if (!URL.canParse(resource) || resource.includes('#') || !URL.canParse(base)) return undefined
-  const [url, home] = [new URL(resource), new URL(`${base}/`)]
+  const url = new URL(resource)
+  const home = new URL(`${base}/`)
   if (url.origin !== home.origin || !`${url.pathname}/`.startsWith(home.pathname)) return undefined
   const rest = url.pathname.slice(home.pathname.length)
   return endpointOfPath(rest === '' ? '/mcp' : `/${rest}`)

@@ -39,7 +39,8 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     const users = usersByCredential(registry, 'credential').get(name) ?? []
     checkNamedServers(servers, users, `\${credential:${name}}`)
     const sealed = await named.seal(name, value)
-    const [by, approver] = [callerKeys.author(request), named.approverOf(request)]
+    const by = callerKeys.author(request)
+    const approver = named.approverOf(request)
     const isAdmin = approver === null
     const current = state.tables.credentials.get(name)
     if (current !== undefined && !isAdmin && current.setBy !== by) throw notOwner(name)
@@ -94,7 +95,8 @@ type Change = {
 /** A new owner must name the servers that only the previous owner has approved. */
 function approvalsFor({ named, registry }: Ports, { name, users, servers, owner, approver }: Change): NewApproval[] {
   const needed = users.flatMap((server) => {
-    const [key, recipient] = [approvalKey(server, 'credential', name), presentRecipient(registry, named, server)]
+    const key = approvalKey(server, 'credential', name)
+    const recipient = presentRecipient(registry, named, server)
     return recipient === null || named.isApproved(key, recipient, owner) ? [] : [{ server, key, recipient }]
   })
   const unnamed = needed.map(({ server }) => server).filter((server) => !servers.includes(server))

@@ -83,7 +83,8 @@ export class ReadAmbiguities {
   #visit(part: unknown, name: string, rest: readonly string[], shape: SchemaShape): string | null {
     this.#budget.charge(costPerValue)
     const declared = this.#budget.once(shape, () => this.#byFoldedName(shape.names, costPerSubschema * shape.size))
-    const [type, { types }] = [typeOf(part), shape]
+    const type = typeOf(part)
+    const { types } = shape
     if (part !== null && types?.has(type) === false)
       return `${shown(name)} has the type ${type}, but the tool expects ${[...types].filter((each) => typeof each === 'string').join(' or ')}`
     if (Array.isArray(part)) {

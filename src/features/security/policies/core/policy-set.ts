@@ -139,7 +139,8 @@ export class PolicySet {
    * the checks of the starting tool. The call that their conditions ask about is gone, so they apply without them.
    */
   #forResultTool(server: ServerName, own: string, starting: string): Rule[] {
-    const [ofStart, ofResult] = [this.#naming(server, starting), this.#naming(server, own)]
+    const ofStart = this.#naming(server, starting)
+    const ofResult = this.#naming(server, own)
     return this.rules.flatMap((rule) => {
       const { policy, condition } = rule
       const isOnlyForResult = !ofStart.includes(rule) || policy.when?.includes(`${server}__${own}`) === true

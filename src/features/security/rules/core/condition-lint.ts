@@ -56,7 +56,8 @@ function readProblem(
   if (key === undefined) return null
   if (variable === 'principal') {
     const { jwt, hasHook } = subject.access
-    const [members, claims] = [Object.keys(principalVariable(null)), jwt?.claims ?? []]
+    const members = Object.keys(principalVariable(null))
+    const claims = jwt?.claims ?? []
     if (!members.includes(key)) return `${reads(1)}, but a principal has only ${members.join(', ')}`
     if (key === 'data' && !hasHook && subject.origin === 'cluster')
       return `${reads(1)}, which only an embedding program fills; a token's claims are in principal.claims`

@@ -18,7 +18,8 @@ export function servesMore(
   definitions: readonly [before: Selection, after: Selection],
   server: { readonly name: ServerName; readonly isMember: boolean },
 ): boolean {
-  const [before, after] = [partOf(definitions[0], server), partOf(definitions[1], server)]
+  const before = partOf(definitions[0], server)
+  const after = partOf(definitions[1], server)
   if (after.isWhole && !before.isWhole) return true
   const included = after.include.filter((pattern) => !covers(after.exclude, pattern))
   if (!before.isWhole && included.some((pattern) => !covers(before.include, pattern))) return true

@@ -14,7 +14,8 @@ export function covers(patterns: readonly string[], pattern: string): boolean {
 export function mayOverlap(a: string, b: string): boolean {
   if (!a.includes('*')) return matchesWildcard(b, a)
   if (!b.includes('*')) return matchesWildcard(a, b)
-  const [[headA, tailA], [headB, tailB]] = [endsOf(a), endsOf(b)]
+  const [headA, tailA] = endsOf(a)
+  const [headB, tailB] = endsOf(b)
   return (headA.startsWith(headB) || headB.startsWith(headA)) && (tailA.endsWith(tailB) || tailB.endsWith(tailA))
 }
 

@@ -8,7 +8,8 @@ export type Reach = { readonly tools: ReadonlySet<string>; readonly workflows: R
  * yet.
  */
 export function reachOf(start: Uses, usesOf: (workflow: string) => Uses | undefined): Reach {
-  const [tools, workflows] = [new Set(start.tools), new Set(start.workflows)]
+  const tools = new Set(start.tools)
+  const workflows = new Set(start.workflows)
   for (const name of workflows) {
     const uses = usesOf(name)
     for (const tool of uses?.tools ?? []) tools.add(tool)

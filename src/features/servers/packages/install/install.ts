@@ -66,7 +66,8 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
   } catch (error) {
     const text = (workspace?.mask(describeError(error)) ?? describeError(error)).slice(0, errorLengthMax)
     if (workspace === undefined) return { kind: 'failed', error: text, output: [] }
-    const [remedy, output] = [remedyOf(workspace, order), [...workspace.output]]
+    const remedy = remedyOf(workspace, order)
+    const output = [...workspace.output]
     const runtime = await describeRuntime(workspace, order.signal, ports)
     const { command } = workspace.subject.link
     const optOut = order.origin === 'file' ? 'set package: false' : 'use --no-package'

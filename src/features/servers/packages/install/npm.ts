@@ -64,7 +64,8 @@ export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
   const withoutScripts = { ...common, npm_config_ignore_scripts: 'true', npm_config_git: 'git' }
   const write = (folder: string, name: string, text: string): void =>
     writeFileSync(path.join(folder, name), text, { mode: 0o600 })
-  let [lock, specs] = ['', command.specs]
+  let lock = ''
+  let specs = command.specs
   let hasLocalCopy = false
 
   function withLock(folder: string): void {

@@ -35,7 +35,8 @@ export async function receiveUpload<Stored>(
 ): Promise<{ stored: Stored; files: number; warnings: string[]; manifest?: string }> {
   const options = { limits: uploadLimits, ...given }
   const { workspace, limits, programs } = options
-  const [file, unpacked] = [path.join(workspace, 'archive'), path.join(workspace, 'files')]
+  const file = path.join(workspace, 'archive')
+  const unpacked = path.join(workspace, 'files')
   try {
     await mkdir(workspace, { recursive: true, mode: 0o700 })
     const space = new DiskSpace(workspace, options.reserveBytes, 'upload')

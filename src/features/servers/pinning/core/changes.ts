@@ -43,7 +43,8 @@ function valueOf(pin: Pin | undefined): unknown {
 
 function compare(path: string, a: unknown, b: unknown): Difference[] {
   if (isObject(a) && isObject(b)) {
-    const [before, after] = [new Map(Object.entries(a)), new Map(Object.entries(b))]
+    const before = new Map(Object.entries(a))
+    const after = new Map(Object.entries(b))
     return [...new Set([...before.keys(), ...after.keys()])].flatMap((key) =>
       compare(path === '' ? key : `${path}.${key}`, before.get(key), after.get(key)),
     )

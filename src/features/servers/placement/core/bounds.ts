@@ -10,7 +10,8 @@ import type { SandboxBounds } from '../../../../model/sandbox.ts'
  * `narrowed`: the process may have something that the new bounds forbid. `widened`: it lacks something that they allow.
  */
 export function boundsChange(running: ConfiguredServer, wanted: ConfiguredServer): 'none' | 'widened' | 'narrowed' {
-  const [old, next] = [boundsOf(running), boundsOf(wanted)]
+  const old = boundsOf(running)
+  const next = boundsOf(wanted)
   const { link, sandbox } = running
   if (old === undefined || next === undefined || old === next || link.kind !== 'stdio') return 'none'
   if (old.allowsAnyProgram && !next.allowsAnyProgram) return 'narrowed'
@@ -24,7 +25,8 @@ export function boundsChange(running: ConfiguredServer, wanted: ConfiguredServer
   const hosts = running.package ? [] : urls.filter((url) => URL.canParse(url)).map(hostAndPortOf)
   const allowedBy = ({ allowHosts }: SandboxBounds): typeof hosts =>
     hosts.filter((host) => allowHosts.length === 0 || allowHosts.some((pattern) => matchesHost(pattern, host)))
-  const [before, after] = [allowedBy(old), allowedBy(next)]
+  const before = allowedBy(old)
+  const after = allowedBy(next)
   if (before.some((host) => !after.includes(host))) return 'narrowed'
   return after.length > before.length ? 'widened' : 'none'
 }

@@ -59,7 +59,8 @@ export function forecastDrain(current: DrainInput, node: string): DrainEffect[] 
     const hosts = hostsIn(settled.get(name))
     if (hosts.length === 0 || hosts.includes(node))
       return drain.effectOfLoss(server, () => drain.whyNoTarget(server, settled))
-    const [before, all] = [hostsIn(current.placements.get(name)), hosts.join(', ')]
+    const before = hostsIn(current.placements.get(name))
+    const all = hosts.join(', ')
     const to = hosts.filter((host) => !before.includes(host)).join(', ') || all
     const how = leaseMs > 0 ? stopsFirst : 'it serves here until it is ready there'
     return [{ server: name, kind: 'moves', reason: `to ${to}; ${how}` }]

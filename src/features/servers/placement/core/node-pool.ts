@@ -82,7 +82,8 @@ export class NodePool {
   }
 
   #placeOf(usage: Usage): number {
-    let [low, high] = [0, this.#order.length]
+    let low = 0
+    let high = this.#order.length
     while (low < high) {
       const middle = (low + high) >>> 1
       if (compareUsage(this.#order[middle] ?? usage, usage) < 0) low = middle + 1

@@ -291,7 +291,8 @@ class Draft {
     const rank = this.#pool.ranking(this.#server, this.#search(null).siblings)
     const harm = (each: Assignment): number => Number(this.#trouble(each) !== null) + 2 * Number(!this.#isReady(each))
     return counted.reduce((worst, each) => {
-      const [a, b] = [this.#pool.node(each.node), this.#pool.node(worst.node)]
+      const a = this.#pool.node(each.node)
+      const b = this.#pool.node(worst.node)
       const order = harm(each) - harm(worst) || (a && b ? compareRanks(rank(a), rank(b)) : 0)
       return order >= 0 ? each : worst
     })

@@ -47,7 +47,8 @@ export const replicaRecords: RecordCodec<Replica> = {
 
 /** A list that an earlier replica of the server has too is written as its number among that server's lists. */
 function listingSharing(): Sharing {
-  const [serverAt, offerAt] = [2, 7]
+  const serverAt = 2
+  const offerAt = 7
   const listsByServer = new Map<unknown, unknown[]>()
   const rewriting =
     (lookUp: (list: unknown, earlier: readonly unknown[]) => unknown) =>

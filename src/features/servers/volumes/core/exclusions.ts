@@ -38,7 +38,10 @@ function matches(
   wildcard: string,
   accepts: (expected: string, actual: string) => boolean,
 ): boolean {
-  let [position, at, resumePosition, resumeAt] = [0, 0, -1, 0]
+  let position = 0
+  let at = 0
+  let resumePosition = -1
+  let resumeAt = 0
   while (at < items.length) {
     const expected = pattern[position]
     if (expected === wildcard) [resumePosition, resumeAt] = [++position, at]

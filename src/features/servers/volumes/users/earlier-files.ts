@@ -56,7 +56,8 @@ export function copyEarlierNote(
   from: string,
   to: string,
 ): void {
-  const [source, target] = [noteFileOf(dataDir, server, from), noteFileOf(dataDir, server, to)]
+  const source = noteFileOf(dataDir, server, from)
+  const target = noteFileOf(dataDir, server, to)
   if (files.existsSync(source) && !files.existsSync(target))
     files.writeFileSync(target, String(files.readFileSync(source)))
 }

@@ -22,7 +22,8 @@ export function evaluateLocatedArguments(draft: Draft, ref: TaskRef): unknown {
 }
 
 export function evaluateFileRequest(draft: Draft, ref: TaskRef, templates: FileTemplates): FileRequest {
-  const [inputs, out] = [evaluate(draft, templates.in, ref), evaluate(draft, templates.out, ref)]
+  const inputs = evaluate(draft, templates.in, ref)
+  const out = evaluate(draft, templates.out, ref)
   if (!Array.isArray(inputs) && !isObject(inputs))
     throw unexpected(draft, 'files.in', 'a map or a list of files', inputs)
   if (!Array.isArray(out) || !out.every((name) => typeof name === 'string'))

@@ -34,7 +34,8 @@ export function isAssignable(output: Field, input: Field): boolean {
 }
 
 function agrees(given: unknown, wanted: unknown): boolean {
-  const [offered, accepted] = [typesOf(given), typesOf(wanted)]
+  const offered = typesOf(given)
+  const accepted = typesOf(wanted)
   if (accepted.length === 0) return true
   const isAccepted = (type: unknown): boolean =>
     accepted.includes(type) || (type === 'integer' && accepted.includes('number'))
