@@ -102,7 +102,8 @@ const featureImports: Record<string, readonly string[]> = {
   workflows: ['observability/tracing'],
   settings: ['security/access', 'security/policies', 'servers/registry', 'clients/groups'],
   'user-data': ['servers', 'security'],
-  observability: ['cluster', 'clients', 'servers', 'workflows/record', 'workflows/state'],
+  // The list of calls reads successes from the audit log.
+  observability: ['cluster', 'clients', 'security/audit', 'servers', 'workflows/record', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
   'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
   'state-modules.ts': [
@@ -147,7 +148,7 @@ const importPattern =
  * with the CLI.
  */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|features\/observability\/usage\/report|features\/workflows\/state\/verification|std\/decode-text))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:server-defaults|upload)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/state\/verification|std\/(?:decode-text|duration)))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -202,6 +202,8 @@ export const levelOf = {
   localRules: 8,
   /** Each workflow has a record that outlives its runs, and alert rules that read it. */
   workflowRecords: 8,
+  /** Nodes search their stored calls for each other, and name the clients. */
+  storedCalls: 8,
   /** The owner of a run records when the run has ended. */
   runEndTimes: 8,
   /** Nodes report that a version has run, and a failed update returns to the last one that has. */

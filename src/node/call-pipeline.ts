@@ -9,7 +9,7 @@ import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
 import { refreshRoles } from '../features/security/access/current-roles.ts'
-import { authorizeCalls, authorizeOperations } from '../features/security/access/enforcement.ts'
+import { authorizeCalls, authorizeOperations, limitServers } from '../features/security/access/enforcement.ts'
 import { checkOwnership } from '../features/security/access/ownership.ts'
 import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
 import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
@@ -28,7 +28,7 @@ import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
 import { connectLinkPorts, loadListingsFirst } from './security/stored-credentials.ts'
 import { runBoundsOf } from './security/run-bounds.ts'
-import { startRecentCalls } from './observability/recent-calls.ts'
+import type { CallRecords } from './observability/recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 import { serveSessionServers } from '../mcp/calls/session-servers.ts'
 import { refuseSlowReaders } from '../mcp/calls/transit-limit.ts'
@@ -39,6 +39,7 @@ import { refuseEarlyStreams } from '../features/clients/events/stream-level.ts'
 /** The objects that exist only to provide stages. */
 type StageProviders = {
   readonly audit: AuditRecorder
+  readonly records: CallRecords
   readonly limiter: RateLimiter
   readonly rights: WaitingRights
   readonly keyed: KeyedCalls
@@ -84,14 +85,13 @@ type PipelineParts = Parts<
 export function declarePipelines(parts: PipelineParts, providers: StageProviders): void {
   const { node, access, calls, catchUp, draining, metrics, operations, servers, sessionSettings, traffic, waiting } =
     parts
-  const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors } = providers
+  const { audit, records, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors } = providers
   const subscriptions = parts.cluster.module(subscriptionsState)
   const countCall = addCallMetrics(metrics)
-  const { recentCalls, deniedCalls } = startRecentCalls(parts)
-  const recordMetrics = (end: CallEnd): void => {
+  const record = (end: CallEnd): void => {
+    records.callEnded(end)
     countCall(end)
     parts.history.recorder.callEnded(end)
-    recentCalls.callEnded(end)
   }
 
   const receiving: Stage<Receive>[] = [
@@ -106,8 +106,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Before every record, so that it shows a refusal even if the client gets a URL elicitation.
     addConnectLinks(connectLinkPorts(parts)),
     // Metrics, recent calls and audit precede every refusal, so that they see it.
-    observing(recordMetrics, parts),
-    observing((end) => audit.callEnded(end), parts),
+    observing(record, parts),
+    records.noteClient,
     audit.recordStreams,
     // If so configured, no call runs while the audit log cannot be written.
     guarding(audit.refuseIfUnrecordable, waiting),
@@ -118,9 +118,9 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     guarding(refuseSlowReaders(parts.transit), waiting),
     // A step of a run whose key or grant has ended.
     guarding(runBoundsOf(parts).refuseEndedSteps, waiting),
-    // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still
-    // allowed.
-    guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
+    // Roles, then their rate limits. Before deduplication, so that an answer is replayed only to a caller who is
+    // still allowed.
+    guarding(authorizeCalls(access, limiter), waiting),
     refuseEarlyStreams(subscriptions),
     // A guard's call passes no policy, so it must reach only the servers that the policy's author chose.
     parts.trust.guardCalls,
@@ -131,6 +131,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     parts.policies.enforce,
     // The start of a workflow comes this way only to pass the policies. A run has its own idempotency.
     parts.policies.serveRunStarts,
+    // After approvals, so that a held call counts once, when it is sent.
+    guarding(limitServers(access, limiter, servers.policyOf), waiting),
     // Before routing, so that all attempts share one claim of the idempotency key.
     keyed.deduplicate,
     // After approvals and deduplication, and before fallbacks and routing, so that a call counts once.
@@ -183,7 +185,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceOperations(parts),
     // Before authorization, to record denials.
     audit.recordOperations,
-    deniedCalls.recordOperations,
+    records.unrouted.recordOperations,
     authorizeOperations(access, limiter),
     // A request that was admitted before the node had caught up must also pass the current rules.
     recheckAfterCatchUp(access, () => catchUp.isDone),

@@ -54,6 +54,7 @@ import { WaitingRights } from '../features/security/access/waiting-rights.ts'
 import { runBoundsOf } from './security/run-bounds.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeListingLoader, makeStoredCredentials } from './security/stored-credentials.ts'
+import { startRecentCalls } from './observability/recent-calls.ts'
 import { startHistory } from './observability/history.ts'
 import type { Network } from './network.ts'
 import { makeTransit } from './cluster/transit.ts'
@@ -244,7 +245,9 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const storedLimits = wireStoredLimits(base, peers.gossip)
   const network: NodeNetwork = { ...base, draining, servers, peers, storedLimits, ...startBlobs(base, peers) }
   const { calls, toolCalls, keyed, ownListings, otherNodes, sendReceipts } = wireRouting(network)
-  const audit = startAudit(network)
+  const auditing = startAudit(network)
+  const audit = auditing.recorder
+  const records = startRecentCalls(network, auditing)
   const countUsage = startUsage(network)
   const processes = new ProcessUsage(base.programs, clock, base.load)
   const membership = wireMembership(network, calls, processes)
@@ -255,7 +258,9 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   await upstreams.start()
 
   const listingLoader = makeListingLoader({ ...network, calls, ownListings })
-  const gateway = wireGateway({ ...network, listingLoader, ownListings }, calls)
+  const gateway = wireGateway({ ...network, listingLoader, ownListings }, calls, (call) =>
+    records.unrouted.record(call),
+  )
   stops.add('gateway', () => gateway.stop())
   const sessionShares = wireSessionShares({ ...network, gateway })
   const sessionSettings = wireSessionSettings({ ...network, gateway }, sessionShares)
@@ -297,6 +302,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   declarePipelines(parts, {
     rights,
     audit,
+    records,
     limiter,
     keyed,
     countUsage,

@@ -3,14 +3,20 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { button, card, expectAccessible, expectText, link, open } from './browser.ts'
 import { files, keyOf, request, serversReady, sql } from './cluster.ts'
+import { openClient } from '../library/helpers.ts'
 
 let cluster, url
 const callTool = (name, args) => request(`${url}/v1/tools/${name}/call`, 'POST', { arguments: args })
 const latestId = async (query) => (await request(`${url}/v1/calls?${query}`)).calls[0].id
 
 beforeAll(async () => {
-  const apiKeys = ['admin', 'operator', 'viewer'].map((role) => ({ name: role, key: keyOf(role), roles: [role] }))
-  const config = { auth: { apiKeys }, calls: { payloads: true, recentMax: 10 } }
+  const apiKeys = ['admin', 'operator', 'viewer', 'client'].map((role) => ({
+    name: role,
+    key: keyOf(role),
+    roles: [role],
+  }))
+  const policies = [{ name: 'ask', tools: ['sql__execute'], approval: {} }]
+  const config = { auth: { apiKeys }, policies, calls: { payloads: true, recentMax: 10 } }
   cluster = await startLocalCluster({ nodes: 1, servers: { files, sql }, config })
   url = cluster.nodes[0].url
   await serversReady(url, 2)
@@ -60,4 +66,22 @@ it('does not replay a masked argument', async () => {
 it("shows a node's log", async () => {
   const page = await open(`${url}/#/nodes/n1?q=node-started`, keyOf('operator'))
   await expectText(card(page, 'Log'), /info node-started/)
+})
+
+it('shows a client its own calls in a chosen range, and those that it gave up', async () => {
+  const { client } = await openClient(`${url}/mcp`, { user: keyOf('client') })
+  await client.callTool({ name: 'files__read', arguments: { path: 'mine.txt' } })
+  await expect(client.callTool({ name: 'files__gone' })).rejects.toThrow('Unknown tool')
+  const held = client.callTool({ name: 'sql__execute', arguments: { sql: 'SELECT 1' } }, undefined, { timeout: 1000 })
+  await expect(held).rejects.toThrow('timed out')
+  const page = await open(`${url}/#/calls?outcome=failed`, keyOf('client'))
+  await page.getByLabel('Time range').selectOption('Last hour')
+  await page.getByLabel('Time range').selectOption('Custom range')
+  await expectText(card(page, 'Recent calls'), /Unknown tool: files__gone.*mine\.txt/)
+  await expectText(card(page, 'Latest cancelled calls'), /sql__execute cancelled .*timed out/)
+  expect(await card(page, 'Recent calls').innerText()).not.toContain('nowhere')
+  await expectAccessible(page, 'own-calls')
+  await page.getByLabel('From').fill('2099-01-01T14:03')
+  await expectText(card(page, 'Recent calls'), 'No calls found')
+  expect(decodeURIComponent(page.url())).toContain(`since=${new Date('2099-01-01T14:03').toISOString()}`)
 })

@@ -55,8 +55,12 @@ export function RangeFilter({ anyLabel = 'Any time' }: { anyLabel?: string }): V
           <option key={label}>{label}</option>
         ))}
       </select>
-      {current === undefined && bound('From', 'since', from)}
-      {current === undefined && bound('To', 'until', to)}
+      {current === undefined && (
+        <div class="row end range-bounds">
+          {bound('From', 'since', from)}
+          {bound('To', 'until', to)}
+        </div>
+      )}
     </>
   )
 }

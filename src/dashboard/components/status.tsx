@@ -20,6 +20,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
       'degraded',
       'half-open',
       'waiting',
+      'held',
       'paused',
       'unknown',
       'draining',

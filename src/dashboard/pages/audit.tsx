@@ -11,6 +11,7 @@ import type { Input, Output } from '../client/operations.ts'
 import { useAction, useContains, useQuery } from '../client/query.ts'
 import { route } from '../client/router.ts'
 import { may } from '../client/session.ts'
+import { shownOutcome } from '../../features/security/audit/shown-outcome.ts'
 
 type AuditRecord = Output<'audit.list'>['records'][number]
 
@@ -31,7 +32,10 @@ export function AuditPage(): VNode {
       <SearchFilter name="action" label="Action" />
       <SearchFilter name="target" label="Target" />
       <SelectFilter name="kind" options={['call', 'step', 'change', 'denial', 'policy', 'gap']} />
-      <SelectFilter name="outcome" options={['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown']} />
+      <SelectFilter
+        name="outcome"
+        options={['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown', 'held']}
+      />
     </>
   )
   const verifyButton = (
@@ -84,7 +88,7 @@ export function AuditPage(): VNode {
                 Target: ({ target }) => <span class="clamp">{target ?? missing}</span>,
                 Outcome: (record) => (
                   <>
-                    <Badge state={record.outcome} /> <small>{record.code}</small>
+                    <Badge state={shownOutcome(record)} /> <small>{record.code}</small>
                   </>
                 ),
                 Node: ({ node }) => node,

@@ -130,7 +130,7 @@ export type Caller = {
  * server's response and passes through unchanged. `unknown` means that the call may have been executed.
  */
 export type Outcome =
-  | ResultOutcome
+  | (ResultOutcome & { readonly isHeld?: true })
   /** The server's JSON-RPC error object, unchanged. Only the node that made the request knows of a wait. */
   | { readonly kind: 'error'; readonly error: JsonText; readonly retryAfterMs?: number }
   /** Provably never reached a server. */

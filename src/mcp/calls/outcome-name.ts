@@ -19,3 +19,8 @@ export function outcomeNameOfCode(code: string | undefined): OutcomeName {
   if (code === 'outcome-unknown') return 'unknown'
   return code === 'denied' || code === 'unauthenticated' ? 'denied' : 'error'
 }
+
+/** Whether the result only announces a task that waits for an approval. */
+export function isHeldTask(outcome: Outcome): boolean {
+  return outcome.kind === 'result' && outcome.isHeld === true
+}

@@ -22,6 +22,8 @@ export type Delivery = {
   readonly tool: string | null
   /** If set, the call gets one attempt on this node and is not deduplicated. */
   readonly only: NodeId | null
+  /** The name and version of the MCP client. */
+  client?: string | undefined
   /** Monotonic time. */
   readonly startedAt: number
   /** Where the latest attempt went; null if there was none. */
@@ -35,9 +37,11 @@ export type Delivery = {
 /** Returns an error to refuse the call. */
 export type CallGuard = (call: Call) => OperatingError | null | Promise<OperatingError | null>
 
-export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'node' | 'attempts' | 'answeredBy'> & {
+export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'client' | 'node' | 'attempts' | 'answeredBy'> & {
   readonly call: Call
   readonly outcome: Outcome
+  /** The caller's signal, which may hold its reason. */
+  readonly cancelled?: Caller['cancelled'] | undefined
   readonly durationMs: number
 }
 
@@ -69,9 +73,19 @@ export function observing(
 ): Stage<Receive> {
   return (next) => (call, caller, delivery) =>
     next(call, caller, delivery).then((outcome) => {
-      const { tool, node, attempts, answeredBy, startedAt } = delivery
+      const { tool, client, node, attempts, answeredBy, startedAt } = delivery
       try {
-        listener({ call, tool, outcome, durationMs: clock.monotonic() - startedAt, node, attempts, answeredBy })
+        listener({
+          call,
+          tool,
+          client,
+          cancelled: caller.cancelled,
+          outcome,
+          durationMs: clock.monotonic() - startedAt,
+          node,
+          attempts,
+          answeredBy,
+        })
       } catch (error) {
         log.error('call-listener-failed', { call: call.id, error })
       }

@@ -7,6 +7,7 @@ import type { NodeParts, Parts } from '../parts.ts'
 import { withAuthenticatedHandoffs } from '../../features/security/access/handoffs.ts'
 import { InboundTransfer } from '../../features/security/identity/inbound-transfer.ts'
 import { sessionSettingsState } from '../../features/clients/sessions/state/settings.ts'
+import type { UnroutedCall } from '../../mcp/calls/unrouted-call.ts'
 
 /** Builds the MCP endpoints. */
 export function wireGateway(
@@ -27,6 +28,7 @@ export function wireGateway(
     | 'peers'
   >,
   calls: Dispatch,
+  onUnrouted: (call: UnroutedCall) => void,
 ): NodeParts['gateway'] {
   const { config, version, node, sessions, catalog, cluster, traffic, peers, nextCallId, draining, clock, log } = parts
   const settings = cluster.module(sessionSettingsState).tables
@@ -42,6 +44,7 @@ export function wireGateway(
       clusterId: () => parts.consensus.status().clusterId,
       sessions,
       access: parts.access,
+      onUnrouted,
       unmounted: (session) => settings.unmounted.get(session),
       sessionServers: parts.servers.ofSessions,
       catalog: () => catalog.current(),

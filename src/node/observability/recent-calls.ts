@@ -1,8 +1,12 @@
 /** Wires the record of recent calls and the reading of a node's log. */
+import { join } from 'node:path'
+import { ClientNames } from '../../features/observability/calls/client-names.ts'
+import { CallStore } from '../../features/observability/calls/stored/call-store.ts'
+import type { CallSearch } from '../../features/observability/calls/stored/search.ts'
 import { handleCalls } from '../../features/observability/calls/handlers.ts'
-import { DeniedCalls } from '../../features/observability/calls/denied-calls.ts'
+import { UnroutedCalls } from '../../features/observability/calls/unrouted-calls.ts'
 import { PayloadCapture } from '../../features/observability/calls/payloads.ts'
-import { RecentCalls } from '../../features/observability/calls/recent-calls.ts'
+import { RecentCalls, type CallRecord } from '../../features/observability/calls/recent-calls.ts'
 import { handleNodeLogs } from '../../features/observability/logs/handlers.ts'
 import { isConcealedDenial } from '../../features/security/access/enforcement.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
@@ -15,7 +19,16 @@ import { isGuardCall, type RequestContext } from '../../model/principal.ts'
 import type { Permission } from '../../operations/operation.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from '../parts.ts'
+import type { Audit } from '../security/audit.ts'
 
+export type CallRecords = {
+  /** Records a call of the pipeline, in the list of calls and in the audit log. */
+  readonly callEnded: (end: CallEnd) => void
+  readonly noteClient: ClientNames['note']
+  readonly unrouted: UnroutedCalls
+}
+
+/** It starts before the gateway, to outlive the last call. */
 export function startRecentCalls(
   parts: Parts<
     | 'access'
@@ -27,8 +40,10 @@ export function startRecentCalls(
     | 'peers'
     | 'reloader'
     | 'servers'
+    | 'sessions'
   >,
-): { recentCalls: RecentCalls; deniedCalls: DeniedCalls } {
+  audit: Audit,
+): CallRecords {
   const { node, generation, config, access, cluster, operations, peers, reloader, servers, clock, log } = parts
   const { listings } = parts.storedCredentials
   const workflows = cluster.module(workflowState)
@@ -36,15 +51,19 @@ export function startRecentCalls(
   const hasRunSecrets = ({ context }: Call): boolean =>
     context?.hasRunSecrets === true ||
     (context?.workflow !== undefined && workflows.featureLevel < levelOf.secretInputs)
-  const whyWithheld = ({ call, tool }: CallEnd): string | null => {
+  const hasWriteOnlyArgument = ({ call, tool }: CallEnd): boolean => {
+    const definition =
+      tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
+    return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '')
+  }
+  const whyWithheld = (end: CallEnd): string | null => {
+    const { call } = end
     // They carry keys, server definitions and other data that `operate` does not give access to.
     if (call.server === builtinServerName) return 'a built-in tool'
     // A guard receives other calls' arguments and results before they are redacted.
     if (isGuardCall(call.context)) return "a policy's check"
     if (hasRunSecrets(call) || call.startsRun) return 'the run may have secret inputs'
-    const definition =
-      tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
-    return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '') ? 'the tool has a writeOnly argument' : null
+    return hasWriteOnlyArgument(end) ? 'the tool has a writeOnly argument' : null
   }
   const payloads = new PayloadCapture({
     rpc: peers.rpc,
@@ -52,12 +71,36 @@ export function startRecentCalls(
       servers.upstreams.masksOf(server, principal)?.flatMap((mask) => mask.inMessages?.() ?? []) ?? null,
     whyWithheld,
   })
+  const { auditLog } = audit
+  const hasEarlier = parts.consensus.hadState
+  const folder = join(config.node.dataDir, 'calls')
+  const store = new CallStore(config.calls, {
+    files: parts.disk.files,
+    folder,
+    hasEarlier,
+    clock,
+    random: parts.random,
+    log,
+  })
+  parts.stops.add('call-store', () => {
+    // The records that a failing audit log still holds end with this process.
+    if (auditLog.isFailing)
+      for (const { time, call, outcome } of auditLog.queued)
+        if (call !== undefined && outcome === 'ok') store.noteSuccess(time, 'audit-failed')
+    return store.stop()
+  })
   const recent = new RecentCalls(config.calls, {
+    hasEarlier,
+    hasWriteOnlyArgument,
+    onFailure: (record) => store.addFailure(record),
     hasRunSecrets,
     capture: (end, keep) => payloads.capture(end, keep),
     clock,
   })
-  reloader.handle(['calls'], (next) => () => recent.configure(next.calls))
+  reloader.handle(['calls'], (next) => () => {
+    recent.configure(next.calls)
+    store.configure(next.calls)
+  })
 
   const common = {
     generation,
@@ -66,9 +109,54 @@ export function startRecentCalls(
     allows: (context: RequestContext, permission: Permission) => access.allows(context, permission),
   }
   const reachable = (other: NodeId): boolean => other === node || peers.reachable(other)
-  handleCalls(operations, { ...common, node, recent, reachable, clock })
+  let searcher: CallSearch | undefined
+  handleCalls(operations, {
+    ...common,
+    node,
+    recent,
+    reachable,
+    clock,
+    async search(query, signal) {
+      const loaded = await import('../../features/observability/calls/stored/search.ts')
+      searcher ??= new loaded.CallSearch({
+        node,
+        generation,
+        recent,
+        store,
+        auditLog,
+        auditFiles: audit.files,
+        clock,
+        log,
+      })
+      return searcher.share(query, signal)
+    },
+    isUpgraded: () => cluster.state.featureLevel >= levelOf.storedCalls,
+    departures: () =>
+      audit
+        .lostLogs()
+        .flatMap(({ node: gone, removedAt }) =>
+          removedAt !== null && removedAt > store.expiredUntil ? [{ node: gone, removedAt }] : [],
+        ),
+  })
   handleNodeLogs(operations, { ...common, lines: log.recent })
-  const deniedCalls = new DeniedCalls({ recent, nextCallId: parts.nextCallId, isConcealed: isConcealedDenial })
-  access.onDenied((context, method, target) => deniedCalls.record(context, method, target))
-  return { recentCalls: recent, deniedCalls }
+  const clients = new ClientNames((session) => parts.sessions.find(session)?.clientInfo)
+  return {
+    callEnded: (end) => recordCall(end, recent, audit, store),
+    noteClient: clients.note,
+    unrouted: new UnroutedCalls({ recent, clients, nextCallId: parts.nextCallId, isConcealed: isConcealedDenial }),
+  }
+}
+
+function recordCall(end: CallEnd, recent: RecentCalls, audit: Audit, store: CallStore): void {
+  const { counters } = audit.auditLog
+  const { dropped } = counters
+  let record: CallRecord | undefined
+  try {
+    record = recent.callEnded(end)
+  } finally {
+    audit.recorder.callEnded(end, record)
+  }
+  if (record?.outcome !== 'ok') return
+  if (audit.isEnabled()) store.noteSuccess(record.time, counters.dropped > dropped ? 'audit-failed' : null)
+  else store.noteSuccess(record.time, 'audit-off')
 }

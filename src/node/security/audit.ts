@@ -3,7 +3,7 @@ import type { Metrics } from '../../std/metrics.ts'
 import { AuditLog } from '../../features/security/audit/audit-log.ts'
 import { closeDepartedChains, lostLogs } from '../../features/security/audit/departures.ts'
 import { AuditFiles } from '../../features/security/audit/files.ts'
-import { handleAudit } from '../../features/security/audit/handlers.ts'
+import { handleAudit, type AuditParts } from '../../features/security/audit/handlers.ts'
 import { AuditRecorder } from '../../features/security/audit/recorder.ts'
 import { auditState } from '../../features/security/audit/state.ts'
 import { auditFailingKey } from '../../features/security/audit/warnings.ts'
@@ -14,12 +14,17 @@ import { StdoutLines } from '../../std/stdout-lines.ts'
 import { memberIds } from '../observability/history.ts'
 import type { Parts } from '../parts.ts'
 
+/** A node's audit log, for the features that write to it or read it. */
+export type Audit = Pick<AuditParts, 'auditLog' | 'files' | 'isEnabled' | 'lostLogs'> & {
+  readonly recorder: AuditRecorder
+}
+
 /** Wires the audit log. It starts before the gateway, to outlive the last call. */
 export function startAudit(
   parts: Parts<
     'consensus' | 'cluster' | 'reloader' | 'metrics' | 'operations' | 'access' | 'peers' | 'newDisk' | 'isLeader'
   >,
-): AuditRecorder {
+): Audit {
   const { node, access, consensus, cluster, operations, peers, reloader, metrics, stops, clock, random, log } = parts
   let settings = parts.config.audit
   const config = (): typeof settings => settings
@@ -86,7 +91,7 @@ export function startAudit(
     recorder.stop()
     return auditLog.stop().finally(() => stdout.stop())
   })
-  return recorder
+  return { recorder, auditLog, files, isEnabled, lostLogs: lost }
 }
 
 /** Records bypass the logger, because operators can read a node's log and only admins the audit log. */

@@ -69,6 +69,8 @@ it("finds why an MCP client's call failed with one command, through another node
     'error',
     expect.any(String),
     expect.stringMatching(/^ENOENT: notes.txt.+\[redacted\]$/),
+    '-',
+    expect.stringMatching(/^\S+ \d/),
   ])
   expect((await cli('ada', 'call', 'show', id)).stdout).toContain('attempt 1\tn2: error')
 

@@ -15,6 +15,7 @@ import { allPages } from '../../pages.ts'
 import { nameColumn, printJsonText, printPairs, printRows, timeText, type Column } from '../../printers/printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
+import { describeCancelled, describeGaps } from '../../../features/observability/calls/gaps.ts'
 
 type WatchOptions = NodeOptions & CallFilter
 type ListOptions = WatchOptions & RangeOptions & { readonly limit: string }
@@ -68,18 +69,38 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
   const { url: _, json: __, since, until, limit: limitText, ...filter } = options
   const range = timeRange(terminal, { since, until })
   const limit = wholeNumberOption('--limit', limitText, 1)
-  const { calls, names, unreachable, disabled, next } = await allPages(
+  const listing = await allPages(
     'calls',
     (page) => client.call(callList, { ...filter, from: range.since?.sent, to: range.until?.sent, ...page }),
     limit,
   )
+  const { calls, names, unreachable, disabled, cancelled, next } = listing
+  // Several pages may report one gap, and an older node reports none.
+  const reported = (listing as Partial<typeof listing>).gaps
+  const gaps = reported && [...new Map(reported.map((gap) => [JSON.stringify(gap), gap])).values()]
+  if (gaps === undefined) warn(terminal, `${client.url} runs an older release, which lists only the calls in memory`)
   for (const node of unreachable) warn(terminal, `node ${node} ${gapTexts.unreachable}`)
   for (const node of disabled) warn(terminal, `node ${node} ${gapTexts.disabled}`)
-  report({ calls, names, unreachable, disabled, next }, () => {
-    if (calls.length === 0) return say(terminal, 'no recent calls match')
-    printRows(terminal, calls, [...columns, ...nameColumn(names)])
+  const periods = gaps?.filter(({ reason }) => reason !== 'unreachable' && reason !== 'disabled') ?? []
+  for (const text of describeGaps(periods, timeText)) warn(terminal, `the list may be incomplete ${text}`)
+  report({ calls, names, unreachable, disabled, gaps, cancelled, next }, () => {
+    if (calls.length === 0) say(terminal, 'no recent calls match')
+    else printRows(terminal, calls, [...columns, ...lastColumns(terminal, calls, names)])
     if (next !== undefined) say(terminal, 'more calls match; raise --limit to see them')
+    if (cancelled) say(terminal, `not listed: ${describeCancelled(cancelled)}; see --outcome cancelled`)
   })
+}
+
+/** In a pipe, the client never takes the place of the user's name. */
+function lastColumns(
+  { stdout }: Invocation['terminal'],
+  calls: readonly CallView[],
+  names: Parameters<typeof nameColumn>[0],
+): Column<CallView>[] {
+  const named: Column<CallView>[] = nameColumn(names)
+  if (calls.every(({ client }) => client === undefined)) return named
+  if (named.length === 0 && stdout.isTTY !== true) named.push({ title: 'NAME', text: () => '-' })
+  return [...named, { title: 'CLIENT', text: ({ client }) => client ?? '-', max: 30 }]
 }
 
 async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
@@ -93,6 +114,7 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
       ['time', timeText(call.time)],
       ['principal', call.principal],
       ['name', call.names?.[call.principal ?? '']],
+      ['client', call.client],
       ['node', call.node],
       ['server', call.server],
       ['answered by', call.answeredBy],

@@ -13,6 +13,7 @@ import { allPages } from '../../pages.ts'
 import { nameColumn, printRows, timeText } from '../../printers/printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
 import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
+import { shownOutcome } from '../../../features/security/audit/shown-outcome.ts'
 
 type VerifyOptions = NodeOptions & { readonly node?: string }
 type ListOptions = VerifyOptions & AuditFilter & RangeOptions & { readonly limit: string }
@@ -25,7 +26,7 @@ export function addAudit(program: Command, context: CommandContext): void {
     .option('--action <name>', 'MCP method or operation, such as tools/call or key.*')
     .option('--target <name>', 'tool, URI or other object of the action')
     .option('--server <name>', 'server that was called')
-    .option('--outcome <outcome>', 'ok, error, denied, rate-limited, cancelled or unknown')
+    .option('--outcome <outcome>', 'ok, error, denied, rate-limited, cancelled, unknown or held')
     .option('--run <id>', 'workflow run')
     .option('--trace-id <id>', 'trace id')
     .option('--node <id>', 'node that wrote the record')
@@ -49,10 +50,13 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
   if (records.length === 0) say(terminal, enabled ? 'no records match' : 'audit is off; set audit.enabled: true')
   for (const node of unreachable) warn(terminal, `node ${node} did not answer, so its records are not shown`)
   report({ records, names, unreachable, next }, () => {
-    const fields = ['node', 'seq', 'principal', 'action', 'target', 'outcome'] as const
+    const fields = ['node', 'seq', 'principal', 'action', 'target'] as const
     printRows(terminal, records, [
       { title: 'TIME', text: ({ time }) => timeText(time) },
       ...fields.map((field) => ({ title: field.toUpperCase(), text: (row: AuditRecord) => String(row[field] ?? '-') })),
+      { title: 'OUTCOME', text: shownOutcome },
+      // The columns of a pipe keep their places.
+      ...(terminal.stdout.isTTY === true ? [{ title: 'CODE', text: ({ code }: AuditRecord) => code ?? '-' }] : []),
       ...nameColumn(names),
     ])
     if (next !== undefined) say(terminal, 'more records match; raise --limit to see them')

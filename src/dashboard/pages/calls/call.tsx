@@ -53,7 +53,8 @@ function CallCards({ call }: { call: CallDetail }): VNode {
               Ended: formatTime(call.time),
               Duration: formatDuration(call.durationMs),
               Principal: <Principal id={call.principal} names={call.names} />,
-              Server: linked('server.show', 'servers', call.server),
+              Client: call.client,
+              Server: linked('server.show', 'servers', call.server || null),
               Method: call.method,
               'Received by': linked('cluster.status', 'nodes', call.node),
               Run: linked('run.show', 'runs', call.run),
@@ -82,7 +83,7 @@ function CallCards({ call }: { call: CallDetail }): VNode {
           restricted
         ) : call.arguments === null && call.result === null ? (
           <Empty title="Not recorded">
-            Set <code>calls.payloads: true</code> to keep masked arguments and results.
+            Only the latest calls have masked arguments and results, and only with <code>calls.payloads: true</code>.
           </Empty>
         ) : (
           <div class="stack padded">

@@ -47,7 +47,7 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
     const { uri, server: only } = link === undefined ? input : { uri: link.own, server: link.server }
     if (findResource(ports.catalog(request).all, uri) === undefined) await ports.catchUp()
     let failure: OperatingError | undefined
-    let reason = ''
+    let cause: OperatingError | undefined
     const owners = ownersOf(ports.catalog(request), uri, only)
     for (const server of owners) {
       const outcome = await send(
@@ -58,9 +58,10 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
       )
       if (outcome.kind === 'result') return { server, result: new RawJson(jsonOf(outcome)) }
       if (!missingCodes.has(errorCodeOf(outcome))) failure ??= errorOf(server, outcome)
-      else if (owners.length === 1) reason = `: ${errorOf(server, outcome).message}`
+      else cause = errorOf(server, outcome)
     }
-    throw failure ?? new OperatingError('not-found', `unknown resource ${quoted(uri)}${reason}`)
+    const reason = owners.length === 1 ? `: ${cause?.message}` : ''
+    throw failure ?? new OperatingError('not-found', `unknown resource ${quoted(uri)}${reason}`, { cause })
   })
   operations.register(promptGet, async (input, context) => {
     const { server, own } = await findEntry(ports, context.request, 'prompts', input.name)

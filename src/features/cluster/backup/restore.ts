@@ -43,12 +43,12 @@ export async function restoreSnapshot(options: {
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
   const found = (await namesIn(realFiles, dataDir)).filter(
-    (name) => ![auditFolder, 'usage', membershipFileName, secretsFileName].includes(name),
+    (name) => ![auditFolder, 'calls', 'usage', membershipFileName, secretsFileName].includes(name),
   )
   if (found.length > 0)
     throw new OperatingError(
       'bad-request',
-      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): choose another directory, or empty it except for the audit log (${auditFolder}) and usage (usage), which no backup holds, and the cluster secret (${membershipFileName}, ${secretsFileName})`,
+      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): choose another directory, or empty it except for the audit log (${auditFolder}), failed calls (calls) and usage (usage), which no backup holds, and the cluster secret (${membershipFileName}, ${secretsFileName})`,
     )
   const { facts, snapshot, image: saved } = await readSnapshotFile(file)
   const image = discardSecrets ? { ...saved, rows: saved.rows.filter((row) => !isKeyringRow(row)) } : saved

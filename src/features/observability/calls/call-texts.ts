@@ -14,6 +14,8 @@ import {
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { redact } from '../../../std/log/redactor.ts'
 import type { Payload } from './operations.ts'
+import { cancellationOf } from '../../../mcp/calls/cancellation.ts'
+import type { Signal } from '../../../std/signal.ts'
 
 export const errorLengthMax = 2000
 export const nameLengthMax = 256
@@ -41,13 +43,21 @@ export function codeOf(outcome: Outcome): string | null {
 }
 
 /** What the caller of a failed call was told. The connection to the server has already masked the server's secrets. */
-export function errorTextOf(outcome: Outcome): string | null {
-  if (outcome.kind === 'cancelled') return null
+export function errorTextOf(outcome: Outcome, cancelled?: Signal): string {
+  if (outcome.kind === 'cancelled') return cancellationText(cancelled)
   if (outcome.kind === 'left') return 'the client disconnected; the call continued without it'
   if (outcome.kind === 'result') return toolErrorText(outcome.result)
   if (outcome.kind === 'error') return rpcErrorText(outcome.error)
   const { message, said } = outcome.error
   return said === undefined ? message : `${message}: ${rpcErrorText(said)}`
+}
+
+function cancellationText(cancelled: Signal | undefined): string {
+  const params = cancelled && cancellationOf(cancelled)
+  const reason = params && jsonScalarAt(params, 'reason')
+  return typeof reason === 'string' && reason !== ''
+    ? `the client cancelled the call: ${reason}`
+    : 'the call was given up before its answer, as when a client times out or disconnects'
 }
 
 function rpcErrorText(error: JsonText): string {
@@ -71,8 +81,8 @@ export function argumentsOf(params: JsonText): JsonText | undefined {
   return range && sliceJson(params, range)
 }
 
-/** The values of arguments with secret names, which a server may quote in its answer. */
-export function argumentSecrets(params: JsonText): KnownSecrets | undefined {
+/** The values of arguments with secret names, or of all, which a server may quote in its answer. */
+export function argumentSecrets(params: JsonText, areAllSecret = false): KnownSecrets | undefined {
   if (params.length > parsedLengthMax) return undefined
   const found: string[] = []
   const pending: unknown[] = [JSON.parse(argumentsOf(params) ?? 'null')]
@@ -81,7 +91,7 @@ export function argumentSecrets(params: JsonText): KnownSecrets | undefined {
     if (!isObject(value) && !Array.isArray(value)) continue
     for (const [name, member] of Object.entries(value)) {
       if (typeof member !== 'string') pending.push(member)
-      else if (isSecretName(name)) found.push(member)
+      else if (areAllSecret || isSecretName(name)) found.push(member)
     }
   }
   return found.length === 0 ? undefined : new KnownSecrets(found.slice(0, secretsMax))

@@ -12,15 +12,24 @@ import { quoted } from '../../../operations/validation.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import { parseTime } from '../../../operations/times.ts'
-import { callList, callShow, callWatch, type CallDetail, type CallFilter } from './operations.ts'
+import { callList, callShow, callWatch, type CallDetail, type CallFilter, type GapView } from './operations.ts'
 import type { RecentCalls } from './recent-calls.ts'
-import { shareOf, type Position, type Reader, type Share, type ShareQuery } from './share.ts'
+import { selectRecent, shareOf, type Position, type Reader, type Share, type ShareQuery } from './share.ts'
 import { Budget } from '../../../std/budget.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { cancelledCountMax, describeGaps, gapTexts, overlaps, type Gap } from './gaps.ts'
+import { Selection } from './selection.ts'
 
 export type CallsParts = {
   readonly node: NodeId
   readonly generation: number
   readonly recent: RecentCalls
+  /** This node's share from memory and disk. */
+  readonly search: (query: ShareQuery, signal: Signal) => Promise<Share>
+  /** Whether every node can search its disk. */
+  readonly isUpgraded: () => boolean
+  /** The nodes that were removed or replaced within `calls.keepMs`, and had records. */
+  readonly departures: () => readonly { readonly node: string; readonly removedAt: number }[]
   readonly rpc: Rpc
   /** Includes this node. */
   readonly members: () => readonly NodeId[]
@@ -32,7 +41,8 @@ export type CallsParts = {
 type Shares = { readonly shares: ReadonlyMap<NodeId, Share>; readonly unreachable: NodeId[] }
 
 const readShare: RpcMethod<ShareQuery, Share> = { name: 'calls.share' }
-const timeoutMs = 3000
+const searchShare: RpcMethod<ShareQuery, Share> = { name: 'calls.search' }
+const timeoutsMs = { memory: 3000, disk: 8000 }
 const watchPollMs = 500
 const watchBatchMax = 1000
 const watchesPerPrincipalMax = 32
@@ -41,7 +51,11 @@ const watchesPerPrincipalMax = 32
 export function handleCalls(operations: OperationRegistry, parts: CallsParts): void {
   const { recent, rpc, clock } = parts
   const watches = new Budget()
-  rpc.handle(readShare, (query) => shareOf(recent, parts, query))
+  rpc.handle(readShare, (query) => {
+    const afterSeq = query.since?.generation === parts.generation ? query.since.seq : 0
+    return shareOf(parts, selectRecent(recent, new Selection(parts.node, query), afterSeq), afterSeq)
+  })
+  rpc.handle(searchShare, (query, { signal }) => parts.search(query, signal))
 
   operations.register(callList, async (input, { request, signal }) => {
     const [from, to] = (['from', 'to'] as const).map((field) => {
@@ -56,32 +70,37 @@ export function handleCalls(operations: OperationRegistry, parts: CallsParts): v
       input,
       { key: ({ key }) => key, descending: true },
     )
+    const next = page.next ?? (all.some(({ hasMore }) => hasMore) ? page.items.at(-1)?.key : undefined)
+    const pageFrom = next === undefined ? query.from : page.items.at(-1)?.call.time
+    const cancelled = all.reduce((sum, share) => sum + (share.cancelled ?? 0), 0)
     return {
       calls: page.items.map(({ call }) => call),
       unreachable,
       disabled: [...shares].flatMap(([node, { isEnabled }]) => (isEnabled ? [] : [node])),
-      next: page.next ?? (all.some(({ hasMore }) => hasMore) ? page.items.at(-1)?.key : undefined),
+      gaps: gapsOf(parts, { shares, unreachable }, input.node).filter((gap) => overlaps(gap, pageFrom, query.to)),
+      cancelled: input.outcome === 'failed' ? Math.min(cancelled, cancelledCountMax) : undefined,
+      next,
     }
   })
 
   operations.register(callShow, async ({ id }, { request, signal }) => {
     const query = { id, limit: 1, reader: readerOf(parts, request) }
-    const owner = parts.members().find((node) => node === /^(.+)\.\d+\.\d+$/.exec(id)?.[1])
+    const owner = parts.members().find((node) => node === /^(.+)\.(?:\d+|audit)\.\d+$/.exec(id)?.[1])
     const nodes = owner === undefined ? parts.members() : [owner]
-    const missing = new Set<NodeId>()
+    let gaps: GapView[] = []
     // A trace may have many calls, and its id usually comes from an error.
-    for (const outcome of ['failed', undefined] as const) {
-      const { shares, unreachable } = await ask(parts, nodes, () => ({ ...query, outcome }), signal)
-      const [latest] = inOrder(shares).slice(-1)
+    for (const outcome of owner === undefined ? (['failed', undefined] as const) : [undefined]) {
+      const answers = await ask(parts, nodes, () => ({ ...query, outcome }), signal)
+      const [latest] = inOrder(answers.shares).slice(-1)
       if (latest !== undefined) return latest as CallDetail
-      for (const node of unreachable) missing.add(node)
+      gaps = gapsOf(parts, answers, owner)
     }
-    if (owner !== undefined && missing.has(owner))
+    if (owner !== undefined && gaps.some(({ reason }) => reason === 'unreachable'))
       throw new OperatingError('server-unavailable', `node ${owner}, which received call ${quoted(id)}, did not answer`)
-    const note = missing.size === 0 ? '' : `, and ${[...missing].join(', ')} did not answer`
+    const notes = describeGaps(gaps, (time) => new Date(time).toISOString()).map((text) => `; ${text}`)
     throw new OperatingError(
       'not-found',
-      `no recent call has the id ${quoted(id)}; a node keeps only its latest calls, until it restarts${note}`,
+      `no recent call has the id ${quoted(id)}, among those that you may see and that calls.keepMs retains${notes.join('')}`,
     )
   })
 
@@ -119,7 +138,7 @@ async function* watch(
       since: positions.get(node),
       from: positions.has(node) ? undefined : startedAt,
     })
-    const { shares, unreachable } = await ask(parts, nodesOf(parts, filter), queryOf, signal)
+    const { shares, unreachable } = await ask(parts, nodesOf(parts, filter), queryOf, signal, 'memory')
     if (isFirst) yield { event: 'open', data: { nodes: [...shares.keys()] } }
     else for (const data of inOrder(shares)) yield { event: 'call', data }
     for (const [node, { position, hasGap, hasMore, isEnabled }] of shares) {
@@ -134,6 +153,20 @@ async function* watch(
   }
 }
 
+function gapsOf({ departures }: CallsParts, { shares, unreachable }: Shares, only: string | undefined): GapView[] {
+  const at = (node: string, gap: Gap): GapView => ({ node, ...gap, message: gapTexts[gap.reason] })
+  return [
+    ...unreachable.map((node) => at(node, { reason: 'unreachable' })),
+    ...[...shares].flatMap(([node, { isEnabled, gaps }]) => {
+      if (!isEnabled) return at(node, { reason: 'disabled' })
+      return gaps?.map((gap) => at(node, gap)) ?? at(node, { reason: 'older-release' })
+    }),
+    ...departures()
+      .filter(({ node }) => node === (only ?? node))
+      .map(({ node, removedAt }) => at(node, { reason: 'removed', to: removedAt })),
+  ]
+}
+
 /** Oldest first. */
 function inOrder(shares: Shares['shares']): Share['calls'][number]['call'][] {
   const entries = [...shares.values()].flatMap(({ calls }) => calls)
@@ -142,7 +175,12 @@ function inOrder(shares: Shares['shares']): Share['calls'][number]['call'][] {
 
 function readerOf({ allows }: CallsParts, request: RequestContext): Reader {
   const others = allows(request, 'operate') ? 'everything' : allows(request, 'read') ? 'summary' : 'nothing'
-  return { principal: nameOf(request), owner: callerKeys.recentCall(request), others }
+  return {
+    principal: nameOf(request),
+    owner: callerKeys.recentCall(request),
+    others,
+    isAdmin: allows(request, 'admin'),
+  }
 }
 
 function nodesOf({ members }: CallsParts, { node }: CallFilter): NodeId[] {
@@ -152,19 +190,24 @@ function nodesOf({ members }: CallsParts, { node }: CallFilter): NodeId[] {
 }
 
 async function ask(
-  { rpc, reachable }: CallsParts,
+  { node: self, rpc, reachable, isUpgraded }: CallsParts,
   nodes: readonly NodeId[],
   queryOf: (node: NodeId) => ShareQuery,
   signal: AbortSignal,
+  reach: keyof typeof timeoutsMs = 'disk',
 ): Promise<Shares> {
+  const request = (node: NodeId): Promise<Share> => {
+    const query = queryOf(node)
+    if (node === self || isUpgraded())
+      return rpc.request(node, reach === 'disk' ? searchShare : readShare, query, {
+        timeoutMs: timeoutsMs[reach],
+        signal,
+      })
+    const { isAdmin: _, ...reader } = query.reader
+    return rpc.request(node, readShare, { ...query, reader }, { timeoutMs: timeoutsMs.memory, signal })
+  }
   const answers = await Promise.all(
-    nodes
-      .filter(reachable)
-      .map((node) =>
-        rpc
-          .request(node, readShare, queryOf(node), { timeoutMs, signal })
-          .then((share) => [[node, share] as const], skipNode),
-      ),
+    nodes.filter(reachable).map((node) => request(node).then((share) => [[node, share] as const], skipNode)),
   )
   const shares = new Map(answers.flat())
   return { shares, unreachable: nodes.filter((node) => !shares.has(node)) }

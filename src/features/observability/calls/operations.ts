@@ -4,6 +4,7 @@ import { namesOutput, nodeId, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 import { eventStream } from '../../../operations/streams.ts'
+import { cancelledCountMax, gapTexts, type GapReason } from './gaps.ts'
 
 const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown'])
 const code = z.string().nullable().describe('An error code, `tool-error`, or the JSON-RPC code of the server.')
@@ -23,7 +24,8 @@ const callSchema = z.object({
   time: timestamp.describe('When the call ended.'),
   node: z.string().describe('The node that received the call.'),
   principal: z.string().nullable(),
-  server: z.string().describe('Empty for a denied call whose name has no prefix.'),
+  client: z.string().optional().describe('The name and version that an MCP client has declared.'),
+  server: z.string().describe('Empty for an unknown or denied name without a prefix.'),
   answeredBy: z.string().optional().describe('The fallback that answered in place of `server`.'),
   method: z.string(),
   tool: z.string().nullable().describe("The server's own name of the tool; null for other methods."),
@@ -68,7 +70,17 @@ export const callFilter = z.strictObject({
 })
 export type CallFilter = View<typeof callFilter>
 
-const rights = 'Callers see their own calls. Those of others need `read`, and their error text and payloads `operate`.'
+const gap = z.object({
+  node: z.string(),
+  reason: z.enum(Object.keys(gapTexts) as GapReason[]),
+  message: z.string(),
+  from: timestamp.optional(),
+  to: timestamp.optional(),
+})
+export type GapView = View<typeof gap>
+
+const rights =
+  'Callers see their own calls. Those of others need `read`, and their error text and payloads `operate`. Once they have left memory, they need `admin`.'
 const time = z.union([z.number(), z.string().max(64)]).optional()
 
 export const callList = defineOperation({
@@ -86,6 +98,11 @@ export const callList = defineOperation({
     calls: z.array(callSchema),
     unreachable: z.array(z.string()).describe('Nodes that did not answer, or run an older release.'),
     disabled: z.array(z.string()).describe('Nodes with `calls.enabled: false`.'),
+    gaps: z.array(gap).describe('Where, when and why calls may be missing from this page. Empty if it is complete.'),
+    cancelled: z
+      .number()
+      .optional()
+      .describe(`With \`outcome=failed\`: how many cancelled calls the whole list omits, up to ${cancelledCountMax}.`),
     ...namesOutput,
     ...pageOutput,
   }),

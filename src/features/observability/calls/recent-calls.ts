@@ -1,6 +1,6 @@
 import type { CallsConfig } from '../../../config/sections/calls.ts'
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
-import { outcomeNameOf, type OutcomeName } from '../../../mcp/calls/outcome-name.ts'
+import { isHeldTask, outcomeNameOf, type OutcomeName } from '../../../mcp/calls/outcome-name.ts'
 import type { CallEnd } from '../../../mcp/calls/stages.ts'
 import { isWork } from '../../../mcp/routing/demand.ts'
 import { callerKeys } from '../../../model/caller.ts'
@@ -24,7 +24,7 @@ import type { AttemptView, CallDetail, CallView } from './operations.ts'
 export type Payloads = Pick<CallDetail, 'arguments' | 'result'>
 
 export type CallRecord = Omit<CallView, 'node' | 'tool' | 'target' | 'attempts' | 'isRestricted'> & {
-  /** Increases with each call that this process records. */
+  /** Increases with each call that this process records. 0 if the record was read from disk. */
   readonly seq: number
   /** The caller's key. It is never shown. */
   readonly owner: string | null
@@ -38,6 +38,11 @@ export type CallRecord = Omit<CallView, 'node' | 'tool' | 'target' | 'attempts' 
 export type RecentCallsOptions = {
   /** Whether the call may carry the secret inputs of a run, which only the run can mask. */
   readonly hasRunSecrets: (call: Call) => boolean
+  readonly hasWriteOnlyArgument: (end: CallEnd) => boolean
+  /** Gets every call that did not succeed. */
+  readonly onFailure: (record: CallRecord) => void
+  /** Whether the node has run before. */
+  readonly hasEarlier: boolean
   /** Passes the masked payloads to `keep`, possibly later. */
   readonly capture: (end: CallEnd, keep: (payloads: Payloads) => void) => void
   readonly clock: Pick<Clock, 'now'>
@@ -66,11 +71,17 @@ export class RecentCalls {
   #config: CallsConfig
   #rings: Readonly<Record<Group, Ring<CallRecord>>>
   #seq = 0
+  #lastTime = 0
+  /** The latest time from which the clock was set back. A forgotten call may be that late. */
+  #setBackFrom = -1
+  /** Until when the node may have received calls that never entered the rings. */
+  #unrecordedUntil: number
   readonly #refusals = new WeakSet<OperatingError>()
 
   constructor(config: CallsConfig, options: RecentCallsOptions) {
     this.#config = config
     this.#options = options
+    this.#unrecordedUntil = options.hasEarlier ? options.clock.now() : -1
     this.#rings = makeRings(config)
   }
 
@@ -84,6 +95,7 @@ export class RecentCalls {
 
   /** Discards what the new settings would not have kept. */
   configure(config: CallsConfig): void {
+    if (!this.#config.enabled) this.#unrecordedUntil = this.#options.clock.now()
     this.#config = config
     if (!config.enabled) this.#rings = makeRings(config)
     for (const ring of Object.values(this.#rings)) {
@@ -93,10 +105,10 @@ export class RecentCalls {
   }
 
   /** Runs for every call. A success costs one object, and its result is not parsed. */
-  callEnded(end: CallEnd, options?: { readonly hasPayloads: false }): void {
+  callEnded(end: CallEnd, options?: { readonly hasPayloads: false }): CallRecord | undefined {
     const { call, tool, node, attempts } = end
     // The call to a fallback is part of the record of the call that caused it.
-    if (!this.#config.enabled || !isWork(call.method) || call.fallbackFor !== undefined) return
+    if (!this.#config.enabled || !isWork(call.method) || call.fallbackFor !== undefined) return undefined
     const { id, context } = call
     const outcome = outcomeNameOf(end.outcome)
     const isPlain =
@@ -108,14 +120,15 @@ export class RecentCalls {
       time: this.#options.clock.now(),
       principal: context?.principal?.id ?? null,
       owner: callerKeys.recentCall(context),
+      client: end.client,
       server: call.server,
       answeredBy: end.answeredBy,
       method: call.method,
       name: tool !== null && tool.length <= nameLengthMax ? tool : nameOf(call),
       replica: node,
       outcome,
-      code: outcome === 'ok' ? null : codeOf(end.outcome),
-      error: outcome === 'ok' ? null : this.#errorOf(call, end.outcome, errorLengthMax),
+      code: outcome === 'ok' ? (isHeldTask(end.outcome) ? 'approval-pending' : null) : codeOf(end.outcome),
+      error: outcome === 'ok' ? null : this.#errorOf(end, end.outcome, errorLengthMax),
       durationMs: end.durationMs,
       traceId: traceIdOf(context) ?? id,
       run: context?.workflow?.run ?? null,
@@ -123,9 +136,13 @@ export class RecentCalls {
       attempts: isPlain ? null : this.#attemptsOf(end),
       payloads: null,
     }
+    if (record.time < this.#lastTime) this.#setBackFrom = Math.max(this.#setBackFrom, this.#lastTime)
+    this.#lastTime = record.time
     this.#rings[groupOf[outcome]].push(record)
-    if (end.outcome.kind === 'rejected') this.#refusals.add(end.outcome.error)
+    if (outcome !== 'ok') this.#options.onFailure(record)
+    if (end.outcome.kind === 'rejected' || end.outcome.kind === 'not-sent') this.#refusals.add(end.outcome.error)
     if (this.#config.payloads && options?.hasPayloads !== false) this.#capture(end, record)
+    return record
   }
 
   /** Whether a call that was refused with this error has its record. */
@@ -133,13 +150,21 @@ export class RecentCalls {
     return this.#refusals.has(error)
   }
 
-  /** The records that may have one of the outcomes, and the highest `seq` that is no longer among them. */
-  read(outcomes: readonly OutcomeName[]): { records: CallRecord[]; evictedSeq: number } {
-    const rings = [...new Set(outcomes.map((outcome) => this.#rings[groupOf[outcome]]))]
-    return {
-      records: rings.flatMap((ring) => ring.toArray()),
-      evictedSeq: Math.max(0, ...rings.map(({ evicted }) => evicted?.seq ?? 0)),
-    }
+  /** The records that may have one of the outcomes. */
+  read(outcomes: readonly OutcomeName[]): CallRecord[] {
+    return [...new Set(outcomes.map((outcome) => this.#rings[groupOf[outcome]]))].flatMap((ring) => ring.toArray())
+  }
+
+  /** The highest `seq` that the outcome's ring has lost. */
+  evictedSeq(outcome: OutcomeName): number {
+    return this.#rings[groupOf[outcome]].evicted?.seq ?? 0
+  }
+
+  /** Memory holds every call with this outcome that ended later. Negative if it holds them all. */
+  forgottenUntil(outcome: OutcomeName): number {
+    const evicted = this.#rings[groupOf[outcome]].evicted?.time ?? -1
+    const until = Math.max(this.#unrecordedUntil, evicted)
+    return until < 0 ? until : Math.max(until, this.#setBackFrom)
   }
 
   #capture(end: CallEnd, record: CallRecord): void {
@@ -150,24 +175,25 @@ export class RecentCalls {
     })
   }
 
-  #attemptsOf({ call, attempts }: CallEnd): AttemptView[] {
-    return attempts.slice(-attemptsMax).map((attempt) => {
+  #attemptsOf(end: CallEnd): AttemptView[] {
+    return end.attempts.slice(-attemptsMax).map((attempt) => {
       const outcome = outcomeNameOf(attempt.outcome)
       const code = outcome === 'ok' ? null : codeOf(attempt.outcome)
       // A later stage may have withheld the server's answer from the caller, so only the node's own errors are quoted.
       const isOwnError = attempt.outcome.kind !== 'result' && attempt.outcome.kind !== 'error'
-      const error = isOwnError ? this.#errorOf(call, attempt.outcome, attemptErrorLengthMax) : null
+      const error = isOwnError ? this.#errorOf(end, attempt.outcome, attemptErrorLengthMax) : null
       return { replica: attempt.node, ...(attempt.server && { server: attempt.server }), outcome, code, error }
     })
   }
 
-  #errorOf(call: Call, outcome: Outcome, lengthMax: number): string | null {
+  #errorOf(end: CallEnd, outcome: Outcome, lengthMax: number): string {
+    const { call } = end
     const isFromServer =
       outcome.kind === 'result' || outcome.kind === 'error' || ('error' in outcome && outcome.error.said !== undefined)
     if (isFromServer && isGuardCall(call.context)) return guardText
     if (isFromServer && this.#options.hasRunSecrets(call)) return runSecretsText
-    const text = errorTextOf(outcome)
-    return text === null ? null : maskedText(text, lengthMax, isFromServer ? argumentSecrets(call.params) : undefined)
+    const secrets = isFromServer ? argumentSecrets(call.params, this.#options.hasWriteOnlyArgument(end)) : undefined
+    return maskedText(errorTextOf(outcome, end.cancelled), lengthMax, secrets)
   }
 }
 

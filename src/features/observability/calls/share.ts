@@ -2,13 +2,11 @@
  * One node's answer to a query for calls. Rights are applied here, so nothing leaves the node that the reader may not
  * see.
  */
-import type { OutcomeName } from '../../../mcp/calls/outcome-name.ts'
-import { publicName } from '../../../mcp/routing/public-name.ts'
-import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { pageOf } from '../../../operations/paging.ts'
-import { matchesWildcard } from '../../../std/wildcard.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import type { Gap } from './gaps.ts'
 import type { CallDetail, CallFilter, CallView } from './operations.ts'
 import type { CallRecord, RecentCalls } from './recent-calls.ts'
+import { isOwn, targetOf, type Selection } from './selection.ts'
 
 export type Reader = {
   readonly principal: string | null
@@ -16,6 +14,8 @@ export type Reader = {
   readonly owner?: string | null
   /** What it sees of the calls of others. */
   readonly others: 'nothing' | 'summary' | 'everything'
+  /** Level 8, and always set from then on. An admin also sees the calls of others that have left memory. */
+  readonly isAdmin?: boolean | undefined
 }
 
 /** A place in the record of one process. */
@@ -41,63 +41,32 @@ export type Share = {
   readonly hasGap: boolean
   readonly position: Position
   readonly isEnabled: boolean
+  /** Level 8. Absent if only memory was searched. */
+  readonly gaps?: readonly Gap[]
+  /** Level 8. How many cancelled calls a query for failures leaves out. */
+  readonly cancelled?: number
 }
 
-const failures: readonly OutcomeName[] = ['error', 'unknown', 'denied', 'rate-limited']
+/** Offers the calls in memory that ended after `afterSeq`. */
+export function selectRecent(recent: RecentCalls, selection: Selection, afterSeq = 0): Selection {
+  for (const record of recent.read(selection.outcomes).toReversed()) if (record.seq > afterSeq) selection.offer(record)
+  return selection
+}
 
-export function shareOf(recent: RecentCalls, self: { node: NodeId; generation: number }, query: ShareQuery): Share {
-  const { node, generation } = self
-  const { outcome, since, reader } = query
-  const outcomes: readonly OutcomeName[] =
-    outcome === undefined ? [...failures, 'ok', 'cancelled'] : outcome === 'failed' ? failures : [outcome]
-  const { records, evictedSeq } = recent.read(outcomes)
-  const afterSeq = since?.generation === generation ? since.seq : 0
-  const found = records.filter(
-    (record) =>
-      record.seq > afterSeq && outcomes.includes(record.outcome) && isVisible(record, reader) && matches(record, query),
-  )
-  const key = ({ time, seq }: CallRecord): string => `${padded(time)}.${node}.${padded(seq)}`
-  const { items, next } = pageOf(found, query, { key, descending: true })
+export function shareOf(
+  { node, generation, recent }: { readonly node: NodeId; readonly generation: number; readonly recent: RecentCalls },
+  selection: Selection,
+  afterSeq = 0,
+): Share {
+  const { query, outcomes } = selection
+  const found = selection.newest()
   return {
-    calls: items.map((record) => ({ key: key(record), call: viewOf(record, node, query) })),
-    hasMore: next !== undefined,
-    hasGap: evictedSeq > afterSeq,
+    calls: found.slice(0, query.limit).map(([key, record]) => ({ key, call: viewOf(record, node, query) })),
+    hasMore: found.length > query.limit,
+    hasGap: outcomes.some((outcome) => recent.evictedSeq(outcome) > afterSeq),
     position: { generation, seq: recent.lastSeq },
     isEnabled: recent.isEnabled,
   }
-}
-
-const padded = (value: number): string => String(Math.floor(value)).padStart(15, '0')
-
-const isOwn = ({ principal, owner }: CallRecord, reader: Reader): boolean =>
-  principal !== null && principal === reader.principal && owner === (reader.owner ?? owner)
-
-function isVisible(record: CallRecord, reader: Reader): boolean {
-  if (reader.others !== 'nothing') return true
-  // The record of a refused read names its server, which would reveal that a forbidden resource exists.
-  const isConcealed =
-    record.method === 'resources/read' && (record.outcome === 'denied' || record.outcome === 'rate-limited')
-  return isOwn(record, reader) && !isConcealed
-}
-
-function matches(record: CallRecord, { id, server, tool, principal, run, traceId, from, to }: ShareQuery): boolean {
-  const fits = (pattern: string | undefined, text: string | null): boolean =>
-    pattern === undefined || (text !== null && matchesWildcard(pattern, text))
-  const isTool = record.method === 'tools/call'
-  return (
-    (id === undefined || id === record.id || id === record.traceId) &&
-    (run === undefined || run === record.run) &&
-    (traceId === undefined || traceId === record.traceId) &&
-    record.time >= (from ?? 0) &&
-    record.time <= (to ?? Infinity) &&
-    fits(server, record.server) &&
-    fits(principal, record.principal) &&
-    (tool === undefined || (isTool && (fits(tool, record.name) || fits(tool, targetOf(record)))))
-  )
-}
-
-function targetOf({ server, method, name }: CallRecord): string | null {
-  return name === null || server === '' || method === 'resources/read' ? name : publicName(server as ServerName, name)
 }
 
 function viewOf(record: CallRecord, node: NodeId, query: ShareQuery): CallView | CallDetail {
@@ -108,6 +77,7 @@ function viewOf(record: CallRecord, node: NodeId, query: ShareQuery): CallView |
   const view: CallView = {
     ...fields,
     node,
+    client: query.reader.isAdmin === undefined ? undefined : record.client,
     tool: method === 'tools/call' ? name : null,
     target: isRestricted && method === 'resources/read' ? null : targetOf(record),
     error: isRestricted ? null : error,

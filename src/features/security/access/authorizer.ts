@@ -179,16 +179,16 @@ export class Authorizer implements GatewayAccess {
     return grants === allGrants || (server !== builtinServerName && grants.allowsWholeList(server, list))
   }
 
-  reportUnknown(context: RequestContext, { list, name }: UnknownName): void {
+  reportUnknown(context: RequestContext, { list, name }: UnknownName): boolean {
     const builtin = this.#catalog()
       .servers.get(builtinServerName)
       ?.[list].find(name.replace(`${builtinServerName}__`, ''))
-    if (builtin !== undefined || this.isForbiddenName(context, list, name))
-      this.#report(context, list === 'tools' ? 'tools/call' : 'prompts/get', name)
+    const isForbidden = builtin !== undefined || this.isForbiddenName(context, list, name)
+    return isForbidden && this.#report(context, list === 'tools' ? 'tools/call' : 'prompts/get', name)
   }
 
-  reportUnknownUri(context: RequestContext, method: string, uri: string): void {
-    if (this.isForbiddenName(context, 'resources', uri)) this.#report(context, method, uri)
+  reportUnknownUri(context: RequestContext, method: string, uri: string): boolean {
+    return this.isForbiddenName(context, 'resources', uri) && this.#report(context, method, uri)
   }
 
   newSessionId({ principal }: RequestContext): SessionId {
@@ -207,8 +207,9 @@ export class Authorizer implements GatewayAccess {
     this.#listeners.push(listener)
   }
 
-  #report(...denial: Parameters<DenialListener>): void {
+  #report(...denial: Parameters<DenialListener>): boolean {
     if (this.isEnabled) for (const listener of this.#listeners) listener(...denial)
+    return this.isEnabled
   }
 
   /** For a server that the filter hides, except perhaps for some tools. The node's own requests also name a server. */

@@ -68,7 +68,7 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
   return (next) => (invocation) => (access.isEnabled ? authorize(invocation, next) : next(invocation))
 }
 
-export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: PolicyLookup): CallGuard {
+export function authorizeCalls(access: Authorizer, limiter: Limiter): CallGuard {
   return (call) => {
     const { server, method, params, context } = call
     // The right to start a run is that of its operation. It is checked again here, because the call may have been held.
@@ -90,10 +90,21 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
     // A built-in tool is charged as its operation.
     if (freeMethods.has(method) || server === builtinServerName) return null
     const quotas = call.isMediated ? [] : quotasOf(access, context)
-    const limit = policyOf(server)?.rateLimit
-    const user = limit?.per === 'principal' ? `${callerKeys.rateLimit(context) ?? 'anonymous'} on ` : ''
-    if (limit) quotas.push({ scope: 'server', subject: `${user}server ${server}`, limit })
     return quotas.length === 0 ? null : charge(limiter, quotas)
+  }
+}
+
+/** Applies a server's `rateLimit`. A call that it refuses gets back what `authorizeCalls` has charged. */
+export function limitServers(access: Authorizer, limiter: Limiter, policyOf: PolicyLookup): CallGuard {
+  return ({ server, method, context, isMediated }) => {
+    const limit = policyOf(server)?.rateLimit
+    if (!limit || freeMethods.has(method)) return null
+    const user = limit.per === 'principal' ? `${callerKeys.rateLimit(context) ?? 'anonymous'} on ` : ''
+    return charge(limiter, [{ scope: 'server', subject: `${user}server ${server}`, limit }]).then((refusal) => {
+      if (refusal !== null && !isMediated)
+        for (const taken of quotasOf(access, context)) limiter.refund(taken.subject, taken.limit)
+      return refusal
+    })
   }
 }
 
@@ -137,12 +148,10 @@ function quotasOf(access: Authorizer, context: RequestContext | undefined): Quot
   return limit !== null && subject !== null ? [{ scope: 'principal', subject, limit }] : []
 }
 
-/** Takes a permit from every quota, or from none. */
 async function charge(limiter: Limiter, quotas: readonly Quota[]): Promise<OperatingError | null> {
-  for (const [index, { scope, subject, limit }] of quotas.entries()) {
+  for (const { scope, subject, limit } of quotas) {
     const retryAfterMs = await limiter.take(subject, limit)
     if (retryAfterMs === 0) continue
-    for (const taken of quotas.slice(0, index)) limiter.refund(taken.subject, taken.limit)
     const message = `rate limit exceeded: ${subject} is limited to ${limit.requests} requests per ${limit.perMs} ms`
     return new OperatingError('rate-limited', message, { retry: 'after', retryAfterMs, details: { scope } })
   }

@@ -29,8 +29,8 @@ export function statusMessage({ id, status, requirements }: Approval): string {
 /** A new task is always `working`. Its first poll has the outcome, if there is one already. */
 export function createdTask(call: Call, approval: Approval): Outcome {
   const task = taskOf(call, approval, 'working')
-  if (call.client === undefined) return { kind: 'result', result: asJsonText(`{"task":${task}}`) }
-  return { kind: 'result', result: patched(task, { resultType: toJsonText('task') }) }
+  if (call.client === undefined) return { kind: 'result', result: asJsonText(`{"task":${task}}`), isHeld: true }
+  return { kind: 'result', result: patched(task, { resultType: toJsonText('task') }), isHeld: true }
 }
 
 /** `outcome` is null while the approval is open. */

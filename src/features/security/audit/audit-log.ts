@@ -51,6 +51,11 @@ export class AuditLog {
     return committed.seq > this.#start.seq ? committed : this.#start
   }
 
+  /** The events that may not be on disk yet, oldest first. */
+  get queued(): readonly AuditEvent[] {
+    return this.#queue
+  }
+
   record(event: AuditEvent): void {
     if (this.#queue.length >= queuedMax) {
       this.counters.dropped += 1

@@ -1,6 +1,6 @@
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { syncFolder, type Files } from '../../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../../std/files.ts'
 import type { Link } from './core/chain.ts'
 import { LossMarker } from './loss-marker.ts'
 
@@ -68,6 +68,18 @@ export class AuditFiles {
       if (order === 'newest-first') lines.reverse()
       for (let at = 0; at < lines.length; at += batchLines) yield await setImmediate(lines.slice(at, at + batchLines))
     }
+  }
+
+  /** 0 if the file has been rotated out. */
+  async size(file: Link): Promise<number> {
+    return (await this.#files.stat(this.#path(file)).catch(ignoreMissing))?.size ?? 0
+  }
+
+  /** Reads from `offset`, and returns the part of the buffer that was filled. */
+  async read(file: Link, offset: number, buffer: Buffer): Promise<Buffer> {
+    const opening = this.#files.open(this.#path(file), 'r')
+    const read = await withFile(opening, (handle) => handle.read(buffer, 0, buffer.length, offset)).catch(ignoreMissing)
+    return buffer.subarray(0, read?.bytesRead ?? 0)
   }
 
   /** Removes the partial line that a crash may have left. Returns the size. */

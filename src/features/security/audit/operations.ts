@@ -5,7 +5,7 @@ import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
 const kind = z.enum(['call', 'step', 'change', 'denial', 'policy', 'gap'])
-const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown'])
+const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown', 'held'])
 const optionalText = z.string().max(1024).optional()
 
 const record = z.object({
@@ -27,6 +27,11 @@ const record = z.object({
   approval: optionalText.describe('The approval of a held call.'),
   durationMs: z.number().optional(),
   traceId: optionalText,
+  call: optionalText.describe('The id of the call, for `call show`.'),
+  client: optionalText.describe('The name and version that an MCP client has declared.'),
+  caller: optionalText.describe('An opaque value that tells a credential from others of the same name.'),
+  answeredBy: optionalText.describe('The fallback that answered in place of `server`.'),
+  fallbackFor: optionalText.describe('The server in whose place `server` was called.'),
   roles: z.array(z.string()).optional().describe('The roles of a new key.'),
   arguments: z.string().optional(),
   count: z.number().optional().describe('How many events a gap stands for.'),

@@ -1,5 +1,5 @@
 import type { AuditConfig } from '../../../config/sections/audit.ts'
-import { outcomeNameOf, outcomeNameOfCode } from '../../../mcp/calls/outcome-name.ts'
+import { isHeldTask, outcomeNameOf, outcomeNameOfCode } from '../../../mcp/calls/outcome-name.ts'
 import type { Call, Caller } from '../../../mcp/calls/call.ts'
 import type { CallEnd, CallGuard, Delivery, Receive } from '../../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
@@ -54,14 +54,17 @@ export class AuditRecorder {
     const onEvent: Caller['onEvent'] = (event, flow) => {
       if (event.seq === 1) {
         const durationMs = this.#options.clock.monotonic() - delivery.startedAt
-        this.callEnded({ ...delivery, call, outcome: emptyResult, durationMs }, 'opened')
+        this.callEnded({ ...delivery, call, outcome: emptyResult, durationMs }, undefined, 'opened')
       }
       caller.onEvent(event, flow)
     }
     return { onEvent, routed: (node) => caller.routed?.(node), cancelled: caller.cancelled, left: caller.left }
   }
 
-  callEnded({ call, tool, outcome, durationMs, node }: CallEnd, code?: string): void {
+  /** The list of calls reads this record once `listed` has left memory, so both must have the same time and id. */
+  callEnded(end: CallEnd, listed?: ListedCall, code?: string): void {
+    const { call, tool, outcome, durationMs, node } = end
+    const isHeld = isHeldTask(outcome)
     const { server, method, params, context } = call
     const error = outcome.kind !== 'error' && 'error' in outcome ? outcome.error : undefined
     const isDenial = outcome.kind === 'rejected' && denialCodes.has(outcome.error.code)
@@ -73,12 +76,18 @@ export class AuditRecorder {
       target: tool === null ? callTarget(server, method, params) : `${server}__${tool.slice(0, textMax)}`,
       server,
       replica: node ?? undefined,
-      outcome: outcomeNameOf(outcome),
-      code: error?.code ?? code,
+      outcome: isHeld ? 'held' : (listed?.outcome ?? outcomeNameOf(outcome)),
+      code: isHeld ? 'approval-pending' : (error?.code ?? code),
       policy: ownDetail(error, 'policy'),
       approval: call.approval ?? ownDetail(error, 'approval'),
       durationMs: Math.round(durationMs),
       traceId: call.id,
+      time: listed?.time,
+      call: listed?.id,
+      client: end.client,
+      caller: listed?.owner ?? undefined,
+      answeredBy: end.answeredBy,
+      fallbackFor: call.fallbackFor,
       arguments:
         this.#options.config().arguments && !this.#hidesArguments(call, tool)
           ? maskedArguments(wholeParams(call))
@@ -95,7 +104,7 @@ export class AuditRecorder {
       action: method.slice(0, textMax),
       target: tool.slice(0, textMax),
       server,
-      outcome: code === 'withhold' ? 'denied' : 'ok',
+      outcome: code === 'withhold' || code === 'deny' ? 'denied' : code === 'approval' ? 'held' : 'ok',
       code,
       policy,
       traceId: id,
@@ -107,7 +116,10 @@ export class AuditRecorder {
     this.record(context, { kind: 'denial', action, target: masked(target), outcome: 'denied', code, traceId })
   }
 
-  record(context: RequestContext | undefined, fields: Omit<AuditEvent, 'time' | 'principal'>): void {
+  record(
+    context: RequestContext | undefined,
+    fields: Omit<AuditEvent, 'time' | 'principal'> & { readonly time?: number | undefined },
+  ): void {
     const { auditLog, isEnabled, onDenial, clock } = this.#options
     const { kind, code = '' } = fields
     if (kind === 'denial') onDenial(code)
@@ -117,7 +129,7 @@ export class AuditRecorder {
     const isWanted = isEnabled() || (fields.policy !== undefined && this.#options.config().enabled !== false)
     if (!isWanted || (isCheap && this.#isFlood(code))) return
     auditLog.record({
-      time: clock.now(),
+      time: fields.time ?? clock.now(),
       kind,
       principal: context?.principal?.id ?? null,
       address: context?.address,
@@ -133,6 +145,11 @@ export class AuditRecorder {
       approval: fields.approval,
       durationMs: fields.durationMs,
       traceId: context?.traceparent?.slice(3, 35) ?? fields.traceId,
+      call: fields.call,
+      client: fields.client,
+      caller: fields.caller,
+      answeredBy: fields.answeredBy,
+      fallbackFor: fields.fallbackFor,
       roles: fields.roles,
       arguments: fields.arguments,
       count: fields.count,
@@ -223,6 +240,8 @@ export class AuditRecorder {
     return new OperatingError('overloaded', message, { retry: 'elsewhere' })
   }
 }
+
+type ListedCall = Pick<AuditEvent, 'time' | 'outcome'> & { readonly id: string; readonly owner: string | null }
 
 export type AuditRecorderOptions = {
   readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'check' | 'isChecked' | 'isFailing'>

@@ -23,9 +23,9 @@ export async function search(
   const found: AuditRecord[] = []
   const candidates = (await files.list()).filter(({ seq }) => seq >= start.seq && seq + 1 < before)
   for await (const lines of files.lines(candidates, 'newest-first')) {
-    if (signal.aborted || (parse(lines[0] ?? '')?.time ?? Infinity) < from - clockStepMaxMs) break
+    if (signal.aborted || (parseRecord(lines[0] ?? '')?.time ?? Infinity) < from - clockStepMaxMs) break
     for (const line of lines) {
-      const record = literals.every((literal) => line.includes(literal)) ? parse(line) : null
+      const record = literals.every((literal) => line.includes(literal)) ? parseRecord(line) : null
       if (record === null || record.seq >= before || record.time < from || record.time > to) continue
       if (patterns.every(({ name, pattern }) => matchesWildcard(pattern, record[name] ?? ''))) found.push(record)
       if (found.length === limit) return found
@@ -35,10 +35,10 @@ export async function search(
 }
 
 /** The scan goes this far past `from`, in case the clock was set back. */
-const clockStepMaxMs = 3_600_000
+export const clockStepMaxMs = 3_600_000
 
 /** Null for a damaged line. Verification reports those. */
-function parse(line: string): AuditRecord | null {
+export function parseRecord(line: string): AuditRecord | null {
   try {
     return line.startsWith('{"seq":') ? (JSON.parse(line) as AuditRecord) : null
   } catch {

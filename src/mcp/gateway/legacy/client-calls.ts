@@ -31,6 +31,7 @@ import { holderOf } from '../../../model/caller.ts'
 import { refusalOfSlot } from '../../../model/over-share.ts'
 import { Budget } from '../../../std/budget.ts'
 import { nodeCalls } from '../shared/limits.ts'
+import type { UnroutedCall } from '../../calls/unrouted-call.ts'
 
 /**
  * The calls, new or resumed, for which clients wait on this node. Enforces the limits on calls in flight, relays events
@@ -62,7 +63,7 @@ export class ClientCalls {
   /** Resolves when the request has been answered or no longer needs a response. */
   perform(at: ClientRequest, call: ClientCall): Promise<void> {
     const route = routeOf(this.#options.nextCallId(), call)
-    if (this.#refuses(at, route.call)) return Promise.resolve()
+    if (this.#refuses(at, route.call, call)) return Promise.resolve()
     return this.#wait(at, route, (caller, isKept) => this.#callServer(call, { id: route.call, at, isKept }, caller))
   }
 
@@ -71,7 +72,7 @@ export class ClientCalls {
     const { clock, limits } = this.#options
     // A client that leaves during the search must not be left with a subscription that nobody authorized.
     const route = routeOf(this.#options.nextCallId(), { ...calls[0], confirm: null })
-    if (this.#refuses(at, route.call)) return Promise.resolve()
+    if (this.#refuses(at, route.call, calls[0])) return Promise.resolve()
     return this.#wait(at, route, (caller, isKept) => {
       const candidates = calls.map((call): Candidate => {
         const id = this.#options.nextCallId()
@@ -196,7 +197,9 @@ export class ClientCalls {
   }
 
   /** Waits for `ready` before a request starts. Returns false if the request was cancelled or ended in the meantime. */
-  async isWantedAfter(at: ClientRequest, ready: Promise<unknown>): Promise<boolean> {
+  async isWantedAfter(at: ClientRequest, ready: Promise<unknown>, request?: UnroutedCall['request']): Promise<boolean> {
+    const { clock, onUnrouted } = this.#options
+    const startedAt = clock.monotonic()
     const cancelled = new LightSignal()
     const inFlight = this.#inFlight(at, { call: this.#options.nextCallId() }, { cancelled, askToResume: () => false })
     at.session.begin(inFlight)
@@ -205,15 +208,32 @@ export class ClientCalls {
     } finally {
       at.session.end(inFlight)
     }
+    if (cancelled.aborted && request !== undefined) {
+      const durationMs = clock.monotonic() - startedAt
+      onUnrouted?.({
+        context: at.context,
+        session: at.session.id,
+        request,
+        outcome: { kind: 'cancelled' },
+        cancelled,
+        durationMs,
+      })
+    }
     return !cancelled.aborted
   }
 
   /** Answers the request with an error and returns true if a limit on calls in flight is reached. */
-  #refuses({ session, context, id, reply }: ClientRequest, call: CallId): boolean {
+  #refuses({ session, context, id, reply }: ClientRequest, call: CallId, request?: ServerCall): boolean {
     const overload = this.overload(session, context)
-    if (overload !== undefined)
-      reply.finish(errorMessage(id, outcomeError('rejected', overload, traceIdOf(context) ?? call)))
-    return overload !== undefined
+    if (overload === undefined) return false
+    reply.finish(errorMessage(id, outcomeError('rejected', overload, traceIdOf(context) ?? call)))
+    if (request !== undefined) {
+      // The server of a resource is not named, because the caller's right to it has not been checked.
+      const server = request.method === 'resources/read' ? null : request.server
+      const outcome = { kind: 'rejected', error: overload } as const
+      this.#options.onUnrouted?.({ id: call, context, session: session.id, request, server, outcome })
+    }
+    return true
   }
 
   /** The error for a further call of the session, if a limit is reached. */

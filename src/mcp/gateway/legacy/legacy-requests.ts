@@ -35,6 +35,7 @@ import { modernRevision } from '../../protocol/revisions.ts'
 import { cursorOf, listMethods, listOf } from '../shared/list-requests.ts'
 import { withTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { trailFor } from '../shared/list-trail.ts'
+import { reportUnrouted } from '../shared/unrouted.ts'
 
 /**
  * Handles the requests of a legacy session, on any transport. Lists come from the catalog's cached text or from the
@@ -111,13 +112,13 @@ export class LegacyRequests {
     found: Promise<Target>,
     isCaughtUp: boolean,
   ): Promise<void> {
-    if (await this.calls.isWantedAfter(at, found)) return this.#route(asked, at, await found, isCaughtUp)
+    if (await this.calls.isWantedAfter(at, found, asked.request)) return this.#route(asked, at, await found, isCaughtUp)
   }
 
   #route(asked: RequestInSession, at: ClientRequest, target: Target, isCaughtUp: boolean): Promise<void> {
     const { context, id, reply } = at
     const { request } = asked
-    const { method, params } = request
+    const { params } = request
     if (target.kind === 'call') return this.#call(at, request, target)
     if (target.kind === 'search') {
       const [first, ...others] = target.calls
@@ -126,12 +127,9 @@ export class LegacyRequests {
       return this.calls.search(at, { calls: [callOf(first), ...others.map(callOf)], notFound: target.notFound })
     }
     if (target.kind === 'unknown' && !isCaughtUp) return this.#answerAfterCatchUp(asked, target.missing)
+    reportUnrouted(this.#options, { context, request, session: at.session.id }, target)
     if (target.kind === 'answer') reply.finish(resultMessage(id, target.result))
-    else {
-      if (target.missing !== undefined) this.#options.access.reportUnknown(context, target.missing)
-      if (target.uri !== undefined) this.#options.access.reportUnknownUri(context, method, target.uri)
-      reply.finish(target.result === undefined ? errorMessage(id, target.error) : resultMessage(id, target.result))
-    }
+    else reply.finish(target.result === undefined ? errorMessage(id, target.error) : resultMessage(id, target.result))
     return Promise.resolve()
   }
 
@@ -148,7 +146,7 @@ export class LegacyRequests {
       await Promise.all([loadListings?.(context), ownListings?.load(context, wanted)])
     }
     const caughtUp = missing && refreshMissing ? refreshMissing(missing).then(catchUp) : catchUp()
-    if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp))
+    if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp, request))
       return this.answer(asked, true)
   }
 

@@ -44,6 +44,7 @@ import { traceIdOf } from '../../../model/trace.ts'
 import { editOutline } from '../../../std/large-json.ts'
 import { jsonOf } from '../../protocol/results.ts'
 import { wholeParams } from '../../calls/large-params.ts'
+import { reportUnrouted } from '../shared/unrouted.ts'
 
 /**
  * The modern requests that a server answers. Every round goes through dispatch, so roles, limits and audit apply to it.
@@ -68,7 +69,8 @@ export class ModernCalls {
     const lists = listsOf(catalog, scope)
     const mismatch = this.#mismatchedParam(exchange, lists)
     if (mismatch !== undefined)
-      return exchange.fail(
+      return this.#refuse(
+        exchange,
         rpcError(
           modernCodes.headerMismatch,
           `the ${mismatch.header} header must match arguments.${mismatch.path.join('.')}`,
@@ -86,14 +88,16 @@ export class ModernCalls {
         })
       : targetOf(request, scope, catalog, limits)
     if (target === undefined) return exchange.fail(methodNotFound)
-    if (target.kind === 'answer') return this.#results.answer(exchange, target.result)
+    if (target.kind === 'answer') {
+      reportUnrouted(this.#options, { context, request }, target)
+      return this.#results.answer(exchange, target.result)
+    }
     if ('error' in target) {
       if (target.kind === 'unknown' && !isCaughtUp) {
         if (target.missing !== undefined) await refreshMissing?.(target.missing)
         return this.#callAfterCatchUp(exchange)
       }
-      if (target.missing !== undefined) access.reportUnknown(context, target.missing)
-      if (target.uri !== undefined) access.reportUnknownUri(context, request.method, target.uri)
+      reportUnrouted(this.#options, { context, request }, target)
       if (target.result !== undefined) return this.#results.answer(exchange, target.result)
       return exchange.fail(modernError(target.error))
     }
@@ -113,6 +117,12 @@ export class ModernCalls {
     return this.#continue(exchange, ticket, patched(params, { taskId: toJsonText(ticket.own) }))
   }
 
+  #refuse(exchange: Exchange, error: JsonText): void {
+    const { context, request, scope } = exchange
+    reportUnrouted(this.#options, { context, request, server: scope.server }, { kind: 'refused', error })
+    exchange.fail(error)
+  }
+
   async #callAfterCatchUp(exchange: Exchange): Promise<void> {
     await catchUpFor(this.#options, exchange)
     return this.call(exchange, true)
@@ -121,16 +131,25 @@ export class ModernCalls {
   async retry(exchange: Exchange, state: string, targets: readonly Destination[]): Promise<void> {
     const ticket = this.#tickets.openState(exchange, state)
     if (ticket === 'expired')
-      return exchange.rejectParams('requestState has expired; send the request again without it')
+      return this.#refuse(
+        exchange,
+        rpcError(rpcCodes.invalidParams, 'requestState has expired; send the request again without it'),
+      )
     const params = ticket === 'invalid' ? undefined : targets.find(({ server }) => server === ticket.server)?.params
     if (ticket === 'invalid' || params === undefined)
-      return exchange.rejectParams('requestState was not issued for this request and caller')
+      return this.#refuse(
+        exchange,
+        rpcError(rpcCodes.invalidParams, 'requestState was not issued for this request and caller'),
+      )
     const isDeclined = ([, response]: [string, JsonText]): boolean => jsonScalarAt(response, 'action') !== 'accept'
     if (
       ticket.awaitsUrls &&
       membersOf(objectAt(params, 'inputResponses') ?? emptyObject).some((each) => isDeclined(each))
     )
-      return exchange.fail(rpcError(rpcCodes.invalidRequest, 'the user declined a URL that the server requires'))
+      return this.#refuse(
+        exchange,
+        rpcError(rpcCodes.invalidRequest, 'the user declined a URL that the server requires'),
+      )
     return this.#continue(
       exchange,
       ticket,

@@ -213,7 +213,10 @@ export class ModernEra {
   }
 
   #overloaded(exchange: Exchange, error: OperatingError): void {
-    exchange.fail(outcomeError('rejected', error, this.#options.nextCallId()))
+    const { context, request, scope } = exchange
+    const id = this.#options.nextCallId()
+    this.#options.onUnrouted?.({ id, context, request, server: scope.server, outcome: { kind: 'rejected', error } })
+    exchange.fail(outcomeError('rejected', error, id))
   }
 
   #listsOf({ scope, context }: Sender): CatalogScope | undefined {

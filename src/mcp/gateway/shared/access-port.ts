@@ -20,10 +20,10 @@ export type GatewayAccess = {
   mayReceive(context: RequestContext, notification: QueuedNotification): boolean
   /** The revision at which roles last changed. */
   rolesRevision(): number
-  /** Reports a request for a name that the caller's catalog lacks. */
-  reportUnknown(context: RequestContext, missing: UnknownName): void
+  /** Reports a request for a name that the caller's catalog lacks. Returns whether it counts as a denial. */
+  reportUnknown(context: RequestContext, missing: UnknownName): boolean
   /** Reports a request for a resource that no server in the caller's catalog can have. */
-  reportUnknownUri(context: RequestContext, method: string, uri: string): void
+  reportUnknownUri(context: RequestContext, method: string, uri: string): boolean
   newSessionId(context: RequestContext): SessionId
   ownsSession(context: RequestContext, id: string): boolean
 }
@@ -36,8 +36,8 @@ export function openAccess(catalog: () => Catalog): GatewayAccess {
     mayCall: () => true,
     mayReceive: () => true,
     rolesRevision: () => 0,
-    reportUnknown: () => undefined,
-    reportUnknownUri: () => undefined,
+    reportUnknown: () => false,
+    reportUnknownUri: () => false,
     newSessionId: () => randomUUID() as SessionId,
     ownsSession: () => true,
   }

@@ -13,6 +13,7 @@ import type { ClusterSessions } from './sessions-port.ts'
 import type { GroupServices } from './group-calls.ts'
 import type { GatewayAccess } from './access-port.ts'
 import type { SessionServers } from '../../calls/session-servers.ts'
+import type { UnroutedCall } from '../../calls/unrouted-call.ts'
 
 /**
  * What the gateway needs from its node: sessions, the catalog, call dispatch and resumption, queued notifications, and
@@ -45,6 +46,8 @@ export type GatewayOptions = {
   revision(): Revision
   /** Performs a call anywhere in the cluster. */
   readonly calls: Calls
+  /** Gets each request that fails before it reaches `calls`. */
+  readonly onUnrouted?: (call: UnroutedCall) => void
   /** Resumes a call on its executing node, which may be this one. */
   resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome>
   /** The messages that servers on any node send to sessions outside of calls. */

@@ -27,12 +27,14 @@ function cluster(config = {}) {
         request: (to, { name }, input) =>
           down.has(to)
             ? Promise.reject(new Error('down'))
-            : Promise.resolve(structuredClone(handlers.get(`${to} ${name}`)(input))),
+            : Promise.resolve(structuredClone(handlers.get(`${to} ${name}`)(input, {}))),
       }
       const secretsOf = () => (node === 'n2' ? [new KnownSecrets(['planted-by-operator'])] : null)
       const payloads = new PayloadCapture({ rpc, secretsOf, whyWithheld: () => null })
       const recent = new RecentCalls(callsSection.parse(config), {
         hasRunSecrets: ({ context }) => context.workflow !== undefined,
+        hasWriteOnlyArgument: ({ tool }) => tool === 'login',
+        onFailure: () => undefined,
         capture: (end, keep) => payloads.capture(end, keep),
         clock,
       })
@@ -43,6 +45,9 @@ function cluster(config = {}) {
         generation: 1,
         recent,
         rpc,
+        search: (query) => handlers.get(`${node} calls.share`)(query),
+        isUpgraded: () => true,
+        departures: () => [],
         members: () => ['n1', 'n2'],
         reachable: () => true,
         allows,
@@ -181,6 +186,7 @@ describe('secrets', () => {
     ['a token', 'refused Bearer hunter2hunter2', {}],
     ['a token at the cut', `${'x '.repeat(985)}https://user:hunter2${'2'.repeat(99)}@host`, {}],
     ['a secret argument', 'wrong: hunter2hunter2', { args: '{"login":[{"password":"hunter2hunter2"}]}' }],
+    ['a writeOnly argument', 'wrong: hunter2hunter2', { tool: 'login', args: '{"word":"hunter2hunter2"}' }],
     ["a run's secret input", 'wrong: hunter2', { workflow: { run: 'r', step: 's' } }],
   ])('an error text hides %s', async (_, text, options) => {
     const { end, ask } = cluster()
