@@ -8,6 +8,8 @@
  * their registry is off after the install. The command fails if an unmarked call ran twice, an answer was wrong or a
  * write was lost.
  *
+ * `--faults freeze --minutes 2.5` freezes each node once, and does nothing else.
+ *
  * With `--users`, the nodes require keys, and each of that many users has a key and a bridge. The users take turns, so
  * the rate of each kind of call stays the same. They also call a fourth server, a shell script, of which each user has
  * a process.
@@ -144,6 +146,7 @@ const faults: Record<string, (victim: LocalNode, other: LocalNode) => Promise<un
 
 const results: Result[] = []
 const wrongAnswers: string[] = []
+const periodStarts: number[] = []
 let fault = { name: 'none', beganAt: 0 }
 
 async function call({ name: user, client }: User, kind: Kind, key: string): Promise<void> {
@@ -217,6 +220,21 @@ function printTimeline(beganAt: number): void {
   printTable(['sent from, s', 'calls', 'refused', 'unknown', 'median, ms', 'p99, ms'], [...rows, row('all', timed)])
 }
 
+/** Tells a call that was lost from one that has waited, and shows when in its period it was sent. */
+function printSlowest(): void {
+  const slowestFirst = results.toSorted((a, b) => b.ms - a.ms)
+  const rows = [...frequentKinds, 'volume'].flatMap((kind) =>
+    ['succeeded', 'failed'].flatMap((end) => {
+      const slowest = slowestFirst.find((each) => each.kind === kind && (each.error ? 'failed' : 'succeeded') === end)
+      if (slowest === undefined) return []
+      const period = periodStarts.findLastIndex((at) => at <= slowest.startedAt)
+      const sentMs = slowest.startedAt - (periodStarts[period] ?? slowest.startedAt)
+      return [[`${kind}, ${end}`, slowest.ms.toFixed(0), `${period + 1}`, sentMs.toFixed(0)]]
+    }),
+  )
+  printTable(['slowest call', 'took, ms', 'period', 'sent after, ms'], rows)
+}
+
 /** Returns whether the safety properties held. `stored` is what the volume holds. */
 function report(stored: string): boolean {
   const runs = new Map<string, number>()
@@ -243,6 +261,7 @@ function report(stored: string): boolean {
     }),
   )
   printTable(['kind', 'fault', 'calls', 'failed', 'succeeded, %', 'p99, ms', 'slowest, ms'], rows)
+  printSlowest()
   const errors = new Map<string, number>()
   for (const each of results.filter(({ error }) => error !== undefined)) {
     const when = `${each.isEarlier ? 'in flight at' : 'sent during'} ${each.fault}`
@@ -298,6 +317,7 @@ try {
     await sleep(Math.random() * paceMs)
     if (period === 1) startBusyLoops()
     fault = { name, beganAt: performance.now() }
+    periodStarts.push(fault.beganAt)
     console.error(`${period + 1} of ${periods}: ${name}${name === 'update' ? '' : ` ${nodeAt(period).id}`}`)
     await Promise.all([faults[name]?.(nodeAt(period), nodeAt(period + 1)), sleep(periodMs)])
   }
