@@ -155,6 +155,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   ]
   // Routing follows: it chooses a replica, and retries where that is safe.
   calls.routeAfter(receiving)
+  calls.recheckWith(providers.rights.checkAtReceiver)
 
   // An attempt is first made resumable, so that these stages continue when the client disconnects.
   const executing: Stage<Execute>[] = [

@@ -26,6 +26,7 @@ import type { Delivery, Receive } from './stages.ts'
 import type { WaitingCalls } from './waiting-calls.ts'
 import { isEventStream } from './event-streams.ts'
 import { isSubscriptionMethod } from '../protocol/events.ts'
+import { silentPeerError, type DoubtWait } from './doubts.ts'
 
 /** What dispatch needs to reach a replica on this node or another. */
 export type DispatchOptions = PinOptions & {
@@ -53,6 +54,9 @@ export type ChoiceHints = {
   readonly mayStay?: boolean
 }
 
+/** Null, at once or later, if the caller may still make the call. */
+export type RightsCheck = (call: Call) => Promise<Outcome | null> | null
+
 /** No further attempt starts with less time left. */
 const attemptLeastMs = 50
 const replicaPollMs = 100
@@ -61,7 +65,7 @@ const noAffinity = { affinity: 'none', isolation: 'auto' } as const
 /**
  * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that
  * node, and repeats it where `Attempts` allows. A call hops at most once. Every attempt feeds the replica's latency
- * average and breaker.
+ * average and breaker. A call whose node is in doubt waits unsent and is then routed afresh, which is no attempt.
  */
 export class Dispatch implements Calls {
   readonly router: Router
@@ -70,6 +74,7 @@ export class Dispatch implements Calls {
   readonly #counters = { active: 0, forwarded: 0, retries: 0, retriesDenied: 0 }
   readonly #route: Receive = (call, caller, delivery) => this.#routeAttempts(call, caller, delivery)
   #receive = this.#route
+  #checkRights: RightsCheck = () => null
 
   constructor(options: DispatchOptions) {
     this.#options = options
@@ -79,6 +84,11 @@ export class Dispatch implements Calls {
   /** Installs the stages that every call passes before it is routed. */
   routeAfter(stages: readonly Stage<Receive>[]): void {
     this.#receive = compose(stages, this.#route)
+  }
+
+  /** Installs the check of a call that has waited for a silent node. That node may have missed a revocation. */
+  recheckWith(check: RightsCheck): void {
+    this.#checkRights = check
   }
 
   call(call: Call, caller: Caller): Promise<Outcome> {
@@ -119,6 +129,15 @@ export class Dispatch implements Calls {
     if (target instanceof OperatingError) return target
     if (affinity?.principal && prefer === undefined) principals.pin(affinity.principal.id, call.server, target.node)
     return target.node
+  }
+
+  /** Whether a call of this workflow run has no affinity, and `choose` now finds it a node that is not in doubt. */
+  canAvoidDoubt(call: Call, run: string): boolean {
+    const { router, view, principals } = this.#options
+    const ports = { run: { key: run, pin: undefined }, principals, view }
+    if (plannedAffinity(call, router.of(call.server), ports) !== null) return false
+    const node = this.choose(call)
+    return !(node instanceof OperatingError) && !view.isDoubted(node)
   }
 
   /** Accounts for an attempt that reaches another node by other means. Call the result once, with the outcome. */
@@ -172,6 +191,7 @@ export class Dispatch implements Calls {
         : affinityOf(call, attempts.only === null ? route : noAffinity, this.#options)
     route.budget.deposit(attempts.policy.retry.budgetPercent)
     let awaitedPin: NodeId | undefined
+    let timedFrom = startedAt
     for (let isFirst = true; !caller.cancelled.aborted; isFirst = false) {
       // The server's tools, and so its affinity, may become known only while the call waits.
       const affinity = (attempts.affinity = currentAffinity())
@@ -185,7 +205,7 @@ export class Dispatch implements Calls {
         return outcome.kind !== 'cancelled' && attempts.failure?.kind === 'unknown' ? attempts.failure : outcome
       }
       const nowMs = clock.monotonic()
-      const leftMs = (call.timeoutMs ?? Infinity) - (isFirst ? 0 : nowMs - startedAt)
+      const leftMs = (call.timeoutMs ?? Infinity) - (isFirst ? 0 : nowMs - timedFrom)
       const { failure } = attempts
       if (failure !== null && leftMs < attemptLeastMs) return failure
       const target = route.choose(attempts, nowMs)
@@ -201,6 +221,16 @@ export class Dispatch implements Calls {
       } else if (failure !== null && attempts.owesBackoff(target.node)) {
         delayMs = attempts.takeBackoff(random)
         if (!attempts.mayRepeat || leftMs < delayMs + attemptLeastMs || !this.#withdraw(attempts, nowMs)) return failure
+      } else if (view.isDoubted(target.node)) {
+        // The call keeps the deadline that it would have had if it were sent now.
+        if (isFirst) timedFrom = nowMs
+        const outcome = await waiting.during(call, caller, (signal) =>
+          this.#delay(target.node, call, attempts, { signal, limitMs: leftMs - attemptLeastMs }),
+        )
+        if (outcome !== null) return outcome.kind !== 'cancelled' && failure?.kind === 'unknown' ? failure : outcome
+        // The delay has included the wait for a new link.
+        if (view.awayOf(call.server, target.node) === 'suspect') awaitedPin = target.node
+        continue
       } else {
         const { node, replica } = target
         const whole = withAffinity(call, affinity)
@@ -227,6 +257,18 @@ export class Dispatch implements Calls {
         break
     }
     return { kind: 'cancelled' }
+  }
+
+  /** Waits for a node that is in doubt. Returns the call's outcome, or null if routing may proceed. */
+  async #delay(node: NodeId, call: Call, { affinity, only }: Attempts, wait: DoubtWait): Promise<Outcome | null> {
+    const { view, peers } = this.#options
+    const alternatives = affinity === null && only === null ? view.replicasOf(call.server).map((each) => each.node) : []
+    const end = await peers.delay(node, call, { ...wait, alternatives })
+    if (end instanceof OperatingError) return { kind: 'not-sent', error: end }
+    if (end === 'timed-out') return { kind: 'not-sent', error: silentPeerError(node) }
+    const refusal = end === 'cancelled' ? null : await this.#checkRights(call)
+    if (wait.signal?.aborted === true) return { kind: 'cancelled' }
+    return this.#isStopped ? { kind: 'not-sent', error: stoppedError() } : refusal
   }
 
   #withdraw({ route }: Attempts, nowMs: number): boolean {

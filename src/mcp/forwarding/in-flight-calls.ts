@@ -41,6 +41,16 @@ export class InFlightCalls<T> {
     this.#bytes.release(known.holder, known.bytes)
   }
 
+  /** Counts a call that waits to be sent. Returns the function that frees its room. */
+  reserve(bytes: number, holder: string): () => void {
+    this.#count.charge(holder)
+    this.#bytes.charge(holder, bytes)
+    return () => {
+      this.#count.release(holder)
+      this.#bytes.release(holder, bytes)
+    }
+  }
+
   entries(): [CallId, T][] {
     return [...this.#calls.entries()].map(([id, { call }]) => [id, call])
   }

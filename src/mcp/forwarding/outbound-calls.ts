@@ -14,6 +14,8 @@ import type { LinkWaitsOptions } from './link-waits.ts'
 import { holderOf } from '../../model/caller.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { isEventStream } from '../calls/event-streams.ts'
+import type { DoubtWait, DoubtWaitEnd } from '../calls/doubts.ts'
+import type { PeerDoubts } from './peer-doubts.ts'
 
 /**
  * The calls that this node forwards to peers. A call is started at most once. Its events arrive exactly once, in order,
@@ -54,6 +56,22 @@ export class OutboundCalls implements Peers {
     const refused = this.#refusal(node, sent, frame)
     if (refused !== null) return Promise.resolve({ kind: 'not-sent', error: refused })
     return this.#track(node, sent, { caller, bytes: frameBytes(frame) })
+  }
+
+  async delay(node: NodeId, call: Call, wait: DoubtWait): Promise<DoubtWaitEnd | OperatingError> {
+    const { sender, doubts } = this.#options
+    const bytes = frameBytes(sender.encode({ kind: 'call-start', call }))
+    const holder = holderOf(call.context)
+    const outbound = this.#inFlight(node)
+    const limit = outbound.limitReached(bytes, holder)
+    if (limit !== null) {
+      const message = `cannot send ${call.method} on ${call.server} to node ${node}: ${limit} already wait for its answer`
+      return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000 })
+    }
+    const release = isEventStream(call) ? null : outbound.reserve(bytes, holder)
+    const end = await doubts.wait(node, wait)
+    release?.()
+    return end
   }
 
   /** The call may have been executed, so a failure to resume it is `unknown` and never `not-sent`. */
@@ -178,6 +196,7 @@ export class OutboundCalls implements Peers {
   }
 
   #track(node: NodeId, request: CallRequest, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
+    this.#options.doubts.expectAnswer(node)
     return new Promise((resolve) => {
       const each = new OutboundCall({ node, request, caller }, this.#owner, resolve)
       this.#inFlight(node).add(request.id, each, bytes, request.isStream ? null : request.holder)
@@ -207,7 +226,8 @@ export class OutboundCalls implements Peers {
   }
 }
 
-export type OutboundCallsOptions = CallLimits & LinkWaitsOptions & { readonly sender: CallSender }
+export type OutboundCallsOptions = CallLimits &
+  LinkWaitsOptions & { readonly sender: CallSender; readonly doubts: PeerDoubts }
 
 /** Beyond this, a cancellation is dropped and its call runs to completion. */
 const lateCancelsMax = 1024

@@ -174,6 +174,8 @@ export class ServerRoute {
       (causeOf(replica) !== null && node !== affinity?.pin ? 4 : 0) +
       (failed.includes(node) && !(request.returnsToPin === true && node === affinity?.pin) ? 8 : 0) +
       (view.avoids(this.#server, node, affinity?.pin) ? 2 : 0) +
+      // Doubt may end in a moment, so it moves no call that belongs on a particular node.
+      (affinity === null && node !== hints?.prefer && view.isDoubted(node) ? 1.5 : 0) +
       (view.isStepBack(this.#server, node, affinity?.pin) ? 0.5 : 0) +
       (full.includes(node) ? 1 : 0) -
       (node === hints?.prefer ? 1 : 0)

@@ -16,6 +16,8 @@ export type ViewOptions = {
   }
   /** Whether a call could be sent to the peer now. */
   reachable(node: NodeId): boolean
+  /** Whether a reachable peer has fallen silent, so that no call should be written to it for now. */
+  readonly doubted?: (node: NodeId) => boolean
   /** Whether calls should avoid the node if possible. */
   draining(node: NodeId): boolean
   /** Whether a draining node has stopped accepting calls. */
@@ -42,6 +44,7 @@ export class View {
   readonly #liveness: ViewOptions['liveness']
   readonly #servesSessions: ViewOptions['servesSessions']
   readonly #keepsUsers: ViewOptions['keepsUsers']
+  readonly #doubted: ViewOptions['doubted']
   readonly #closed: ViewOptions['closed']
   readonly #leaving: ViewOptions['leaving']
   readonly #outdated: ViewOptions['outdated']
@@ -52,6 +55,7 @@ export class View {
     this.#state = options.state
     this.#servesSessions = options.servesSessions
     this.#keepsUsers = options.keepsUsers
+    this.#doubted = options.doubted
     this.#closed = options.closed
     this.#leaving = options.leaving
     this.#outdated = options.outdated
@@ -109,6 +113,10 @@ export class View {
   /** Whether an owner who has to leave `pin` should prefer another replica, so as not to step back a version. */
   isStepBack(server: ServerName, node: NodeId, pin: NodeId | undefined): boolean {
     return pin !== undefined && node !== pin && this.#outdated?.(server, node) === true
+  }
+
+  isDoubted(node: NodeId): boolean {
+    return this.#doubted?.(node) === true
   }
 
   isDraining(node: NodeId): boolean {

@@ -48,6 +48,8 @@ export type PeerRpcOptions = {
   readonly supportsRpc?: (peer: NodeId) => boolean
   /** Resolves within `limitMs`, whether or not the link has opened. Null if there is no link to wait for. */
   readonly awaitLink?: (peer: NodeId, limitMs: number, signal: Signal) => Promise<void> | null
+  /** Called when a request has been sent. */
+  readonly requested?: (node: NodeId) => void
   readonly clock: Clock
   readonly log: Log
 }
@@ -108,6 +110,7 @@ export class PeerRpc implements Rpc {
       const id = (this.#lastId += 1)
       const failure = this.#send(node, { kind: 'rpc-request', id, method: name, value: input })
       if (failure !== null) throw failure
+      this.#options.requested?.(node)
 
       const abandon = (error: OperatingError): void => {
         settle({ kind: 'rpc-error', id, error })

@@ -23,6 +23,11 @@ export type Transport = {
   undial(address: string, lane?: string): void
   /** False means that the frame was certainly not sent: the lane is closed, or its send buffer is full. */
   send(peer: NodeId, lane: string, type: number, payload: Uint8Array): boolean
+  /**
+   * Pings the peer on the lane, behind the frames that were sent so far. Every release answers. `done` is called once,
+   * and after `closed` if the lane closes first.
+   */
+  probe?(peer: NodeId, lane: string, timeoutMs: number, done: (isAnswered: boolean) => void): void
   /** Closes all open lanes to the peer, or the given one. A redial goes through admission again. */
   disconnect(peer: NodeId, lane?: string): void
   /** Whether the lane to the peer is open. False as soon as it starts closing. */

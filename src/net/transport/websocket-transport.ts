@@ -140,6 +140,12 @@ export class WebSocketTransport implements Transport {
     return connection.send(type, payload)
   }
 
+  probe(peer: NodeId, lane: string, timeoutMs: number, done: (isAnswered: boolean) => void): void {
+    const connection = this.#lanes.find(peer, lane)
+    if (connection === undefined) done(false)
+    else connection.probe(timeoutMs, done)
+  }
+
   disconnect(peer: NodeId, lane?: string): void {
     for (const each of this.#lanesOr(lane)) this.#lanes.find(peer, each)?.terminate()
   }

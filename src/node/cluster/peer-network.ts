@@ -36,6 +36,7 @@ import type { PeerFigures } from '../../features/observability/metrics/mcp-metri
 import type { Network } from '../network.ts'
 import type { Transit } from '../../std/transit.ts'
 import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
+import type { Doubts } from '../../mcp/calls/doubts.ts'
 
 /**
  * Wires the main thread's links to other nodes. It finds peers through `cluster.join` and the member directory, passes
@@ -44,6 +45,7 @@ import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
 export type PeerNetwork = {
   readonly calls: Peers
   readonly rpc: Rpc
+  readonly doubts: Doubts
   /** Routes the control messages of this node's clients to the node that they concern. */
   readonly control: ControlSink
   readonly notifications: NotificationSource
@@ -228,6 +230,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   return {
     calls: lane.calls,
     rpc: lane.rpc,
+    doubts: lane.doubts,
     control: new ControlRouter({ self: node, here: control, links: lane.control }),
     notifications: lane.notifications,
     handoffs: lane.handoffs,

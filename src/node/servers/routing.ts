@@ -62,6 +62,7 @@ export function wireRouting(
     self: node,
     state: cluster.state,
     reachable: (other) => peers.reachable(other),
+    doubted: (other) => peers.doubts.isDoubted(other),
     draining: (other) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
     closed: (other) => (other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)),
     servesSessions: (other) =>

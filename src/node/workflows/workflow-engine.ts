@@ -66,6 +66,7 @@ export function startWorkflowEngine(
     members: () => cluster.state.members(),
     voters: () => consensus.status().raft?.configuration.voters ?? [],
     isReachable: (other: NodeId) => other === node || peers.reachable(other),
+    doubts: peers.doubts,
     isDraining: (other: NodeId) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
     refusesSteps: (other: NodeId) =>
       other === node

@@ -91,6 +91,14 @@ export class SimulatedTransport implements Transport {
     return true
   }
 
+  /** An unanswered ping never ends here, because its lane closes first. */
+  probe(peer, lane: string, _timeoutMs: number, done: (isAnswered: boolean) => void): void {
+    const end = this.#ends.get(`${peer} ${lane}`)
+    if (end === undefined) return done(false)
+    const { other } = end
+    this.#transmit(end, () => other.isOpen && other.owner.#transmit(other, () => end.isOpen && done(true)))
+  }
+
   disconnect(peer, only?: string): void {
     for (const lane of this.#lanesOr(only)) this.#close(this.#ends.get(`${peer} ${lane}`))
   }

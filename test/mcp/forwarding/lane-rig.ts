@@ -84,12 +84,16 @@ export async function startNode(
     livenessMs: 2000,
     ...options.transport,
   })
-  /** `isShut`: the send buffer accepts nothing. `isClosing`: links are closing, but that has not been reported yet. */
-  const valve = { isShut: false, isClosing: false }
+  /**
+   * `isShut`: the send buffer accepts nothing. `isClosing`: links are closing, but that has not been reported yet.
+   * `isMute`: pings get no answer.
+   */
+  const valve = { isShut: false, isClosing: false, isMute: false }
   const lane = new CallsLane({
     node: hello.node,
     transport: {
       send: (...frame) => !valve.isShut && transport.send(...frame),
+      probe: (...probe) => (valve.isMute ? undefined : transport.probe(...probe)),
       isOpen: (...which) => !valve.isClosing && transport.isOpen(...which),
     },
     serve: {

@@ -426,3 +426,27 @@ describe('peer links', () => {
     expect(line?.fields).toMatchObject({ code: 'duplicate-node', advice: expect.stringContaining('node.id') })
   })
 })
+
+describe('a link in doubt', () => {
+  it('counts delayed calls in its limits until the peer answers', async () => {
+    const [a, b] = await pair({ callsPerPeerMax: 2 })
+    a.valve.isMute = true
+    forward(a, b)
+    await waitFor('the doubt', () => a.lane.doubts.isDoubted(b.node) && b.serving.length === 1)
+    const delay = () => a.lane.calls.delay(b.node, makeCall(), { limitMs: Infinity })
+    const delayed = delay()
+    expect(await delay()).toMatchObject({ code: 'overloaded' })
+    b.serving[0]?.onEvent(progress(1))
+    expect(await delayed).toBe('answered')
+    forward(a, b)
+    await waitFor('a call in the freed room', () => b.serving.length === 2)
+  })
+
+  it('can be probed without a frame, which an older release would not know', async () => {
+    const [a, b] = await pair()
+    const { framesOut } = a.transport.counters
+    const probed = new Promise((resolve) => a.transport.probe(b.node, 'calls', 60_000, resolve))
+    expect(a.transport.counters.framesOut).toBe(framesOut)
+    expect(await probed).toBe(true)
+  })
+})

@@ -59,6 +59,10 @@ export class WaitingRights {
     return this.#confirm(call)
   }
 
+  /** For the node that authorized the call, and so has the rules that are not replicated yet. */
+  readonly checkAtReceiver = ({ hasLocalRules: _isMarked, ...call }: Call): Promise<Outcome | null> | null =>
+    this.check(call)
+
   async #confirm(call: Call): Promise<Outcome | null> {
     try {
       await this.#access.policies.state.barrier(catchUpMs)

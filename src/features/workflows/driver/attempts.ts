@@ -1,18 +1,21 @@
 /** The owner's side of attempts: sends each one once, then asks for its outcome until it has one. */
+import { silentPeerError } from '../../../mcp/calls/doubts.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { blobOf, type RunBlobs } from '../blobs/run-blobs.ts'
 import { depthOf } from '../core/nesting.ts'
-import type { AttemptOutcome, AttemptReport, Effect } from '../core/ports.ts'
+import type { AttemptOutcome, AttemptReport, Effect, StepCall } from '../core/ports.ts'
 import type { RunSpec } from '../state/records.ts'
 import type { Liveness } from './liveness.ts'
 import { executeAttempt } from './messages.ts'
 import type { RuntimeOptions } from './options.ts'
 import { lost, notSent } from './outcomes.ts'
+import { holdsCallsBack, withdrawn } from './withdrawal.ts'
 
 export type FollowedAttempt = {
   readonly spec: RunSpec
@@ -34,6 +37,8 @@ export class Attempts {
   readonly #liveness: Liveness
   readonly #unreported = new ChurningMap<number, FollowedAttempt>()
   #lastHandle = 0
+  /** The number of attempts that wait unsent for a node that is in doubt. */
+  #delayed = 0
 
   constructor(options: RuntimeOptions, blobs: RunBlobs, liveness: Liveness) {
     this.#options = options
@@ -42,11 +47,17 @@ export class Attempts {
   }
 
   get isIdle(): boolean {
-    return this.#unreported.size === 0
+    return this.#unreported.size === 0 && this.#delayed === 0
   }
 
   async follow(followed: FollowedAttempt): Promise<void> {
     const { attempt, call } = followed.effect
+    if (call !== null && this.#options.doubts.isDoubted(attempt.node)) {
+      this.#delayed += 1
+      const unsent = await this.#delay(followed, call)
+      this.#delayed -= 1
+      if (unsent !== null) return followed.report(unsent)
+    }
     const end = call && this.#options.tools.track(attempt.node, call)
     const handle = ++this.#lastHandle
     this.#unreported.set(handle, followed)
@@ -67,18 +78,34 @@ export class Attempts {
     }
   }
 
+  /**
+   * Waits for a node that is in doubt. Null: the attempt may be sent, if this node still owns the run. The executing
+   * node then checks its lease and the run's rights, as it does for every attempt.
+   */
+  async #delay({ spec, effect: { task, attempt } }: FollowedAttempt, call: StepCall): Promise<AttemptOutcome | null> {
+    const { doubts, tools, state } = this.#options
+    if (tools.canAvoidDoubt({ ...call, context: this.#contextOf(spec, task) }, spec.id)) return withdrawn()
+    const end = await doubts.wait(attempt.node, { limitMs: call.timeoutMs ?? Infinity, reconnectMs: lostAfterMs })
+    if (end !== 'answered') return notSent(silentPeerError(attempt.node))
+    return holdsCallsBack(state.tables, spec.id, task) ? withdrawn() : null
+  }
+
+  #contextOf(spec: RunSpec, task: string): RequestContext {
+    const workflow = {
+      run: spec.id,
+      step: task,
+      depth: depthOf(spec),
+      ...(spec.hasOwnSession && { hasOwnSession: spec.hasOwnSession }),
+    }
+    return { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
+  }
+
   /** Null: the outcome is no longer wanted. */
   async #outcomeOf({ spec, effect, stopped, report }: FollowedAttempt): Promise<AttemptOutcome | null> {
     const { state, rpc, clock } = this.#options
     const { id: run } = spec
     const { task } = effect
-    const workflow = {
-      run,
-      step: task,
-      depth: depthOf(spec),
-      ...(spec.hasOwnSession && { hasOwnSession: spec.hasOwnSession }),
-    }
-    const context = { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
+    const context = this.#contextOf(spec, task)
     const { id, node, generation } = effect.attempt
     let wantsTask =
       (state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(`${run}/${task}`)?.toolTask) || undefined

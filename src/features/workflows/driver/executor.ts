@@ -19,6 +19,7 @@ import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
 import { callEndOf, failure, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
 import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
+import { holdsCallsBack, withdrawn } from './withdrawal.ts'
 
 type Execution = {
   readonly id: string
@@ -185,7 +186,7 @@ export class Executor {
     try {
       if (known !== undefined && slot.capacity() > known.attempts) reports.paceRaised(slot.pace())
       const isWithdrawn = !slot.isGranted || this.#takesNoItems(run, task, index)
-      const outcome = isWithdrawn ? this.#withdrawn() : await this.#send(sending, slot)
+      const outcome = isWithdrawn ? withdrawn() : await this.#send(sending, slot)
       return known === undefined ? outcome : { pace: slot.pace(), ...outcome }
     } finally {
       slot.release('unanswered')
@@ -199,7 +200,7 @@ export class Executor {
     if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
     if (cancelled.aborted || this.#isSuperseded(`${run}/${task}`, sending)) return this.#notStarted()
     const leftMs = this.#waits.isEmpty ? 0 : this.#waits.leftMs(run, this.#serverOf(call), sending.index)
-    if (leftMs > 0) return { ...this.#withdrawn(), withheldMs: Math.min(leftMs, ownerHearsMs) }
+    if (leftMs > 0) return { ...withdrawn(), withheldMs: Math.min(leftMs, ownerHearsMs) }
     const startedAt = clock.monotonic()
     slot?.sent()
     const outcome = await (call.model === undefined
@@ -236,16 +237,7 @@ export class Executor {
   /** Whether the run has been paused or stopped, or this node has begun to drain, while an item waited for its turn. */
   #takesNoItems(run: string, task: string, index: number): boolean {
     const { state, self, isDraining, refusesSteps = isDraining } = this.#options
-    const progress = state.appliedIndex >= index ? state.tables.runs.get(run)?.progress : undefined
-    const isStopping = progress?.phase === 'steps' && progress.stop !== undefined
-    // A stopping run still repeats a call that may have taken effect, because its rollback needs the result.
-    const isInDoubt = state.tables.tasks.get(`${run}/${task}`)?.isInDoubt === true
-    return progress?.status === 'paused' || (isStopping && !isInDoubt) || refusesSteps(self.node)
-  }
-
-  #withdrawn(): AttemptOutcome {
-    const error = failure('overloaded', 'the call has not been sent yet')
-    return { kind: 'not-sent', error, cause: 'busy', isWithdrawn: true }
+    return (state.appliedIndex >= index && holdsCallsBack(state.tables, run, task)) || refusesSteps(self.node)
   }
 
   #renewLease(): Promise<boolean> {

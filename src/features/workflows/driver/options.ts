@@ -22,6 +22,7 @@ import type { TurnMarks } from './turn-marks.ts'
 import type { StoredLimits } from '../../../model/stored-limits.ts'
 import type { Origin } from '../../../model/holding.ts'
 import type { RequestContext } from '../../../model/principal.ts'
+import type { Doubts } from '../../../mcp/calls/doubts.ts'
 
 export type RuntimeOptions = {
   readonly self: Incarnation
@@ -46,6 +47,7 @@ export type RuntimeOptions = {
   readonly members: () => readonly Incarnation[]
   readonly voters: () => readonly NodeId[]
   readonly isReachable: (node: NodeId) => boolean
+  readonly doubts: Doubts
   readonly isDraining: (node: NodeId) => boolean
   /** A node under an operator's drain runs steps for as long as it accepts calls. Default: `isDraining`. */
   readonly refusesSteps?: (node: NodeId) => boolean
@@ -114,6 +116,8 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   latencyOf(tool: string): number | null
   /** Lets this node's load balancing and breakers see an attempt on another node. Null: it was abandoned. */
   track(node: NodeId, call: StepCall): (outcome: AttemptOutcome | null) => void
+  /** Whether the step belongs on no particular node, and one that is not in doubt can take it. */
+  canAvoidDoubt(step: ToolCall, run: string): boolean
   /** Null: the call needs no pacing. */
   pacedTarget(call: ToolCall): PacedTarget | null
   reserve(call: ToolCall, signal: Signal): Promise<Reservation | Outcome>

@@ -217,6 +217,10 @@ export function makeTools(options: ToolsOptions): Tools {
       const end = call && calls.track(node, call)
       return (outcome) => end?.(toCallOutcome(outcome))
     },
+    canAvoidDoubt(step, run) {
+      const call = step.isPolled ? null : callOf(step)
+      return call !== null && calls.canAvoidDoubt({ ...call, context: step.context }, run)
+    },
     pacedTarget,
     reserve,
     async call(step, argumentsText, cancelled, observer) {

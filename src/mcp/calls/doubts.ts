@@ -1,0 +1,26 @@
+/** How calls and workflow steps wait, unsent, for a peer that has fallen silent. See `std/link-doubt.ts`. */
+import type { NodeId } from '../../model/ids.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Signal } from '../../std/signal.ts'
+
+export type Doubts = {
+  isDoubted(peer: NodeId): boolean
+  /** Only for a peer that is in doubt. */
+  wait(peer: NodeId, wait: DoubtWait): Promise<DoubtWaitEnd>
+}
+
+export type DoubtWait = {
+  readonly limitMs: number
+  readonly signal?: Signal
+  /** Other peers that would do as well. The wait also ends when one of them answers again. */
+  readonly alternatives?: readonly NodeId[]
+  /** How long to wait for a new link if this one closes. Default: as long as a call in flight. */
+  readonly reconnectMs?: number
+}
+
+export type DoubtWaitEnd = 'answered' | 'given-up' | 'timed-out' | 'cancelled'
+
+export function silentPeerError(peer: NodeId): OperatingError {
+  const message = `node ${peer} did not answer in time, so the call was not sent; try again`
+  return new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: 1000 })
+}

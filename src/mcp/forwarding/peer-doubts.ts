@@ -1,0 +1,104 @@
+/**
+ * Knows which peers are in doubt (see `LinkDoubt`), and keeps the calls and workflow steps that wait for them unsent.
+ * The waits for a peer end in the order in which they began. Doubt closes no link, and a wait outlasts a closed link
+ * for as long as a call in flight does. So a peer is given up no sooner than `LinkTimeouts` says.
+ */
+import type { NodeId } from '../../model/ids.ts'
+import { callsLane } from '../../net/peers/lane-sender.ts'
+import { LinkDoubt } from '../../std/link-doubt.ts'
+import type { Transport } from '../../net/transport/transport.ts'
+import type { Clock } from '../../std/clock.ts'
+import { LightSignal } from '../../std/signal.ts'
+import type { Doubts, DoubtWait, DoubtWaitEnd } from '../calls/doubts.ts'
+import { LinkWaits, type LinkWaitsOptions } from './link-waits.ts'
+
+export type PeerDoubtsOptions = LinkWaitsOptions & {
+  readonly transport: Pick<Transport, 'probe'>
+  readonly clock: Clock
+}
+
+type Waiter = DoubtWait & { readonly peer: NodeId; readonly ended: LightSignal; end(how: DoubtWaitEnd): void }
+
+const allowanceMinMs = 25
+const remeasureMs = 1000
+/** Bounds a ping and a wait. A silent link is given up much sooner, so only a clogged one takes this long. */
+const waitMaxMs = 60_000
+
+export class PeerDoubts implements Doubts {
+  readonly #options: PeerDoubtsOptions
+  readonly #links = new Map<NodeId, LinkDoubt>()
+  readonly #waiters = new Set<Waiter>()
+  readonly #reconnects: LinkWaits
+
+  constructor(options: PeerDoubtsOptions) {
+    this.#options = options
+    this.#reconnects = new LinkWaits(options)
+  }
+
+  isDoubted(peer: NodeId): boolean {
+    return this.#links.get(peer)?.isDoubted === true
+  }
+
+  expectAnswer(peer: NodeId): void {
+    this.#links.get(peer)?.expectAnswer()
+  }
+
+  heard(peer: NodeId): void {
+    this.#links.get(peer)?.heard()
+  }
+
+  wait(peer: NodeId, wait: DoubtWait): Promise<DoubtWaitEnd> {
+    const { signal, limitMs } = wait
+    if (signal?.aborted === true) return Promise.resolve('cancelled')
+    return new Promise((resolve) => {
+      const end = (how: DoubtWaitEnd): void => {
+        if (!this.#waiters.delete(waiter)) return
+        timer.cancel()
+        signal?.removeEventListener('abort', cancel)
+        waiter.ended.abort()
+        resolve(how)
+      }
+      const cancel = (): void => end('cancelled')
+      const waiter: Waiter = { ...wait, peer, ended: new LightSignal(), end }
+      const timer = this.#options.clock.after(Math.max(0, Math.min(limitMs, waitMaxMs)), () => end('timed-out'))
+      signal?.addEventListener('abort', cancel)
+      this.#waiters.add(waiter)
+    })
+  }
+
+  peerOpened(peer: NodeId): void {
+    const { transport, clock } = this.#options
+    const link = new LinkDoubt({
+      clock,
+      allowanceMinMs,
+      remeasureMs,
+      ping: (ended) => (transport.probe ? transport.probe(peer, callsLane, waitMaxMs, ended) : ended(false)),
+      cleared: () => this.#release(peer),
+    })
+    this.#links.set(peer, link)
+    this.#release(peer)
+  }
+
+  peerClosed(peer: NodeId): void {
+    this.#links.get(peer)?.stop()
+    this.#links.delete(peer)
+    for (const waiter of this.#waiters) if (waiter.peer === peer) void this.#awaitReconnect(waiter)
+  }
+
+  stop(): void {
+    for (const link of this.#links.values()) link.stop()
+    for (const waiter of this.#waiters) waiter.end('given-up')
+  }
+
+  async #awaitReconnect(waiter: Waiter): Promise<void> {
+    const { peer, ended, reconnectMs } = waiter
+    const limitMs = (): number => reconnectMs ?? this.#options.linkWaitMs(peer)
+    await this.#reconnects.wait(peer, { cancelled: ended, left: null }, limitMs)
+    waiter.end('given-up')
+  }
+
+  #release(peer: NodeId): void {
+    for (const waiter of this.#waiters)
+      if (waiter.peer === peer || waiter.alternatives?.includes(peer) === true) waiter.end('answered')
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * Decides when a link is in doubt. A call that is written to a frozen node has an unknown outcome, while one that was
+ * never written can go anywhere. So a sender doubts a link long before it gives the link up, and keeps new calls off it
+ * meanwhile. Nodes use this for their peers, and the stdio bridge for its nodes.
+ *
+ * After a request, the other end owes an answer, and anything that it sends will do. If the answer is overdue, it gets
+ * a ping, which a node with a slow tool answers at once. If that is overdue too, the link is in doubt until something
+ * arrives. Overdue means twice the measured round trip, so a distant or busy node gets more time.
+ *
+ * A link has at most one timer and one ping, however many requests it carries. An idle link has neither.
+ */
+import type { Clock, Timer } from './clock.ts'
+
+export type LinkDoubtOptions = {
+  readonly clock: Pick<Clock, 'after' | 'monotonic'>
+  /** No answer is overdue sooner. */
+  readonly allowanceMinMs: number
+  /** How often a slow link that is in use is pinged, to notice that it has become faster. */
+  readonly remeasureMs: number
+  /** Calls `ended` once, when the ping is answered or has failed. */
+  ping(ended: (isAnswered: boolean) => void): void
+  /** The doubt has ended. */
+  cleared(): void
+}
+
+/** Until the first measurement, the link may span continents. */
+const assumedRoundTripMs = 150
+
+export class LinkDoubt {
+  readonly #options: LinkDoubtOptions
+  #state: 'settled' | 'owed' | 'pinged' | 'confirming' | 'doubted' | 'stopped' = 'settled'
+  /** When the next state begins, unless something arrives. */
+  #dueAt = 0
+  #timer: Timer | null = null
+  #roundTripMs: number | null = null
+  #pingedAt = -Infinity
+  #isPinging = false
+
+  constructor(options: LinkDoubtOptions) {
+    this.#options = options
+  }
+
+  get isDoubted(): boolean {
+    return this.#state === 'doubted'
+  }
+
+  /** A request has been sent. */
+  expectAnswer(): void {
+    if (this.#state !== 'settled') return
+    const { clock, allowanceMinMs, remeasureMs } = this.#options
+    const allowanceMs = this.#allowanceMs
+    this.#enter('owed', allowanceMs)
+    if (allowanceMs > allowanceMinMs && clock.monotonic() - this.#pingedAt > remeasureMs) this.#ping()
+  }
+
+  /** Something has arrived. */
+  heard(): void {
+    if (this.#state === 'stopped') return
+    const { isDoubted } = this
+    this.#state = 'settled'
+    if (isDoubted) this.#options.cleared()
+  }
+
+  /** A request was answered in this time, so the round trip is no longer. */
+  answeredWithin(ms: number): void {
+    if (this.#roundTripMs === null || ms < this.#roundTripMs) this.#measured(ms)
+  }
+
+  stop(): void {
+    this.#state = 'stopped'
+    this.#timer?.cancel()
+  }
+
+  get #allowanceMs(): number {
+    return Math.max(this.#options.allowanceMinMs, 2 * (this.#roundTripMs ?? assumedRoundTripMs))
+  }
+
+  /** One pause must not hide the next freeze, so a measurement at most doubles the allowance. */
+  #measured(ms: number): void {
+    const sampleMs = Math.min(ms, this.#allowanceMs)
+    this.#roundTripMs = Math.max(sampleMs, (this.#roundTripMs ?? 0) / 2)
+  }
+
+  #enter(state: 'owed' | 'pinged' | 'confirming', forMs: number): void {
+    const { clock } = this.#options
+    this.#state = state
+    this.#dueAt = clock.monotonic() + forMs
+    this.#timer ??= clock.after(Math.ceil(forMs), this.#check)
+  }
+
+  readonly #check = (): void => {
+    const { clock } = this.#options
+    this.#timer = null
+    if (this.#state === 'settled') return
+    const lateMs = clock.monotonic() - this.#dueAt
+    if (lateMs < 0) {
+      this.#timer = clock.after(Math.ceil(-lateMs), this.#check)
+    } else if (this.#state === 'owed') {
+      this.#enter('pinged', this.#allowanceMs)
+      this.#ping()
+    } else if (this.#state === 'pinged') {
+      // After a stall of this process, timers run before the sockets are read. The answer may be there already.
+      this.#enter('confirming', Math.max(1, Math.min(lateMs, this.#allowanceMs)))
+    } else this.#state = 'doubted'
+  }
+
+  #ping(): void {
+    if (this.#isPinging) return
+    const { clock } = this.#options
+    this.#isPinging = true
+    this.#pingedAt = clock.monotonic()
+    this.#options.ping((isAnswered) => {
+      this.#isPinging = false
+      if (isAnswered) this.#measured(clock.monotonic() - this.#pingedAt)
+      // After a failed ping, nothing else would end the doubt. The next request finds out what became of the link.
+      this.heard()
+    })
+  }
+}

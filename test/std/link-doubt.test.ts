@@ -1,0 +1,58 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { LinkDoubt } from '../../src/std/link-doubt.ts'
+import { realClock } from '../../src/std/clock.ts'
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => void vi.useRealTimers())
+
+function linkOf(roundTripMs: number) {
+  const peer = { roundTripMs, pings: 0, timers: 0 }
+  const link = new LinkDoubt({
+    clock: {
+      monotonic: () => Date.now(),
+      after(ms, fire) {
+        peer.timers += 1
+        return realClock.after(ms, fire)
+      },
+    },
+    allowanceMinMs: 25,
+    remeasureMs: 1000,
+    ping(ended) {
+      peer.pings += 1
+      setTimeout(() => ended(true), peer.roundTripMs)
+    },
+    cleared: () => undefined,
+  })
+  link.answeredWithin(roundTripMs)
+  /** Sends a request while the peer pauses, and returns how long the link took to come into doubt. */
+  function msUntilDoubt(): number {
+    peer.roundTripMs = 2000
+    link.expectAnswer()
+    let ms = 0
+    for (; !link.isDoubted && ms < 2000; ms += 1) vi.advanceTimersByTime(1)
+    vi.runAllTimers()
+    return ms
+  }
+  return { link, peer, msUntilDoubt }
+}
+
+it('spends few timers and no ping on answered calls, and nothing on an idle link', () => {
+  const { link, peer } = linkOf(1)
+  for (let count = 0; count < 1000; count += 1) {
+    link.expectAnswer()
+    vi.advanceTimersByTime(1)
+    link.heard()
+  }
+  vi.advanceTimersByTime(25)
+  expect(peer.timers).toBeLessThan(50)
+  expect([peer.pings, vi.getTimerCount()]).toEqual([0, 0])
+})
+
+it('gives a distant peer more time', () => {
+  expect([1, 100].map((ms) => linkOf(ms).msUntilDoubt())).toEqual([51, 401])
+})
+
+it('does not take one pause for the round trip', () => {
+  const { msUntilDoubt } = linkOf(1)
+  expect([msUntilDoubt(), msUntilDoubt()]).toEqual([51, 101])
+})
