@@ -13,10 +13,13 @@ export class NodeProbe {
     this.#ask = ask
   }
 
+  isReady(): Promise<boolean> {
+    return (this.#pending ??= this.#ask().finally(() => (this.#pending = null)))
+  }
+
   async isReadyWithin(limitMs: number): Promise<boolean> {
     const answered = new AbortController()
-    this.#pending ??= this.#ask().finally(() => (this.#pending = null))
-    const answer = await Promise.race([this.#pending, pause(limitMs, { signal: answered.signal })])
+    const answer = await Promise.race([this.isReady(), pause(limitMs, { signal: answered.signal })])
     answered.abort()
     return answer === true
   }

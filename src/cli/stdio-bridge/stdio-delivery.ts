@@ -144,7 +144,9 @@ export class Deliveries {
       if (performance.now() + afterMs - failingSince > this.#options.deliveryTimeoutMs)
         return { kind: 'failed', error: judgement.error }
       if (afterMs > 0) await pause(afterMs, { signal: this.#options.stop })
-      await this.wait(answer, backoff)
+      // The messages that were freed from a late node go to the next one at once, which keeps their order.
+      const isFreed = answer.end.kind === 'not-sent' && answer.end.reason === 'late'
+      if (!isFreed) await this.wait(answer, backoff)
       if (isOver()) return { kind: 'given-up' }
     }
   }

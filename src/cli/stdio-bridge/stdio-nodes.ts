@@ -9,6 +9,7 @@ import { openPool } from '../../net/http-client/http-pool.ts'
 import { proxyFor } from '../../net/http-client/proxy-settings.ts'
 import type { Sender } from '../../net/http-client/sender.ts'
 import { trusting } from '../../net/http-client/trust.ts'
+import { LinkDoubt } from '../../std/link-doubt.ts'
 import type { RawMessage } from '../../std/large-json.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
 import { pause } from '../../std/pause.ts'
@@ -25,7 +26,8 @@ import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
  * has. It is left only if it does not answer a probe either, and only for a node that has just said that it is ready.
  *
  * A message that must not run twice is written only to a connection that the node has answered on. Until then it waits
- * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused.
+ * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused. It
+ * also waits while its node is in doubt (see `LinkDoubt`), until that node answers or is left.
  */
 export type NodeRequest = {
   readonly method: 'POST' | 'GET' | 'DELETE'
@@ -66,6 +68,8 @@ const messageBytesMax = 16 * 1024 * 1024
 const refusalBytesMax = 64 * 1024
 const connectTimeoutMs = 3000
 const probeLimitMs = 1500
+/** More than between nodes, because a ping costs a node an HTTP request, and it has many bridges. */
+const allowanceMinMs = 40
 
 export type BridgedNodesOptions = {
   readonly urls: readonly URL[]
@@ -83,6 +87,10 @@ type Node = {
   readonly pool: Sender
   readonly tokens: TokenSource | undefined
   readonly probe: NodeProbe
+  /** Null for the only address. Its messages have nowhere else to go, and it may be a load balancer. */
+  readonly doubt: LinkDoubt | null
+  /** The exchanges that wait for the doubt to end, oldest first, each with the function that sends it. */
+  readonly delayed: Map<HttpExchange, () => void>
   heardAtMs: number
   /** Whether its URL has a choice of servers that it has not been seen to ignore. */
   expectsChoice: boolean
@@ -113,6 +121,8 @@ export class BridgedNodes {
         tokens,
         pool: poolFor(url, ca),
         probe: new NodeProbe(() => this.#askIfReady(node)),
+        doubt: urls.length === 1 ? null : this.#doubtAbout(node),
+        delayed: new Map(),
         heardAtMs: -Infinity,
         expectsChoice: choiceIn(url.search) !== undefined,
       }
@@ -133,6 +143,7 @@ export class BridgedNodes {
   turn(from: number): string | undefined {
     if (this.#at !== from || this.#nodes.length === 1) return undefined
     this.#at = (this.#at + 1) % this.#nodes.length
+    for (const exchange of this.#nodes[from]?.delayed.keys() ?? []) this.#inFlight.get(exchange)?.giveUp('late')
     return this.names[this.#at]
   }
 
@@ -149,16 +160,29 @@ export class BridgedNodes {
   #perform(node: number, request: NodeRequest, { isProbe = false } = {}): NodeExchange {
     const target = this.#nodes[node]
     assert(target !== undefined, 'the present node is one of the nodes')
-    const { url, tokens } = target
+    const { url, tokens, doubt, delayed } = target
     const isWanted = (): boolean => this.#inFlight.has(exchange)
     const greeting =
       request.needsAcceptedConnection === true
         ? { path: readinessPath(url), isWanted, roundTripMs: this.#roundTripMs }
         : undefined
-    const dispatch: Sender['dispatch'] = (outgoing, handler) => target.pool.dispatch({ ...outgoing, greeting }, handler)
+    const dispatch: Sender['dispatch'] = (outgoing, handler) => {
+      const send = (): void => {
+        // Pings would only add to the load of a node that is known to be slow.
+        const isSlow = this.#patience.msFor(node, performance.now()) > quickProbeMs
+        if (greeting !== undefined && !isSlow) doubt?.expectAnswer()
+        target.pool.dispatch({ ...outgoing, greeting }, handler)
+      }
+      if (greeting !== undefined && doubt?.isDoubted === true) delayed.set(exchange, send)
+      else send()
+    }
     const pool = new SilenceWatch({ dispatch }, this.#options.silence, {
-      heard: () => void (target.heardAtMs = performance.now()),
+      heard: () => {
+        target.heardAtMs = performance.now()
+        doubt?.heard()
+      },
       answered: (tookMs) => {
+        if (!isProbe) doubt?.answeredWithin(tookMs)
         this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, tookMs)
         if (tookMs > this.#options.silence.headLateMs) this.#patience.answeredLate(node, tookMs, performance.now())
       },
@@ -179,6 +203,7 @@ export class BridgedNodes {
       limit?.cancel()
       void pool.destroy()
       this.#inFlight.delete(exchange)
+      delayed.delete(exchange)
       ended.resolve({ end, node, lastEventId: exchange.lastEventId, retryMs: exchange.retryMs })
     }
     const { method, body, limitMs } = request
@@ -223,6 +248,22 @@ export class BridgedNodes {
     }
   }
 
+  #doubtAbout(node: number): LinkDoubt {
+    return new LinkDoubt({
+      clock: realClock,
+      allowanceMinMs,
+      // Every response measures the link.
+      remeasureMs: Infinity,
+      ping: (ended) => void this.#nodes[node]?.probe.isReady().then(ended),
+      cleared: () => {
+        const delayed = this.#nodes[node]?.delayed
+        const sends = [...(delayed?.values() ?? [])]
+        delayed?.clear()
+        for (const send of sends) send()
+      },
+    })
+  }
+
   #choiceIgnored(node: Node): void {
     if (!node.expectsChoice) return
     node.expectsChoice = false
@@ -262,7 +303,7 @@ export class BridgedNodes {
     this.#isProbing = false
   }
 
-  /** Frees the messages that still wait for a connection to a node that has been left. */
+  /** Frees the messages that still wait for a node that has been left. */
   #withdrawFrom(node: number): void {
     for (const [exchange, each] of this.#inFlight) if (each.node === node && !exchange.isSent) each.giveUp('late')
   }
@@ -274,6 +315,7 @@ export class BridgedNodes {
 
   async close(): Promise<void> {
     this.#isClosed = true
+    for (const { doubt } of this.#nodes) doubt?.stop()
     this.abort()
     await Promise.all(this.#nodes.map(({ pool }) => pool.destroy()))
   }
