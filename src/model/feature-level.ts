@@ -210,6 +210,8 @@ export const levelOf = {
   provenVersions: 8,
   /** The cluster records which servers a node was running when it went down. */
   absences: 8,
+  /** A user's volume records how its server finds it. */
+  volumeAccess: 8,
   /** Servers with `api`, and their compiled OpenAPI documents. */
   httpApis: 8,
   /** Nodes relay pushed events, and the cluster records who owns a subscription at an HTTP server. */

@@ -21,6 +21,7 @@ import type { Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { asksForGpu } from './spec.ts'
 import { hasDocument, type ApiDocument } from '../model/http-api.ts'
+import { volumeAccessOf } from '../model/volume-access.ts'
 
 const startSteps: readonly StartStep[] = [packaged, httpApi, credentials, fencingToken, devices, volume, sandbox]
 
@@ -140,7 +141,9 @@ function volume(launch: Launch, context: StartContext): Launch {
   assert(volumes !== undefined, 'a server with a volume runs only on a node')
   const volumeOf = (owner: string | undefined): ProcessVolume => {
     const { bytesMax } = context.instance.spec.server.volume ?? settings
-    const own = volumes.forProcess({ ...server, volume: { ...settings, bytesMax } }, owner)
+    // The earlier steps have rewritten the link, so the definition is read as its author wrote it.
+    const access = volumeAccessOf(context.instance.spec.server)
+    const own = volumes.forProcess({ ...server, volume: { ...settings, bytesMax } }, owner, access)
     // One user's wait is not the replica's.
     if (hasUserVolumes(server)) return own
     return { ...own, attach: (cancelled) => context.fetching('its volume', own.attach(cancelled)) }

@@ -11,6 +11,7 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { hasUserVolumes } from '../../model/volume.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import type { Parts } from '../parts.ts'
+import { volumeAccessOf } from '../../model/volume-access.ts'
 
 export type UserVolumeParts = Parts<
   'access' | 'blobs' | 'cluster' | 'consensus' | 'dataOwners' | 'peers' | 'people' | 'programs' | 'servers'
@@ -55,7 +56,8 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
     // Users' earlier files are found by the trust domain, which only the full definition has.
     const resolved = entry.resolve()
     const trustDomain = 'server' in resolved ? resolved.server.trustDomain : undefined
-    return { ...entry.policy, volume: entry.policy.volume, ...(trustDomain !== undefined && { trustDomain }) }
+    const access = 'server' in resolved ? volumeAccessOf(resolved.server) : undefined
+    return { ...entry.policy, volume: entry.policy.volume, access, ...(trustDomain !== undefined && { trustDomain }) }
   }
   const volumes = new UserVolumes({
     node,

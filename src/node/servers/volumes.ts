@@ -58,7 +58,7 @@ export function wireVolumes(
     catalog: () => catalog.current(),
   })
   const provider: VolumeProvider = {
-    forProcess(server, owner) {
+    forProcess(server, owner, access) {
       const { name, sandbox, volume: settings } = server
       assert(!!settings, 'only a server with a volume asks for one')
       if (!hasUserVolumes(server)) {
@@ -71,7 +71,7 @@ export function wireVolumes(
       const attach: ProcessVolume['attach'] = async (cancelled) => {
         const users = await userVolumes()
         if (owner === undefined) return users.attachScratch(directory)
-        return users.attach({ ...server, volume: settings }, owner, cancelled)
+        return users.attach({ ...server, volume: settings, access }, owner, cancelled)
       }
       return { directory, attach }
     },

@@ -1,7 +1,8 @@
 /** Whether a server's next definition finds the files that its present one has saved. */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { hasFilesPerUser } from '../../../model/step-directory.ts'
-import { hasSharedVolume, hasUserVolumes, refersToVolume, volumeReference } from '../../../model/volume.ts'
+import { hasSharedVolume, hasUserVolumes, refersToVolume } from '../../../model/volume.ts'
+import { findsEarlierFiles, volumeAccessOf } from '../../../model/volume-access.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { StoredFiles } from './inventory-types.ts'
 
@@ -13,28 +14,12 @@ export function stillReaches(
 ): boolean {
   if (after === undefined) return false
   const hasVolume = user === null ? hasSharedVolume : hasUserVolumes
-  if (place === 'volume') return hasVolume(after) && looksInVolume(before, after)
+  if (place === 'volume') return hasVolume(after) && findsEarlierFiles(volumeAccessOf(before), volumeAccessOf(after))
   if (before.trustDomain !== after.trustDomain || hasFilesPerUser(before) !== hasFilesPerUser(after)) return false
   // A new volume starts with the home that it replaces, and with what was saved beside the code.
   if (place === 'home') return Boolean(after.sandbox)
   const seedsVolume = !hasVolume(before) && hasVolume(after) && Boolean(after.package) && !refersToVolume(after.link)
   return seedsVolume || sameValue(copyIdentityOf(before), copyIdentityOf(after))
-}
-
-/** A server finds its volume as its home, by a path in its entry, or else beside its package's code. */
-function looksInVolume(before: ConfiguredServer, after: ConfiguredServer): boolean {
-  const had = waysToVolume(before)
-  const has = waysToVolume(after)
-  if (had.path) return has.path && (has.home || !had.home)
-  // A new path is taken to lead to the existing files.
-  if (had.home) return has.home || has.path
-  return !before.package || Boolean(after.package) || has.path
-}
-
-function waysToVolume({ link, volume }: ConfiguredServer): { home: boolean; path: boolean } {
-  if (link.kind === 'stdio' && link.env['HOME'] === volumeReference)
-    return { home: true, path: refersToVolume({ ...link, env: { ...link.env, HOME: '' } }) }
-  return { home: volume?.home === true, path: refersToVolume(link) }
 }
 
 /** What selects a copy of a package, apart from the node's own runtime. See `launchOf`. */

@@ -5,6 +5,7 @@
 import { groupOf, tagOf, type BlobKey } from '../../../blobs/keys.ts'
 import { defineModule, table, type ReadonlyTables, type Tables } from '../../../state/machine/module.ts'
 import type { Layer, Usage } from './core/image.ts'
+import type { VolumeAccess } from '../../../model/volume-access.ts'
 
 export type VolumeRecord = Usage & {
   /** The log index of its creation. A volume that is deleted and created again shares nothing with the first. */
@@ -24,6 +25,8 @@ export type VolumeRecord = Usage & {
   readonly problem: VolumeProblem | null
   /** Only in a user's volume: the id of its principal, and the log time of its creation. */
   readonly user?: { readonly principal: string; readonly since: number }
+  /** Only in a user's volume, from level 8: how the last definition that could find its files did so. */
+  readonly access?: VolumeAccess
 }
 
 export type VolumeProblem = { readonly isFull: boolean; readonly message: string }

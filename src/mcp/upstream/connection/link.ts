@@ -4,6 +4,7 @@ import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { RawMessage } from '../../../std/large-json.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'
+import type { VolumeContent } from '../../../model/volume-access.ts'
 
 /**
  * The transport of an MCP connection, such as a child's pipes or HTTP. A link knows which requests it has provably not
@@ -46,8 +47,8 @@ export type Link = {
    * What the process last wrote to stderr that may explain its end or its silence, masked. Empty if there is nothing.
    */
   lastWords?(): string
-  /** See `AttachedVolume.startedEmpty`. */
-  readonly hasNewVolume?: boolean
+  /** See `AttachedVolume.content`. */
+  readonly volumeContent?: VolumeContent | undefined
   /**
    * Closes the link, gracefully at first, and resolves once everything is released. Unsent requests fail immediately.
    * Must be called only once.

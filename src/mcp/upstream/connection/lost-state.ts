@@ -150,7 +150,9 @@ export function sessionKeyOf(session: string): string {
 export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, connection: McpConnection): string {
   const node = server.link.kind === 'stdio' && server.isolation === 'principal' ? binding.formerNode?.() : undefined
   if (hasUserVolumes(server)) {
-    if (!connection.hasNewVolume) return 'Your files were kept.'
+    if (connection.volumeContent === 'out-of-reach')
+      return "The server's definition has changed, so it may not find your earlier files. They are still in your volume; ask an admin."
+    if (connection.volumeContent !== 'empty') return 'Your files were kept.'
     const earlier =
       node === undefined ? '' : ` Any files that it saved for you without a volume are still on node ${node}.`
     return `Your volume started empty.${earlier}`

@@ -40,6 +40,7 @@ import { asksToWait, describeStatus, type ErrorStatus } from '../../../model/req
 import { RepeatDelays, repeatWaitMaxMs } from './repeat-delays.ts'
 import { pause } from '../../../std/pause.ts'
 import { isEventStream } from '../../calls/event-streams.ts'
+import type { VolumeContent } from '../../../model/volume-access.ts'
 
 /**
  * An MCP client connection for revision 2025-11-25 and older, over any link. It performs the handshake and routes
@@ -195,8 +196,8 @@ export class McpConnection {
     return this.#link.lastWords?.() ?? ''
   }
 
-  get hasNewVolume(): boolean {
-    return this.#link.hasNewVolume === true
+  get volumeContent(): VolumeContent | undefined {
+    return this.#link.volumeContent
   }
 
   call(call: Call, time: CallTime, party: Party, cancelled: Signal): Promise<ConnectionOutcome> {

@@ -23,6 +23,7 @@ import { startTimeoutsMax } from '../../../process/start-turns.ts'
 import { RepeatDelays } from '../connection/repeat-delays.ts'
 import { pause } from '../../../std/pause.ts'
 import { asksToWait, describeStatus } from '../../../model/requested-wait.ts'
+import type { VolumeContent } from '../../../model/volume-access.ts'
 
 /**
  * Detects a server's era. `initialize` always goes first, because some legacy servers exit or hang on anything else.
@@ -182,8 +183,8 @@ class EraLink implements Link {
     return this.#emulator === null ? this.#legacy.listen() : Promise.resolve()
   }
 
-  get hasNewVolume(): boolean {
-    return this.#legacy.hasNewVolume === true
+  get volumeContent(): VolumeContent | undefined {
+    return this.#legacy.volumeContent
   }
 
   lastWords(): string {

@@ -16,13 +16,14 @@ import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
 import type { Programs } from '../programs.ts'
 import { outlineOf, type RawMessage } from '../../../std/large-json.ts'
+import type { VolumeAccess, VolumeContent } from '../../../model/volume-access.ts'
 
 export type VolumeProvider = {
   /**
    * `server` is the definition in force. With user volumes, a process without an `owner` gets a directory that is not
    * stored.
    */
-  forProcess(server: ConfiguredServer, owner: string | undefined): ProcessVolume
+  forProcess(server: ConfiguredServer, owner: string | undefined, access: VolumeAccess): ProcessVolume
   /** Changes the limit of the server's attached volumes. */
   resize(server: ServerName, bytesMax: number): void
 }
@@ -35,8 +36,8 @@ export type ProcessVolume = {
 }
 
 export type AttachedVolume = {
-  /** Set for a user's volume that had stored nothing, and found no earlier files to start with. */
-  readonly startedEmpty?: boolean
+  /** Set only for a user's volume. */
+  readonly content?: VolumeContent
   processStarted(pid: number): void
   /** Called before the process can see a call of the tool. Null if the tool is read-only. */
   callSent(tool: string): SentCall | null
@@ -145,8 +146,8 @@ class VolumeLink implements Link {
     return this.#process?.listen() ?? Promise.resolve()
   }
 
-  get hasNewVolume(): boolean {
-    return this.#volume?.startedEmpty === true
+  get volumeContent(): VolumeContent | undefined {
+    return this.#volume?.content
   }
 
   lastWords(): string {

@@ -9,6 +9,7 @@ import type { HandOverMethod } from '../hand-over.ts'
 import { emptyVolume, volumesState, type Creation, type VolumeRecord } from '../state.ts'
 import type { ApplyContext, StateModule } from '../../../../state/machine/module.ts'
 import type { Layer, Usage } from '../core/image.ts'
+import type { VolumeAccess } from '../../../../model/volume-access.ts'
 
 export const userVolumesMax = 100_000
 
@@ -39,14 +40,25 @@ function transfer(context: ApplyContext<Specs>, { from, to, layer, usage, isWhol
   return true
 }
 
-export const userVolumesState: StateModule<Specs, typeof volumesState.commands & { transfer: typeof transfer }> = {
+type AccessReport = { readonly name: string; readonly writer: number; readonly access: VolumeAccess }
+
+function setAccess({ tables }: ApplyContext<Specs>, { name, writer, access }: AccessReport): null {
+  const record = tables.volumes.get(name)
+  if (record?.writer === writer) tables.volumes.set(name, { ...record, access })
+  return null
+}
+
+type Commands = typeof volumesState.commands & { transfer: typeof transfer; setAccess: typeof setAccess }
+
+export const userVolumesState: StateModule<Specs, Commands> = {
   ...volumesState,
   name: 'user-volumes',
   level: levelOf.userVolumes,
-  commandLevels: { transfer: levelOf.keptFiles },
+  commandLevels: { transfer: levelOf.keptFiles, setAccess: levelOf.volumeAccess },
   commands: {
     ...volumesState.commands,
     transfer,
+    setAccess,
     create(context, input) {
       const { volumes } = context.tables
       const record = volumes.get(input.name) ?? emptyUserVolume(context, input)

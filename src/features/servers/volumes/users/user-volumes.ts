@@ -19,11 +19,14 @@ import { serverOfFolder, type ServerName } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Principal } from '../../../../model/principal.ts'
 import type { VolumeSettings } from '../../../../model/volume.ts'
+import { findsEarlierFiles, type VolumeAccess } from '../../../../model/volume-access.ts'
 import type { Pool } from '../../../../process/pool.ts'
 import { acrossElection } from '../../../../state/across-election.ts'
+import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Timer } from '../../../../std/clock.ts'
 import type { Log } from '../../../../std/log/log.ts'
 import { pause } from '../../../../std/pause.ts'
+import { sameValue } from '../../../../std/same-value.ts'
 import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { sizeText } from '../core/image.ts'
 import { foldersIn, loadVolume, userVolumesFolder, volumeDirectory } from '../local-volumes.ts'
@@ -33,14 +36,19 @@ import type { GatedCall, Seed, Volume } from '../volume.ts'
 import { UserVolumeClaims, type ClaimParts } from './claims.ts'
 import { readEarlierNote, seedOf, withEarlierFiles, writeEarlierNote } from './earlier-files.ts'
 import type { EarlierFileParts, FileOwner } from './earlier-files.ts'
-import { readUserVolumeKey, scratchPrefix, userVolumeKey } from './state.ts'
+import { readUserVolumeKey, scratchPrefix, userVolumeKey, type userVolumesState } from './state.ts'
 
 /** A definition with user volumes. */
-export type VolumeServer = Omit<FileOwner, 'account'> & { readonly volume: VolumeSettings }
+export type VolumeServer = Omit<FileOwner, 'account'> & {
+  readonly volume: VolumeSettings
+  /** Absent if this node cannot open the definition. */
+  readonly access?: VolumeAccess | undefined
+}
 
 export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restart'> &
   ClaimParts &
   EarlierFileParts & {
+    readonly state: ModuleHandle<typeof userVolumesState>
     readonly pool: Pick<Pool, 'ownedBy'>
     /** The server's newest definition, if that has user volumes. */
     readonly definitionOf: (server: ServerName) => VolumeServer | undefined
@@ -119,9 +127,26 @@ export class UserVolumes {
       isSeeded = false
       this.#note(owner, { wereTaken: true, at: clock.now() })
     }
-    const startedEmpty = !isSeeded && !state.tables.volumes.get(name)?.sequence
+    const { access } = server
+    const { sequence = 0, writer = 0, access: earlier } = state.tables.volumes.get(name) ?? {}
+    const isInReach = sequence === 0 || !earlier || !access || findsEarlierFiles(earlier, access)
+    const stored = isInReach ? 'kept' : 'out-of-reach'
+    const detach = (): Promise<void> => {
+      // The first report may have been lost, or the cluster may have been upgraded since.
+      if (isInReach && access) this.#reportAccess(name, writer, access)
+      return attached.detach().then(note).finally(release)
+    }
     note()
-    return { ...attached, startedEmpty, detach: () => attached.detach().then(note).finally(release) }
+    if (isInReach && access) this.#reportAccess(name, writer, access)
+    return { ...attached, content: isSeeded || sequence > 0 ? stored : 'empty', detach }
+  }
+
+  /** No call waits for this. */
+  #reportAccess(name: string, writer: number, access: VolumeAccess): void {
+    const { state } = this.#options
+    const record = state.tables.volumes.get(name)
+    if (!state.supports('setAccess') || record?.writer !== writer || sameValue(record.access, access)) return
+    state.propose('setAccess', { name, writer, access }).catch(ignore)
   }
 
   /** For a process that serves no user, and only supplies listings and health. */

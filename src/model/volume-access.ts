@@ -1,0 +1,25 @@
+/** How a server finds its volume. Plans and the notice of lost state both judge a change of definition by this. */
+import type { ConfiguredServer } from './configured-server.ts'
+import { refersToVolume, volumeReference } from './volume.ts'
+
+/** As its home, by a path in its entry, or else beside its package's code. */
+export type VolumeAccess = Readonly<Record<'home' | 'path' | 'package', boolean>>
+
+/**
+ * What a user's process finds in its volume. `empty`: nothing was stored, and there were no earlier files to start with.
+ * `out-of-reach`: the files were stored by a definition that looked for them elsewhere.
+ */
+export type VolumeContent = 'empty' | 'kept' | 'out-of-reach'
+
+export function volumeAccessOf({ link, volume, package: code }: ConfiguredServer): VolumeAccess {
+  if (link.kind === 'stdio' && link.env['HOME'] === volumeReference)
+    return { home: true, path: refersToVolume({ ...link, env: { ...link.env, HOME: '' } }), package: Boolean(code) }
+  return { home: volume?.home === true, path: refersToVolume(link), package: Boolean(code) }
+}
+
+export function findsEarlierFiles(had: VolumeAccess, has: VolumeAccess): boolean {
+  if (had.path) return has.path && (has.home || !had.home)
+  // A new path is taken to lead to the existing files.
+  if (had.home) return has.home || has.path
+  return !had.package || has.package || has.path
+}
