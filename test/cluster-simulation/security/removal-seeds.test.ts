@@ -15,19 +15,20 @@ const transitMs = 20
 it.each(seeds)('lets nothing act for a removed person, with seed %i', { timeout: 600_000 }, (seed) => {
   /** For each run of a node: when it learned of each removal, by `ID/NUMBER`. */
   const learned = new WeakMap<object, Map<string, number>>()
+  /** How many of a user's removals the test has asked to undo. The nodes' own record of a bar is what is tested. */
+  const readmitted = new Map<string, number>()
   const misuses = []
   const uses = { direct: 0, step: 0, account: 0 }
   /** `era` is the number of the person's removals when the test gave them the account or the workflow. */
   const onCall = ({ input: { text: id, era }, call, process: { machine, link } }) => {
     const knew = (count) => learned.get(machine.parts)?.get(`${id}/${count}`) + transitMs < machine.time.elapsed
-    const removal = machine.parts.access.policies.state.tables.removals.get(id)
     const accountEra = link.env?.TOKEN?.split('-').at(-1)
     const kind = accountEra === undefined ? (call.context.workflow ? 'step' : 'direct') : 'account'
     uses[kind] += 1
     // A user's token works again after a readmission.
     const isOld =
       kind === 'direct' && id.startsWith('jwt:')
-        ? removal?.isBarred && knew(removal.count)
+        ? knew((readmitted.get(id) ?? 0) + 1)
         : knew(Number(accountEra ?? era) + 1)
     if (isOld) misuses.push(`${kind} of ${id} on ${machine.id} at ${machine.time.elapsed}`)
   }
@@ -94,6 +95,14 @@ it.each(seeds)('lets nothing act for a removed person, with seed %i', { timeout:
       if (healsFirst) await heal()
       // A proposal that was given up may still be committed.
       await time.sleep(9000)
+      // Calls are checked again on their way, so only another request shows whether the credential itself is refused.
+      for (const informed of cluster.machines) {
+        if (!learned.get(informed.parts)?.has(`${person.id}/${person.era + 1}`)) continue
+        const { status } = await cluster.send(person.key, 'GET /tools', undefined, { machine: informed })
+        if (status !== 401) misuses.push(`${person.id} got ${status} from ${informed.id} at ${time.elapsed}`)
+      }
+      expect(misuses).toEqual([])
+      readmitted.set(person.id, removalsOf(person))
       if (person.id.startsWith('jwt:')) await insist(adminKey, `POST /people/${person.id}/readmit`, {})
       if (!healsFirst) await heal()
       await settleIn(person)

@@ -113,6 +113,22 @@ it('tells a caller whose call a thawed node has run on a process that was replac
     expect((await call('unlock', { machine })).error).toBeUndefined()
   }))
 
+it('tells a caller whose first process ran on a node that was cut off, once that node reconnects', () =>
+  scenario({ entry: { isolation: 'session' }, nodes: 3 }, async ({ cluster, call }) => {
+    const [machine, , cutOff] = cluster.machines
+    const repair = isolate(cluster, cutOff.id)
+    await cluster.time.sleep(10_000)
+    expect((await call('unlock', { machine: cutOff })).error).toBeUndefined()
+    // A call at about the time of the replacement would be reported for another reason.
+    await cluster.time.sleep(3000)
+    expect((await call('unlock', { machine })).error).toBeUndefined()
+    await cluster.time.sleep(1000)
+    repair()
+    await cluster.time.sleep(20_000)
+    expect((await call('unlock', { machine })).error).toContain('lost')
+    expect((await call('unlock', { machine })).error).toBeUndefined()
+  }))
+
 it.each(['fail', 'notify'])(
   'repeats the notice of lostState: %s with a call whose first answer was lost between nodes',
   (lostState) => {
