@@ -60,6 +60,13 @@ const tales: Partial<Record<keyof typeof checks, Record<string, Tale>>> = {
     },
   },
   'own-writes': {
+    'a silent change between two processes whose nodes have heard from each other'(story, isKnown) {
+      const other = story.start('n2')
+      story.put(story.start('n1'))
+      story.reachMajority('n1', 'n2')
+      healPartition(story, { isKnown })
+      story.get(other)
+    },
     'a read on the other side of a partition, without a return to the first process'(story, isWrong) {
       const { process } = story.put(story.start('n1'))
       story.partition()
@@ -69,10 +76,17 @@ const tales: Partial<Record<keyof typeof checks, Record<string, Tale>>> = {
     },
   },
   notice: {
-    'a second false notice through one node in one partition'(story, isWrong) {
-      const { process } = story.put(story.start())
-      story.partition()
-      for (const via of ['n1', isWrong ? 'n1' : 'n2']) story.get(process, { isNotice: true, via })
+    'a repeated notice without a fault'(story, isWrong) {
+      story.put(story.start())
+      if (!isWrong) story.partition()
+      const { process } = story.get(story.start(), { isNotice: true })
+      story.get(process, { isNotice: true })
+    },
+    'repeats that persist after the nodes have heard from each other'(story, isWrong) {
+      story.put(story.start())
+      healPartition(story, { isKnown: true })
+      const process = story.start()
+      for (const isNotice of [true, true, isWrong]) story.get(process, { isNotice })
     },
     'a false notice after the nodes have heard from each other'(story, isKnown) {
       healPartition(story, { isKnown })

@@ -1,5 +1,5 @@
 /**
- * Every case in which a check lets a broken promise pass. Each quotes the sentence of docs/reference/guarantees.md that
+ * Every case in which a check lets a broken promise pass. Each quotes the sentence of the manual that
  * tells users of it, and a run prints how often each was used. If a seed fails and no sentence fits, the product has a
  * fault.
  */
@@ -10,7 +10,6 @@ import { changes, moves, outages, replacements } from '../troubles.ts'
 import {
   hadCaughtUp,
   hadExchangedNews,
-  nextContact,
   nodesOf,
   recordedAt,
   stoppedBeforeContact,
@@ -21,7 +20,12 @@ import {
 import { policiesUntil } from './policies.ts'
 import { isLossNotice, isUnanswered } from './promises.ts'
 
-type Exemption = { readonly sentence: string; readonly applies: (history: History, subject) => boolean }
+type Exemption = {
+  readonly sentence: string
+  /** The page with the sentence, unless that is docs/reference/guarantees.md. */
+  readonly page?: string
+  readonly applies: (history: History, subject) => boolean
+}
 
 /** The errors of a node that is stopping or lacks the others, and of a client that cannot reach its node. */
 const outageCodes = new Set([
@@ -41,60 +45,33 @@ export const exemptions = {
   /** The subject is a `SilentChange` of `lost-state.ts`. */
   silentChange: {
     'trusted-hint': {
-      sentence: "With `lostState: notify`, a workflow step and an approved call trust a tool's `readOnlyHint`.",
+      page: 'docs/reference/servers/add.md',
+      sentence: 'with `notify`, workflow steps, approved calls and guards still trust the hint, and do not fail.',
       applies: (history, { served, next }) =>
         trustsHint(history, next) || served.every((call) => call.tool !== 'put' || trustsHint(history, call)),
     },
-    'lost-answer': {
-      sentence:
-        'The notice is the answer to one call, so a client whose connection breaks during that call can miss it.',
-      applies: (_, { between, next }) =>
-        between.some((call) => isUnanswered(call) && call.ended > next.process.openedAt),
-    },
     'late-notice': {
-      sentence: 'If a node has served the client while cut off, the notice comes only after that node reconnects.',
-      applies(history, change) {
-        const nodes = callsOutOfTouch(history, change).flatMap(nodesOf)
-        return nodes.length > 0 && !isNoticeOverdue(history, change, nodes)
-      },
-    },
-    'returned-session': {
-      sentence:
-        'If a session went back to its old process after a notice, it is told again only once both nodes have reconnected.',
-      applies(history, change) {
-        const { served, next } = change
-        const isFirstNotice = (call): boolean =>
-          call.client === next.client &&
-          isLossNotice(call) &&
-          call.began <= next.process.openedAt &&
-          next.process.openedAt <= call.ended &&
-          served[0].process.openedAt < call.began
-        if (next.client.state !== 'client' || !history.calls.some(isFirstNotice)) return false
-        return !isNoticeOverdue(history, { later: [next, ...change.later] }, [served[0], next].flatMap(nodesOf))
-      },
-    },
-    'read-elsewhere': {
-      sentence: 'A client only reads through a node that is cut off, and then returns to its own process.',
+      sentence: 'Lost writes are reported once the nodes reconnect.',
       applies(history, change) {
         const { served, next, later } = change
-        const returnsAt = later.findIndex(({ process, tool }) => process === served[0].process && tool !== 'repeat')
-        const elsewhere = [next, ...later.slice(0, returnsAt)].filter(
-          ({ process, tool }) => process && tool !== 'repeat',
-        )
-        const isCutOffRead = (call): boolean =>
-          call.tool === 'get' && callsOutOfTouch(history, { served, next: call }).length > 0
-        return returnsAt !== -1 && elsewhere.every(isCutOffRead)
+        const apart = callsOutOfTouch(history, change)
+        if (apart.length > 0 && !isNoticeOverdue(history, change, apart)) return true
+        const last = served.at(-1)
+        const hadTwoProcesses = next.process.node !== last.process.node && next.process.openedAt < last.ended
+        return hadTwoProcesses && !isNoticeOverdue(history, { served, later: [next, ...later] }, [served[0], next])
       },
     },
-    'never-recorded': {
-      sentence: 'A node serves a caller, and stops before it next reaches a majority.',
+    'no-notice': {
+      sentence:
+        'No notice comes if the node that served you stops before it next reaches a majority, or if your connection breaks just then.',
       applies: (history, change) =>
         callsOutOfTouch(history, change).some((call) =>
           nodesOf(call).some((node) => stoppedBeforeContact(history, node, call)),
-        ),
+        ) || change.between.some((call) => isUnanswered(call) && call.ended > change.next.process.openedAt),
     },
     'split-before-upgrade': {
-      sentence: 'An upgrade of the cluster is not complete, and a client reaches both sides of a partition.',
+      page: 'docs/operate/upgrade.md',
+      sentence: 'A client that reaches both sides of a partition can lose state without a notice.',
       applies: (history, change) =>
         wasBelow(history, levelOf.lastingMarks, change.served[0].began) && callsOutOfTouch(history, change).length > 0,
     },
@@ -103,52 +80,32 @@ export const exemptions = {
   /** A `call` that returned to the process of the call `before`, after the `other` call had reached another. */
   secondProcess: {
     'two-sides': {
-      sentence: 'Until two nodes have heard from each other after a fault, a user can have a process on both.',
+      sentence: "During a partition or freeze, you can have two processes, and each lacks the other's writes.",
       applies: (history, { before, other, call }) =>
         other.process.node !== call.process.node &&
         wereApart(history, [before, other, call].flatMap(nodesOf), before.began, call.ended),
     },
   },
 
-  /** A `call` with a notice between two answers of one process. `earlier` has the client's previous such calls. */
+  /** A `call` with a notice, although the process of the call `before` is kept. `earlier` has the client's other such. */
   falseNotice: {
-    'parallel-notice': {
-      sentence: 'Calls that a client makes at the same time can each carry the notice.',
-      applies: (_, { call, before }) => isLossNotice(before) && before.ended > call.began,
-    },
     'repeated-notice': {
-      sentence: 'Until then, each node can also repeat a notice once.',
+      sentence: 'possibly more than once.',
       applies(history, { call, before, earlier }) {
         const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
-        // If the process that a notice has started is stopped or drained too, the next notice is of another loss.
-        const isOutdated = ({ began, ended }): boolean =>
-          history.processes
-            .filter(({ server, openedAt }) => server === call.client.server && began <= openedAt && openedAt <= ended)
-            .some(
-              ({ node, closedAt }) =>
-                ended < closedAt &&
-                (closedAt <= call.ended || history.troubles.between(ended, call.ended, moves, node)),
-            )
-        if (earlier.some((each) => each.via === call.via && each.began > changedAt && !isOutdated(each))) return false
+        if (changedAt === undefined || call.ended < history.faultsBeganAt) return false
         const hosts = history.processes
           .filter(({ server, openedAt }) => server === call.client.server && openedAt < call.ended)
           .flatMap(({ node, exitedAt }) => (exitedAt > changedAt ? node : []))
-        return wereApart(history, [before.via, call.via, ...hosts], before.began, call.ended)
-      },
-    },
-    'late-report': {
-      sentence:
-        'A node that served the client while cut off reports that after it reconnects, which can repeat the notice once more.',
-      applies(history, { call, before, earlier }) {
-        const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
-        const other = history.calls.findLast(
-          (each) =>
-            each.client === call.client && each.process && each.process !== before.process && each.ended < before.began,
+        const wasApart = (each): boolean =>
+          wereApart(history, [each.before.via, each.call.via, ...hosts], each.before.began, each.call.ended)
+        if (wasApart({ call, before })) return true
+        // A node retries its report of a real loss on a timer, so one repeat can follow the reconnection.
+        const hadOtherProcess = history.calls.some(
+          ({ client, process, ended }) =>
+            client === call.client && process && process !== before.process && ended < call.began,
         )
-        if (other === undefined || earlier.some(({ began }) => began > changedAt)) return false
-        // The report is retried on a timer, so it can follow the node's first write.
-        const reconnectedAt = nextContact(history, other.process.node, other.ended)
-        return recordedAt(history, other) === Infinity && before.began < reconnectedAt + 1000
+        return hadOtherProcess && earlier.every((each) => each.call.began <= changedAt || wasApart(each))
       },
     },
   },
@@ -324,6 +281,7 @@ export const exemptions = {
   /** A client of `server` whose `calls` since the faults include no read without a notice. */
   unservedClient: {
     evictions: {
+      page: 'docs/reference/servers/add.md',
       sentence: 'Users who outnumber `isolatedMax` evict each other, and can get a notice with every call.',
       applies: (history, { server, calls }) =>
         history.server(server).room === 'tight' && history.plan.users.length > tightRoom && calls.some(isLossNotice),
@@ -471,16 +429,20 @@ function wasBelow({ plan, troubles }: History, level: number, at: number): boole
   return beginsBelow(plan, level) && !troubles.all(['upgrade']).some(({ to }) => to < at)
 }
 
-/** Whether one of the `later` calls was answered without a notice, although these nodes had heard from each other. */
-function isNoticeOverdue(history: History, { later }, nodes: readonly string[]): boolean {
+/**
+ * Whether a process that lacks the writes answered one of the `later` calls without a notice, although the nodes of the
+ * calls in `apart` had reconnected.
+ */
+function isNoticeOverdue(history: History, { served, later }, apart: readonly object[]): boolean {
   const toldAt = later.find((call) => isLossNotice(call) || isUnanswered(call))?.ended ?? Infinity
   return later.some(
     (call) =>
       call.process !== undefined &&
+      call.process !== served[0].process &&
       call.tool !== 'repeat' &&
       !trustsHint(history, call) &&
       call.ended < toldAt &&
-      hadExchangedNews(history, [...nodes, ...nodesOf(call)], call.began, call.ended),
+      hadExchangedNews(history, [...apart, call].flatMap(nodesOf), call.began, call.ended),
   )
 }
 

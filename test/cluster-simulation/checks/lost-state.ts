@@ -1,6 +1,7 @@
 /**
- * Every answer names its process. When that name changes for a client that has written, the client must have been told
- * by then.
+ * The promise about lost state. Every answer names its process. When that name changes for a client that has written,
+ * the client must have been told by then, or after a fault once the nodes have reconnected. A notice may be repeated
+ * only around a fault, and the repeats must end with it.
  */
 import { describeProcess, type History } from '../history.ts'
 import { isRun } from '../options.ts'
@@ -63,8 +64,10 @@ export function falseNotices(history: History): string[] {
       // A parallel call may have been served just before the loss, so it does not show that the process was kept.
       const after = own.slice(index).find((each) => each.process && (each === call || each.began >= call.ended))
       if (after === undefined || before?.process !== after.process) return []
+      // The client had not read the first notice when it made this call.
+      if (isLossNotice(before) && before.ended > call.began) return []
       const isExcused = isExempt(history, 'falseNotice', { call, before, earlier })
-      earlier.push(call)
+      earlier.push({ call, before })
       if (isExcused) return []
       return `at ${call.began / 1000} s, a ${client.kind} client was told of a loss, but kept ${describeProcess(after.process)}`
     })

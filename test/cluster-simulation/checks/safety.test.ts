@@ -283,14 +283,15 @@ it.each([
 })
 
 describe('an exemption', () => {
-  it('quotes a sentence of the guarantees', () => {
-    const page = sourceOf('docs/reference/guarantees.md').replaceAll(/\s+/g, ' ')
-    expect(allExemptions.filter(([, { sentence }]) => !page.includes(sentence)).map(([name]) => name)).toEqual([])
+  it('quotes a sentence of the manual', () => {
+    const textOf = (page = 'docs/reference/guarantees.md') => sourceOf(page).replaceAll(/\s+/g, ' ')
+    const unfounded = allExemptions.filter(([, { page, sentence }]) => !textOf(page).includes(sentence))
+    expect(unfounded.map(([name]) => name)).toEqual([])
   })
 
   it('is counted when it excuses something', () => {
     const history = historyOf(toldTooLate(broken), false)
     safetyChecks['own-writes'](history)
-    expect([...history.exemptionsUsed]).toEqual([['lost-answer', 1]])
+    expect([...history.exemptionsUsed]).toEqual([['no-notice', 1]])
   })
 })
