@@ -20,6 +20,17 @@ const fail = (reason) => () => Promise.reject(reason)
 
 describe('tools', () => {
   it.each([
+    ['zod 4', z.array(z.number()), z, undefined],
+    ['zod 3', z3.array(z3.number()), z3, undefined],
+    ['a tuple', z.tuple([z.number(), z.number()]), z, 'http://json-schema.org/draft-07/schema#'],
+  ])('declares the dialect of an output schema only where it matters: %s', async (_, items, zod, dialect) => {
+    server.addTool({ name: 'pair', outputSchema: zod.object({ items }), execute: () => ({ items: [1, 2] }) })
+    const { client, call } = await open()
+    expect((await client.listTools()).tools.find(({ name }) => name === 'pair').outputSchema.$schema).toBe(dialect)
+    expect((await call('pair')).structuredContent).toEqual({ items: [1, 2] })
+  })
+
+  it.each([
     ['zod 4', z.object({ n: z.number().describe('a count') })],
     ['zod mini', mini.object({ n: mini.number().check(mini.describe('a count')) })],
     ['zod 3', z3.object({ n: z3.number().describe('a count') })],

@@ -10,7 +10,7 @@ import type { Dialect } from './dialect.ts'
 import { logOf } from './logger.ts'
 import type { Middleware } from './middleware.ts'
 import { checkServerOptions } from './options.ts'
-import { closed, jsonSchemaOf } from './schemas.ts'
+import { closed, jsonSchemaOf, outputSchemaOf } from './schemas.ts'
 import type { Remote } from './remote.ts'
 import type { Prompt, Resource, ResourceTemplate, ServerOptions, Tool } from './types.ts'
 
@@ -158,7 +158,7 @@ export class Definition {
       ? jsonSchemaOf(parameters, 'input', `${label}: parameters`)
       : { type: 'object', properties: {} }
     const inputSchema = this.dialect.closesInputSchemas ? closed(open) : open
-    const outputSchema = tool.outputSchema && jsonSchemaOf(tool.outputSchema, 'output', `${label}: outputSchema`)
+    const outputSchema = tool.outputSchema && outputSchemaOf(tool.outputSchema, `${label}: outputSchema`)
     this.#add('tools', name, tool, { name, title, description, inputSchema, outputSchema, annotations, _meta })
   }
 

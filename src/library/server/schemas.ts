@@ -24,6 +24,17 @@ export function jsonSchemaOf(schema: Schema, io: 'input' | 'output', label: stri
   return { ...json, type: 'object' }
 }
 
+/**
+ * Some clients refuse an output schema that declares draft-07, and others know only that dialect. A generated schema
+ * means the same in 2020-12, which is MCP's default, unless it has a tuple. So it declares no dialect.
+ */
+export function outputSchemaOf(schema: Schema, label: string): JsonObject {
+  const json = jsonSchemaOf(schema, 'output', label)
+  const { $schema: _, ...undeclared } = json
+  const isWritten = (schema['~standard'] as Standard).vendor === 'json-schema'
+  return isWritten || JSON.stringify(json).includes('"items":[') ? json : undeclared
+}
+
 /** Forbids the properties that the schema does not name. A nested record or loose object stays open. */
 export function closed(schema: JsonObject): JsonObject {
   if (!isObject(schema['properties'])) return schema
