@@ -19,6 +19,7 @@ export const releaseSoakFiles = [
   'cluster/copies',
   'cluster/old-copy',
   'cluster/silent-node',
+  'servers/nodejs-change',
   'servers/rollout',
   'servers/user-volumes',
   'workflows/run-control',

@@ -116,10 +116,17 @@ export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
 
     async resolve(earlier, { signal }) {
       writeProject()
-      if (earlier === null) await npm('install', ['--package-lock-only', '--save', '--', ...specs], {}, signal)
+      const lookUp = (): Promise<string> =>
+        npm('install', ['--package-lock-only', '--save', '--', ...specs], {}, signal)
+      if (earlier === null) await lookUp()
       lock = earlier ?? withoutUrlCredentials(workspace.read('package-lock.json', project) ?? '{}')
       // For a bare name, npx would run a program that it finds above the node's data directory.
       if (earlier !== null || hasLocalCopy) specs = pinned(command.specs, JSON.parse(lock) as Lock)
+      // npx looks up its packages even with a lock file. Without credentials, it must find their metadata in the cache.
+      if (earlier !== null && tokens.size > 0) {
+        withLock(project)
+        await lookUp()
+      }
       return lock
     },
 
