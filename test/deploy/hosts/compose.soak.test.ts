@@ -8,7 +8,7 @@ import { cache, mirrorUrl } from './places.ts'
 import { guide, withVariables, type Shell } from './shell.ts'
 
 const address = '10.0.0.4'
-const baseImage = 'node:22-trixie-slim'
+const baseImage = 'node:24-trixie-slim'
 const example = '/srv/current/package/examples/deploy/docker'
 const steps = guide('PUBLIC_HOST').replace('mcp.example.org', address)
 const askTime = `get_current_time --args '{"timezone": "UTC"}'`
