@@ -124,6 +124,8 @@ export type Caller = {
   isAttached?(): boolean
   /** It asks several servers for a resource, and expects all but one to refuse. */
   readonly isProbe?: boolean
+  /** The monotonic time at which the caller passed the server's first question on to a person. */
+  askedAt?: number | undefined
 }
 
 /**

@@ -282,7 +282,7 @@ export class Dispatch implements Calls {
     const { node } = target
     const hops = node === view.self ? 0 : 1
     caller.routed?.(node)
-    const end = this.#begin(target, call, attempts)
+    const end = this.#begin(target, call, attempts, caller)
     let outcome = abandoned
     this.#counters.forwarded += hops
     try {
@@ -294,7 +294,7 @@ export class Dispatch implements Calls {
     }
   }
 
-  #begin(target: NodeTarget, call: Call, attempts: Attempts): (outcome: Outcome) => void {
+  #begin(target: NodeTarget, call: Call, attempts: Attempts, caller?: Caller): (outcome: Outcome) => void {
     // A stream is no load, and would never end its turn as the probe of a breaker.
     if (isEventStream(call)) return () => undefined
     const { clock, view } = this.#options
@@ -309,7 +309,9 @@ export class Dispatch implements Calls {
       // last replica shut out once it can serve again.
       if (verdict === 'failure' && (policy.hasEndpoints || !view.canReach(target.node) || view.isDraining(target.node)))
         verdict = policy.hasEndpoints ? 'provokable' : 'neutral'
-      route.pool.end(target, policy.circuitBreaker, { ticket, verdict, durationMs, nowMs })
+      const askedAt = caller?.askedAt ?? -Infinity
+      const latencyMs = askedAt >= begunAt ? askedAt - begunAt : durationMs
+      route.pool.end(target, policy.circuitBreaker, { ticket, verdict, durationMs: latencyMs, nowMs })
       if (tool !== null && outcome.kind === 'result') route.recordLatency(tool, durationMs)
     }
   }

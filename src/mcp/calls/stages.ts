@@ -32,17 +32,21 @@ export type Delivery = {
   readonly attempts: { readonly node: NodeId; readonly outcome: Outcome; readonly server?: ServerName }[]
   /** The fallback that answered in place of the call's server. */
   answeredBy?: ServerName | undefined
+  /** The request has waited for an approval. The approved call has a delivery of its own. */
+  wasHeld?: boolean | undefined
 }
 
 /** Returns an error to refuse the call. */
 export type CallGuard = (call: Call) => OperatingError | null | Promise<OperatingError | null>
 
-export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'client' | 'node' | 'attempts' | 'answeredBy'> & {
+export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'client' | 'node' | 'attempts' | 'answeredBy' | 'wasHeld'> & {
   readonly call: Call
   readonly outcome: Outcome
   /** The caller's signal, which may hold its reason. */
   readonly cancelled?: Caller['cancelled'] | undefined
   readonly durationMs: number
+  /** When the server first asked the client's user for input. */
+  readonly askedAfterMs?: number | undefined
 }
 
 /** A stage that rejects what the guard refuses. A call can be cancelled while its guard is deciding. */
@@ -73,7 +77,9 @@ export function observing(
 ): Stage<Receive> {
   return (next) => (call, caller, delivery) =>
     next(call, caller, delivery).then((outcome) => {
-      const { tool, client, node, attempts, answeredBy, startedAt } = delivery
+      const { tool, client, node, attempts, answeredBy, wasHeld, startedAt } = delivery
+      const durationMs = clock.monotonic() - startedAt
+      const askedAfterMs = caller.askedAt === undefined ? undefined : Math.max(0, caller.askedAt - startedAt)
       try {
         listener({
           call,
@@ -81,10 +87,12 @@ export function observing(
           client,
           cancelled: caller.cancelled,
           outcome,
-          durationMs: clock.monotonic() - startedAt,
+          durationMs,
+          askedAfterMs,
           node,
           attempts,
           answeredBy,
+          wasHeld,
         })
       } catch (error) {
         log.error('call-listener-failed', { call: call.id, error })

@@ -12,9 +12,16 @@ export class Target implements Balanced {
   headroom = 1
   active = 0
   latencyMs: number | null = null
+  /** When `latencyMs` last changed, in monotonic time. */
+  measuredAt = 0
   credit = 0
   losses = 0
   attempts = 0
+
+  latencyAt(nowMs: number): { latencyMs: number | null; latencyAgeMs: number | undefined } {
+    const { latencyMs, measuredAt } = this
+    return { latencyMs, latencyAgeMs: latencyMs === null ? undefined : Math.round(nowMs - measuredAt) }
+  }
 }
 
 export type BalancerOptions<T> = {
@@ -81,8 +88,10 @@ export class Balancer<T extends Target> {
   end(target: T, policy: CircuitBreakerPolicy, { ticket, verdict, durationMs, nowMs }: AttemptEnd): void {
     target.active -= 1
     // A replica must not attract calls by failing fast.
-    if (verdict === 'success' || (verdict !== 'neutral' && durationMs > (target.latencyMs ?? 0)))
+    if (verdict === 'success' || (verdict !== 'neutral' && durationMs > (target.latencyMs ?? 0))) {
       target.latencyMs = movingAverage(target.latencyMs, durationMs)
+      target.measuredAt = nowMs
+    }
     const { breaker } = target
     const wasClosed = breaker.retryAtMs === null
     let state = breaker.end(ticket, this.#judge(target, verdict, ticket), policy, nowMs)

@@ -81,6 +81,7 @@ export type ReplicaState = {
   readonly active: number
   readonly attempts: number
   readonly latencyMs: number | null
+  readonly latencyAgeMs?: number | undefined
 }
 
 const routesMax = 10_000
@@ -198,13 +199,23 @@ export class ServerRoute {
   states(nowMs: number): readonly ReplicaState[] {
     // This readmits the replicas that the next call would.
     this.pool.admitted(this.#ready(), this.policy.circuitBreaker, nowMs)
-    return this.#targets.map(({ node, replica, breaker, active, attempts, latencyMs }) => {
+    return this.#targets.map((target) => {
+      const { node, replica, breaker, active, attempts } = target
       const state = breaker.state(nowMs)
       const condition = this.#options.view.conditionOf(node)
       const refusal = refusalOf(replica, condition) ?? (state === 'open' ? 'its circuit breaker is open' : null)
       const health = condition === 'unreachable' || condition === 'closed' ? 'disconnected' : healthOf(replica, state)
       const reason = condition === 'closed' ? (refusal ?? '') : replica.reason || (refusal ?? '')
-      return { node, isServing: refusal === null, health, reason, breaker: state, active, attempts, latencyMs }
+      return {
+        node,
+        isServing: refusal === null,
+        health,
+        reason,
+        breaker: state,
+        active,
+        attempts,
+        ...target.latencyAt(nowMs),
+      }
     })
   }
 

@@ -171,6 +171,7 @@ function wireReporting(
   const states = (): ServerReplicaState[] =>
     servers().flatMap((server) => statesOf(server).map((state) => ({ server, ...state })))
   handleRouting(operations, {
+    self: parts.node,
     router,
     rpc: peers.rpc,
     clock,

@@ -2,10 +2,11 @@
 import type { Command } from 'commander'
 import { routingShow, routingUsage } from '../../../features/servers/routing/operations.ts'
 import type { Amounts } from '../../../model/routing-policy.ts'
-import type { CommandContext } from '../../command.ts'
+import { onward, type CommandContext } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows } from '../../printers/printers.ts'
 import { say } from '../../printers/terminal.ts'
+import { durationText } from '../../printers/run-printers.ts'
 
 export function addRouting(program: Command, context: CommandContext): void {
   const routing = program.command('routing').description('inspect load balancing, circuit breakers and admission')
@@ -14,11 +15,16 @@ export function addRouting(program: Command, context: CommandContext): void {
   verb('usage', 'show the calls and resources in use on each node', usage)
 }
 
-async function show({ terminal, client, report }: Invocation, name: string): Promise<void> {
+async function show({ terminal, client, options, report }: Invocation, name: string): Promise<void> {
   report(await client.call(routingShow, { name }), (body) => {
     const rows = body.replicas.flatMap((replica) => [
-      { ...replica, endpoint: '-' },
-      ...replica.endpoints.map((each) => ({ ...each, node: replica.node, endpoint: `${each.index} (${each.tier})` })),
+      { ...replica, endpoint: '-', measuredBy: body.measuredBy },
+      ...replica.endpoints.map((each) => ({
+        ...each,
+        node: replica.node,
+        measuredBy: replica.node,
+        endpoint: `${each.index} (${each.tier})`,
+      })),
     ])
     printRows(terminal, rows, [
       { title: 'NODE', text: (row) => row.node },
@@ -29,7 +35,11 @@ async function show({ terminal, client, report }: Invocation, name: string): Pro
       { title: 'ATTEMPTS', text: (row) => String(row.attempts) },
       { title: 'LATENCY', text: (row) => (row.latencyMs === null ? '-' : `${row.latencyMs.toFixed(1)} ms`) },
       { title: 'REASON', text: (row) => row.reason || '-' },
+      { title: 'MEASURED BY', text: (row) => row.measuredBy ?? '-' },
+      { title: 'AGE', text: (row) => (row.latencyAgeMs === undefined ? '-' : durationText(row.latencyAgeMs)) },
     ])
+    const command = onward(terminal, options, `history show latency_p95 --server ${name} --since 6h`)
+    say(terminal, `a node measures only its own calls since it started; for those of all nodes, see: ${command}`)
   })
 }
 

@@ -124,7 +124,10 @@ function Replicas({ server }: { server: ServerDetail }): VNode {
           }}
         />
       </div>
-      <Card title="Replicas" actions={<small>Breakers and latency as this node sees them</small>}>
+      <Card
+        title="Replicas"
+        actions={<small>Breakers and latency as {routing?.measuredBy ?? 'this node'} sees them</small>}
+      >
         <Table
           rows={replicas}
           keyOf={({ node }) => node}
@@ -145,7 +148,7 @@ function Replicas({ server }: { server: ServerDetail }): VNode {
             Breaker: ({ breaker }) => <Badge state={breaker} />,
             Placement: ({ placement }) => placement,
             'In flight': ({ node }) => optional(observed.get(node)?.active),
-            Latency: ({ node }) => optional(observed.get(node)?.latencyMs, formatDuration),
+            Latency: ({ node }) => <Latency {...observed.get(node)} />,
           }}
         />
       </Card>
@@ -166,7 +169,7 @@ function Replicas({ server }: { server: ServerDetail }): VNode {
               Breaker: ({ breaker }) => <Badge state={breaker} />,
               Tier: ({ tier }) => tier,
               Weight: ({ weight }) => weight,
-              Latency: ({ latencyMs }) => optional(latencyMs, formatDuration),
+              Latency: (endpoint) => <Latency {...endpoint} />,
             }}
           />
         </Card>
@@ -234,6 +237,15 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
           <ChangePreview change={{ servers: { [name]: null } }} />
         </ActionButton>
       )}
+    </>
+  )
+}
+
+function Latency({ latencyMs, latencyAgeMs }: { latencyMs?: number | null; latencyAgeMs?: number }): VNode {
+  return (
+    <>
+      {optional(latencyMs, formatDuration)}
+      {latencyAgeMs !== undefined && <small class="block">{formatDuration(latencyAgeMs)} ago</small>}
     </>
   )
 }

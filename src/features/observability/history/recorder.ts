@@ -8,6 +8,7 @@ import { addCall, addCell, cellKey, emptyFrame, type Cell } from './core/frame.t
 import type { Source } from './core/metrics.ts'
 import { floorTo, liveStepMs } from './core/tiers.ts'
 import type { HistoryStore } from './store.ts'
+import { latencyOf } from '../../../mcp/calls/latency.ts'
 
 /** Counts the calls that this node dispatches and samples its gauges, one frame for each live step. */
 export class Recorder {
@@ -27,8 +28,10 @@ export class Recorder {
     this.#beginStep(options.clock.now())
   }
 
-  callEnded({ call, outcome, durationMs }: Pick<CallEnd, 'call' | 'outcome' | 'durationMs'>): void {
-    if (!isWork(call.method)) return
+  callEnded(end: CallEnd): void {
+    const { call, outcome } = end
+    const durationMs = latencyOf(end)
+    if (durationMs === null || !isWork(call.method)) return
     const isError = errorTypeOf(outcome) !== null
     addCall(cellIn(this.#calls, call.server), durationMs, isError)
     if (!this.#waitedForNode(call.server, outcome, durationMs))

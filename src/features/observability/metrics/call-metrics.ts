@@ -1,6 +1,7 @@
 import type { CallEnd } from '../../../mcp/calls/stages.ts'
 import type { Metrics } from '../../../std/metrics.ts'
 import { isEventStream } from '../../../mcp/calls/event-streams.ts'
+import { latencyOf } from '../../../mcp/calls/latency.ts'
 
 /** Returns the function that counts and times a call that this node received. */
 export function addCallMetrics(metrics: Metrics): (end: CallEnd) => void {
@@ -8,13 +9,20 @@ export function addCallMetrics(metrics: Metrics): (end: CallEnd) => void {
     'server',
     'outcome',
   ])
-  const seconds = metrics.histogram('quorate_call_duration_seconds', 'Duration of calls.', ['server'], buckets)
+  const seconds = metrics.histogram(
+    'quorate_call_duration_seconds',
+    'Duration of calls, without waits for a person.',
+    ['server'],
+    buckets,
+  )
   const labelled = new Set<string>()
-  return ({ call, outcome, durationMs }) => {
+  return (end) => {
+    const { call, outcome } = end
     if (labelled.size < labelledServersMax) labelled.add(call.server)
     const server = labelled.has(call.server) ? call.server : 'other'
     calls.inc({ server, outcome: outcome.kind })
-    if (!isEventStream(call)) seconds.observe({ server }, durationMs / 1000)
+    const latencyMs = latencyOf(end)
+    if (latencyMs !== null && !isEventStream(call)) seconds.observe({ server }, latencyMs / 1000)
   }
 }
 

@@ -110,12 +110,17 @@ export class HeldCalls {
   }
 
   /** Resolves to null if the call needs no approval and has none. */
-  hold(hold: Hold, caller: Caller, delivery: Pick<Delivery, 'only' | 'startedAt'>): Promise<Outcome | null> {
+  hold(
+    hold: Hold,
+    caller: Caller,
+    delivery: Pick<Delivery, 'only' | 'startedAt' | 'wasHeld'>,
+  ): Promise<Outcome | null> {
     const { waiting, waiters, clock } = this.#options
     const { call } = hold
     return waiting.during(call, caller, async (cancelled) => {
       const approval = await this.#open(hold, delivery, { cancelled, left: caller.left }).catch(refusalOf)
       if (approval === null || 'kind' in approval) return approval
+      delivery.wasHeld = true
       // The workflow engine does the waiting, so that a held step survives its node.
       if (approval.step !== null && approval.status === 'pending') return stillHeld(approval, 'the step waits for it')
       if (approval.step === null && wantsTask(call) && !awaitsInput(approval) && !cancelled.aborted) {

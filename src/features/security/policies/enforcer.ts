@@ -202,6 +202,7 @@ export class Enforcer {
       policies().resultChecksOf(server, catalog(call.context).servers.get(server)?.tools)
     const checked = { call, tool: null }
     const served = held.serveTask(call, caller)
+    delivery.wasHeld = served !== null
     if (served !== null)
       return served.then((outcome) => this.#checkResult(checked, outcome, checksNow(), caller.cancelled))
     const checks = checksNow()

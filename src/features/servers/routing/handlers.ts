@@ -14,7 +14,7 @@ import { routingShow, routingUsage } from './operations.ts'
  */
 export function handleRouting(
   operations: OperationRegistry,
-  { router, rpc, clock, members, usage, endpoints }: RoutingParts,
+  { self, router, rpc, clock, members, usage, endpoints }: RoutingParts,
 ): void {
   rpc.handle(readUsage, usage)
   rpc.handle(readEndpoints, endpoints)
@@ -31,7 +31,7 @@ export function handleRouting(
       ...state,
       endpoints: hasEndpoints ? await rpc.request(state.node, readEndpoints, name, { timeoutMs }).catch(() => []) : [],
     }))
-    return { server: name, strategy: loadBalancing.strategy, replicas: await Promise.all(replicas) }
+    return { server: name, measuredBy: self, strategy: loadBalancing.strategy, replicas: await Promise.all(replicas) }
   })
 
   operations.register(routingUsage, async () => {
@@ -49,6 +49,7 @@ export function handleRouting(
 }
 
 export type RoutingParts = {
+  readonly self: NodeId
   readonly router: Router
   readonly rpc: Rpc
   readonly clock: Clock

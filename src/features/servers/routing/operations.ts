@@ -10,6 +10,7 @@ const observed = {
   active: z.number().describe('Calls in flight.'),
   attempts: z.number().describe('Attempts made so far.'),
   latencyMs: z.number().nullable().describe('Moving average.'),
+  latencyAgeMs: z.number().optional().describe('The time since the last call that counted in the average.'),
 }
 const endpoint = z.object({
   index: z.number().describe('Position in `endpoints`, from 0.'),
@@ -28,6 +29,7 @@ export const routingShow = defineOperation({
   input: z.strictObject({ name: z.string() }),
   output: z.object({
     server: z.string(),
+    measuredBy: z.string().optional().describe('The answering node. The figures of replicas cover only its calls.'),
     strategy: z.string(),
     replicas: z.array(
       z.object({ node: z.string(), isServing: z.boolean(), ...observed, endpoints: z.array(endpoint) }),

@@ -32,6 +32,7 @@ import { refusalOfSlot } from '../../../model/over-share.ts'
 import { Budget } from '../../../std/budget.ts'
 import { nodeCalls } from '../shared/limits.ts'
 import type { UnroutedCall } from '../../calls/unrouted-call.ts'
+import { asksPerson } from '../../calls/latency.ts'
 
 /**
  * The calls, new or resumed, for which clients wait on this node. Enforces the limits on calls in flight, relays events
@@ -271,11 +272,13 @@ export class ClientCalls {
     }
     const inFlight = this.#inFlight(at, route, { cancelled, askToResume })
     const caller: Caller = {
-      onEvent: ({ seq, message }, flow) =>
+      onEvent: ({ seq, message }, flow) => {
+        if (caller.askedAt === undefined && asksPerson(message)) caller.askedAt = this.#options.clock.monotonic()
         reply.onEvent(
           { seq, message: hasNames(session.scope) ? messageToClient(route.server, message) : message },
           flow,
-        ),
+        )
+      },
       routed(node) {
         route.node = node
         const { call, server, result } = route

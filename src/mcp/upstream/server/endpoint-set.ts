@@ -315,9 +315,9 @@ class Endpoint extends Target {
   }
 
   state(nowMs: number): EndpointState {
-    const { index, tier, weight, status, active, attempts, latencyMs } = this
+    const { index, tier, weight, status, active, attempts } = this
     const breaker = this.breaker.state(nowMs)
     const health = healthOf(status, breaker)
-    return { index, tier, weight, health, reason: status.reason, breaker, active, attempts, latencyMs }
+    return { index, tier, weight, health, reason: status.reason, breaker, active, attempts, ...this.latencyAt(nowMs) }
   }
 }

@@ -1,0 +1,16 @@
+/** Tells a server's latency from a wait for a person. */
+import { builtinServerName } from '../../model/builtin-server.ts'
+import { callToolName } from '../../model/group.ts'
+import { jsonScalarAt, type JsonText } from '../../std/json-text.ts'
+import type { CallEnd } from './stages.ts'
+
+/**
+ * The time until the server answered, or first asked its user. Null for a request that only waits for another call,
+ * which is measured itself: an approved call, or the one that `call_tool` makes.
+ */
+export function latencyOf({ call, tool, durationMs, wasHeld, askedAfterMs }: CallEnd): number | null {
+  if (wasHeld === true || (call.server === builtinServerName && tool === callToolName)) return null
+  return askedAfterMs ?? durationMs
+}
+
+export const asksPerson = (message: JsonText): boolean => jsonScalarAt(message, 'method') === 'elicitation/create'
