@@ -84,6 +84,7 @@ export const impersonalTables: readonly string[] = [
   'access.revisions',
   'policies.declarations',
   'groups.declared',
+  'servers.tools',
   'servers.declared',
   'servers.profiles',
   'placement.placements',

@@ -204,6 +204,8 @@ export const levelOf = {
   workflowRecords: 8,
   /** Nodes search their stored calls for each other, and name the clients. */
   storedCalls: 8,
+  /** The history of a server records which tools came and went, and nodes tell who has used given tools. */
+  toolHistory: 8,
   /** The owner of a run records when the run has ended. */
   runEndTimes: 8,
   /** Nodes report that a version has run, and a failed update returns to the last one that has. */

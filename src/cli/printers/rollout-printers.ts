@@ -1,8 +1,9 @@
 /** Prints the versions of a server, and the plan of an update. */
-import type { serverHistory, UpdatePlan } from '../../features/servers/rollout/operations.ts'
+import type { serverHistory, ToolChangeView, UpdatePlan } from '../../features/servers/rollout/operations.ts'
 import type { View } from '../../operations/operation.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
-import { oneLine, type Terminal } from './terminal.ts'
+import { oneLine, say, type Terminal } from './terminal.ts'
+import { toolChangeLines } from '../../features/servers/tool-history/text.ts'
 
 export function printHistory(terminal: Terminal, { versions }: View<typeof serverHistory.output>): void {
   printRows(terminal, versions, [
@@ -15,6 +16,18 @@ export function printHistory(terminal: Terminal, { versions }: View<typeof serve
     { title: 'REASON', text: ({ reason }) => reason || '-', max: 100 },
     ...(versions.some((each) => each.package) ? [{ title: 'PACKAGE', text: packageText }] : []),
   ])
+}
+
+export function sayToolChange(
+  terminal: Terminal,
+  server: string,
+  change: ToolChangeView,
+  names: View<typeof serverHistory.output>['names'],
+): void {
+  const { version, isUpdate, at } = change
+  const cause = isUpdate ? `with version ${version}` : `without an update, under version ${version}`
+  say(terminal, `the tools of server ${server} changed ${cause}, at ${timeText(at)}:`)
+  for (const line of toolChangeLines(change, names)) say(terminal, `  ${oneLine(line)}`)
 }
 
 function packageText({ package: stored }: View<typeof serverHistory.output>['versions'][number]): string {

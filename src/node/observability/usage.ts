@@ -2,7 +2,7 @@
 import path from 'node:path'
 import { countUsage } from '../../features/observability/usage/counting.ts'
 import { UsageFiles } from '../../features/observability/usage/files.ts'
-import { handleUsage } from '../../features/observability/usage/handlers.ts'
+import { handleUsage, type SharePorts } from '../../features/observability/usage/handlers.ts'
 import { usageShow } from '../../features/observability/usage/operations.ts'
 import { usageState } from '../../features/observability/usage/state.ts'
 import { UsageStore } from '../../features/observability/usage/store.ts'
@@ -18,7 +18,7 @@ export function startUsage(
     'access' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'people' | 'servers' | 'storedCredentials'
   >,
 ): Stage<Receive> {
-  const { node, config, access, consensus, operations, peers, clock, random, log } = parts
+  const { node, config, access, consensus, operations, clock, random, log } = parts
   const state = parts.cluster.module(usageState)
   const store = new UsageStore({
     node,
@@ -34,10 +34,7 @@ export function startUsage(
   access.openToEveryRole(usageShow)
   handleUsage(operations, {
     store,
-    rpc: peers.rpc,
-    members: () => memberIds(parts),
-    reachable: (other) => other === node || peers.reachable(other),
-    disks: () => state.tables.disks.values(),
+    ...usageSharePorts(parts),
     isAdmin: (context) => access.allows(context, 'admin'),
     catalog: (context) => access.catalog(context),
     servers: () => parts.servers.registry.entries.keys(),
@@ -46,8 +43,19 @@ export function startUsage(
       [...access.policies.current.activeKeys]
         .map(([owner, { id }]) => [owner, id] as const)
         .filter(([, id]) => (parts.people.find(id)?.usedAt ?? 0) < since),
-    clock,
   })
   const { listings } = parts.storedCredentials
   return countUsage({ store, isListed: (call) => isListed(listings.catalogOf(call.context), call), clock })
+}
+
+export function usageSharePorts(parts: Parts<'cluster' | 'consensus' | 'peers'>): SharePorts {
+  const { node, peers, clock } = parts
+  const state = parts.cluster.module(usageState)
+  return {
+    rpc: peers.rpc,
+    members: () => memberIds(parts),
+    reachable: (other) => other === node || peers.reachable(other),
+    disks: () => state.tables.disks.values(),
+    clock,
+  }
 }

@@ -32,6 +32,9 @@ import { ignoreRefusal } from '../../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import type { Parts } from '../parts.ts'
+import { usageSharePorts } from '../observability/usage.ts'
+import { usersOfTools } from '../../features/observability/usage/handlers.ts'
+import { ToolRecorder } from '../../features/servers/tool-history/recorder.ts'
 
 /** Starts the registry and placement: this node's servers, its declarations, the scheduler, and their operations. */
 export function startServers(
@@ -87,7 +90,16 @@ export function startServers(
   declarations.trigger()
 
   startScheduler(parts)
+  recordTools(parts)
   serveOperations(parts)
+}
+
+function recordTools({ node, catalog, servers, stops, clock, random, log }: Parts<'catalog' | 'servers'>): void {
+  const recorder = new ToolRecorder({ ...servers, node, catalog: () => catalog.current(), clock, random, log })
+  stops.add('tool-history', () => recorder.stop())
+  catalog.onChanged(() => recorder.trigger())
+  servers.registry.onChange(() => recorder.trigger())
+  servers.upstreams.onChange(() => recorder.trigger())
 }
 
 /** The registry resolves these into each server's definition. */
@@ -256,6 +268,11 @@ function serveOperations(
     affected,
     queries,
     views,
+    seesAllTools: (request) => parts.access.allows(request, 'read'),
+    userSearch: (server, { request, signal }) =>
+      parts.access.allows(request, 'admin')
+        ? (tools, before) => usersOfTools(usageSharePorts(parts), { server, tools, before }, signal)
+        : undefined,
     hasAuthentication: () => parts.access.isEnabled,
     clock,
   })

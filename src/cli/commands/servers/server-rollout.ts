@@ -6,11 +6,12 @@ import type { View } from '../../../operations/operation.ts'
 import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
-import { printHistory, printPlan } from '../../printers/rollout-printers.ts'
+import { printHistory, printPlan, sayToolChange } from '../../printers/rollout-printers.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
 import type { ServerInvocation, ServerVerb } from './server.ts'
+import { sayToolsOfVersion } from './server-tools.ts'
 
 export function addRolloutVerbs(verb: ServerVerb): void {
   verb('history <name>', 'list the last ten versions of a registered server', history)
@@ -29,7 +30,10 @@ const pollMs = 200
 const settleWaitMs = 120_000
 
 async function history({ terminal, client, report, name }: ServerInvocation): Promise<void> {
-  report(await client.call(serverHistory, { name }), (body) => printHistory(terminal, body))
+  report(await client.call(serverHistory, { name }), (body) => {
+    printHistory(terminal, body)
+    for (const change of body.toolChanges ?? []) sayToolChange(terminal, name, change, body.names)
+  })
 }
 
 async function rollback(invocation: ServerInvocation): Promise<void> {
@@ -51,6 +55,7 @@ async function rollback(invocation: ServerInvocation): Promise<void> {
   const server = await settled(invocation)
   print(invocation, server)
   if (server.status === 'failed') throw new OperatingError('server-failed', `server ${name} does not start`)
+  if (changed.version !== restored) await sayToolsOfVersion(invocation, server)
 }
 
 /** Prints the rollout's progress until it ends, and throws unless it completes. The cluster bounds each step. */
@@ -81,7 +86,10 @@ export async function followRollout(invocation: ServerInvocation, started: Start
       )
     warnOfRefusals(terminal, final)
     for (const warning of final.warnings) if (warning.includes('its installed package')) warn(terminal, warning)
-    return sayPackage(invocation, final)
+    sayPackage(invocation, final)
+    const isRestart = rollout.status === 'complete' && rollout.version === null
+    if (!isRestart) await sayToolsOfVersion(invocation, final)
+    return
   }
   if (final.install?.error) printInstallOutput(terminal, final.install)
   const lines = final.rollout.stderr ?? rollout.stderr ?? []

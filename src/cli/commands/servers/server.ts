@@ -48,6 +48,7 @@ import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../../printers/rollout-printers.ts'
 import { listRemoved, restore } from '../security/user-files.ts'
 import { withUploadedDocument } from './server-document.ts'
+import { sayToolsOfVersion } from './server-tools.ts'
 
 export function addServer(program: Command, context: CommandContext): void {
   const server = program.command('server').description('manage MCP servers')
@@ -294,6 +295,9 @@ export async function awaitStart(
   warnOfRefusals(terminal, server)
   if (server.package && server.rollout.status === 'failed' && server.source === 'file')
     throw new OperatingError('server-failed', `server ${name} does not start with its package ${server.rollout.reason}`)
+  // A version that had a rollout is older than this command.
+  if (['updated', 'stored'].includes(state) && server.rollout?.status === 'none')
+    await sayToolsOfVersion(invocation, server)
   if (serves(server)) return
   if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`

@@ -9,6 +9,7 @@ import { actionsColumn, Table } from '../../components/table.tsx'
 import { formatTime, optional } from '../../core/format.ts'
 import { RollBack } from './edit.tsx'
 import { packageName } from './package.tsx'
+import { toolChangeLines } from '../../../features/servers/tool-history/text.ts'
 
 export function RolloutNotice({ server: { rollout, refusals } }: { server: Server }): VNode | null {
   const { status, version, updated, total, reason, stderr = [] } = rollout
@@ -54,6 +55,7 @@ export function Versions({ server }: { server: ServerDetail }): VNode {
             <>
               {version.changed.join(', ')}
               {version.package && <small class="block">{packageName(version.package)}</small>}
+              <ToolChanges history={query.data} version={version.version} />
             </>
           ),
           By: ({ by }) => by ?? optional(null),
@@ -67,5 +69,23 @@ export function Versions({ server }: { server: ServerDetail }): VNode {
         }}
       />
     </Card>
+  )
+}
+
+function ToolChanges({ history, version }: { history: Output<'server.history'> | undefined; version: number }): VNode {
+  const lines = (history?.toolChanges ?? [])
+    .filter((change) => change.version === version)
+    .flatMap((change) => [
+      ...(change.isUpdate ? [] : [`${formatTime(change.at)}, without an update:`]),
+      ...toolChangeLines(change, history?.names),
+    ])
+  return (
+    <>
+      {lines.map((line, index) => (
+        <small class="block" key={index}>
+          {line}
+        </small>
+      ))}
+    </>
   )
 }

@@ -38,6 +38,8 @@ export type UsagePorts = {
   readonly clock: Pick<Clock, 'now'>
 }
 
+export type SharePorts = Pick<UsagePorts, 'rpc' | 'members' | 'reachable' | 'disks' | 'clock'>
+
 const readShare: RpcMethod<Query, Share> = { name: 'usage.share' }
 /** The keys of rows that stand for no person. */
 const impersonal = new Set([anonymous, other, nameOf(systemContext)])
@@ -85,6 +87,31 @@ export function handleUsage(operations: OperationRegistry, ports: UsagePorts): v
   })
 }
 
+type ToolUsers = { days: number; users: { principal: string; calls: number }[]; total: number; isComplete: boolean }
+
+const toolUserDays = 30
+const toolUsersMax = 20
+
+/** Who has called these tools in the days up to `before`. Only an admin may see the answer. */
+export async function usersOfTools(
+  ports: SharePorts,
+  { before, ...called }: Pick<Query, 'server' | 'tools'> & { readonly before: number },
+  signal: AbortSignal,
+): Promise<ToolUsers> {
+  const lastDay = dayOf(before)
+  const query: Query = { ...called, by: 'principal', firstDay: lastDay - toolUserDays, lastDay, listsUsed: false }
+  const members = ports.members()
+  const shares = await gather(ports, members, query, signal)
+  const all = [...shares.values()]
+  const users = merged(all.flatMap(({ rows }) => rows))
+    .map(([principal, { calls }]) => ({ principal, calls }))
+    .sort((a, b) => b.calls - a.calls)
+  const { missingNodes } = coverageOf(query, members, shares, ports.disks())
+  const isKept = query.firstDay > dayOf(ports.clock.now()) - keptDays
+  const isComplete = isKept && missingNodes.length === 0 && !all.some(({ isCondensed }) => isCondensed)
+  return { days: toolUserDays, users: users.slice(0, toolUsersMax), total: users.length, isComplete }
+}
+
 function queryOf({ isAdmin, clock }: UsagePorts, input: UsageInput, request: RequestContext): Query {
   const { by, principal, server } = input
   const now = clock.now()
@@ -123,7 +150,7 @@ function requireServer(ports: UsagePorts, query: Query, request: RequestContext)
 
 /** Leaves out a node that fails, or runs a release without usage. */
 async function gather(
-  { rpc, reachable }: UsagePorts,
+  { rpc, reachable }: SharePorts,
   members: readonly NodeId[],
   query: Query,
   signal: AbortSignal,

@@ -25,6 +25,7 @@ import {
 import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
 import { handleWholeEntries } from './whole-entries.ts'
+import type { FindUsers } from '../tool-history/views.ts'
 
 /**
  * Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what
@@ -49,7 +50,7 @@ export function handleServers(
 /** Handles the operations that change the registry. */
 export function handleServerChanges(
   operations: OperationRegistry,
-  { changes, queries, views, affected, hasAuthentication, clock }: ChangeParts,
+  { changes, queries, views, affected, hasAuthentication, seesAllTools, userSearch, clock }: ChangeParts,
 ): void {
   const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
     const deadline = clock.monotonic() + limitMs
@@ -102,10 +103,13 @@ export function handleServerChanges(
     const changed = await changes.rollback(name, target, context)
     return { ...changed, ...(await show(queries, name, changed.warnings)) }
   })
-  operations.register(serverHistory, async ({ name }) => {
+  operations.register(serverHistory, async ({ name }, context) => {
     const view = await queries.find(name)
     changes.registered(name)
-    return historyView(views, name, view?.isServing === true)
+    const versions = historyView(views, name, view?.isServing === true)
+    if (!seesAllTools(context.request)) return versions
+    const { toolHistoryView } = await import('../tool-history/views.ts')
+    return { ...versions, ...(await toolHistoryView(registry.state.tables.tools.get(name), userSearch(name, context))) }
   })
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)
@@ -129,6 +133,10 @@ type ChangeParts = {
   readonly views: ServerViewParts
   readonly affected: AffectedUsers
   readonly hasAuthentication: () => boolean
+  /** A role can have the operation `server.history` without that right. */
+  readonly seesAllTools: (request: RequestContext) => boolean
+  /** Undefined for a caller who may not see the usage of others. */
+  readonly userSearch: (server: string, context: OperationContext) => FindUsers | undefined
   readonly clock: Clock
 }
 

@@ -1,6 +1,6 @@
 /** Operations on the versions of a server, and the views of a rollout. */
 import { z } from 'zod'
-import { timestamp } from '../../../operations/fields.ts'
+import { namesOutput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { packageView } from '../packages/operations.ts'
 
@@ -46,6 +46,24 @@ export const updatePlan = z.object({
 })
 export type UpdatePlan = View<typeof updatePlan>
 
+const toolChange = z.object({
+  version: z.int(),
+  isUpdate: z.boolean().describe('False if the list changed while the version stayed.'),
+  at: timestamp,
+  removed: z.array(z.string()),
+  added: z.array(z.string()),
+  usedBy: z
+    .object({
+      days: z.int().describe('The length of the period before the change.'),
+      users: z.array(z.object({ principal: z.string(), calls: z.int() })).describe('The 20 with the most calls.'),
+      total: z.int().describe('The number of users.'),
+      isComplete: z.boolean().describe("False if a node's usage is missing or condensed."),
+    })
+    .optional()
+    .describe('Who has called the removed tools. For admins, and for the five latest removals.'),
+})
+export type ToolChangeView = View<typeof toolChange>
+
 export const serverHistory = defineOperation({
   name: 'server.history',
   summary: 'List the last ten versions of a registered server, oldest first',
@@ -66,7 +84,14 @@ export const serverHistory = defineOperation({
         definition: z.record(z.string(), z.unknown()).nullable().describe('The entry with its secrets masked.'),
       }),
     ),
+    toolChanges: z.array(toolChange).optional().describe('Oldest first. Recorded from feature level 8.'),
+    toolsVersion: z.int().nullable().optional().describe('The version whose tools were recorded last.'),
+    ...namesOutput,
   }),
+  principals: {
+    shownIn: ({ toolChanges = [] }) =>
+      toolChanges.flatMap(({ usedBy }) => usedBy?.users.map(({ principal }) => principal) ?? []),
+  },
   permission: 'read',
   mutates: false,
 })

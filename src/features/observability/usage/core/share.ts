@@ -14,6 +14,8 @@ export type Query = {
   readonly owner?: string | undefined
   readonly principal?: string | undefined
   readonly server?: string | undefined
+  /** Level 8. Only these tools of `server`, by the server's own names. */
+  readonly tools?: readonly string[] | undefined
   readonly listsUsed: boolean
 }
 
@@ -111,9 +113,10 @@ export class ShareBuilder {
 
   #addTarget(name: string): Side {
     const { by, ...wanted } = this.#query
-    const [server] = split(name)
+    const [server, tool] = split(name)
     const key = by === 'principal' ? null : by === 'tool' ? toolKeyOf(name) : server || other
-    const matches = name === omitted || (wanted.server ?? server) === server
+    const isWanted = (wanted.server ?? server) === server && (wanted.tools?.includes(tool ?? '') ?? true)
+    const matches = name === omitted || isWanted
     const side = { matches, row: key === null ? null : sumsIn(this.#rows, key), isUsed: false }
     this.#targets.set(name, side)
     return side

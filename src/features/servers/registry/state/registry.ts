@@ -17,6 +17,7 @@ import {
 import type { Change, Decided, RolloutReport } from './versions.ts'
 import { keepRemoved, registerAgain, removedCommands, removedKey, removedSpecs, type RemovalId } from './removed.ts'
 import { levelOf } from '../../../../model/feature-level.ts'
+import { recordTools, toolSpecs } from './tools.ts'
 
 /** The replicated registry: servers added through the API, and what each node says about its own servers. */
 
@@ -61,6 +62,7 @@ export const registrationsMax = 10_000
 const specs = {
   ...versionSpecs,
   ...removedSpecs,
+  ...toolSpecs,
   declared: table<readonly Variant[]>(),
   /** An operator's choice, which overrides `disabled` in files. */
   disabled: table<boolean>(),
@@ -109,6 +111,7 @@ export const registryState = defineModule({
       return 'done'
     },
     ...removedCommands,
+    recordTools,
     setDisabled({ tables }, { name, disabled }: Named & { readonly disabled: boolean }) {
       if (!exists(tables, name)) return 'not-found'
       setDisabled(tables, name, disabled)
@@ -159,6 +162,7 @@ export const registryState = defineModule({
     decideRollouts: 3,
     reportSteps: 3,
     skipRollout: 4,
+    recordTools: levelOf.toolHistory,
     removeAndKeep: levelOf.keptFiles,
     restore: levelOf.keptFiles,
     describeRemoved: levelOf.keptFiles,
@@ -195,6 +199,7 @@ function applyUpdate(context: ApplyContext<typeof specs>, input: Update, lastRun
 
 function remove(tables: RegistryTables, name: string): 'declared' | 'not-found' | 'done' {
   if (!tables.registered.delete(name)) return tables.declared.has(name) ? 'declared' : 'not-found'
+  tables.tools.delete(name)
   tables.versions.clear({ prefix: `${name}/` })
   tables.rollouts.delete(name)
   forgetIfGone(tables, name)
