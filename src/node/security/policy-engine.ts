@@ -15,7 +15,7 @@ import { awaitedApprovals, Waiters } from '../../features/security/approvals/wai
 import { openRoutesOf } from '../../features/security/policies/core/open-routes.ts'
 import { PolicySet } from '../../features/security/policies/core/policy-set.ts'
 import { Enforcer, type EnforcerOptions } from '../../features/security/policies/enforcer.ts'
-import { explain, testedPrincipal, toolCounts } from '../../features/security/policies/explain.ts'
+import { explain, testedPrincipal, toolCounts, type Visibility } from '../../features/security/policies/explain.ts'
 import { openCall } from '../../features/security/approvals/stored-call.ts'
 import { authorizationState } from '../../features/security/authorization-server/state.ts'
 import { Guards } from '../../features/security/policies/guards.ts'
@@ -32,6 +32,7 @@ import type { Clock } from '../../std/clock.ts'
 import { toJsonText } from '../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../std/signal.ts'
 import type { Parts } from '../parts.ts'
+import { accessTo, contextOf, whyUnknown } from '../../features/security/policies/visibility.ts'
 
 export type PolicyEngineParts = Parts<
   | 'access'
@@ -96,11 +97,24 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
       const { keys } = access.policies.current
       const rolesOfUser = (id: string): readonly string[] =>
         access.policies.current.isBarred(id) ? [] : (parts.people.find(id)?.roles ?? [])
+      const tested = principal ? testedPrincipal(principal, keys, rolesOfUser) : null
+      const hasGivenRoles = typeof principal === 'object' && principal.roles !== undefined
+      const context = tested === null ? { principal: request.principal } : contextOf(access, tested, hasGivenRoles)
+      const sources = { access, registry: servers.registry, catalog }
+      const visibility: Visibility = {
+        accessTo: (tool) => accessTo(sources, context, tool),
+        whyUnknown: (name) => whyUnknown(sources, request, context, name),
+      }
       return explain(
         policies(),
-        { catalog: catalog(request), workflows: workflows.keys(), routes: openRoutesOf(parts.operations.list()) },
+        {
+          catalog: catalog(request),
+          workflows: workflows.keys(),
+          routes: openRoutesOf(parts.operations.list()),
+          visibility: access.allows(request, 'admin') ? visibility : undefined,
+        },
         input,
-        principal ? testedPrincipal(principal, keys, rolesOfUser) : request.principal,
+        tested ?? request.principal,
       )
     },
     warnings: (subject) => policyWarnings(policies(), subject),

@@ -120,7 +120,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
     }),
     toolCalls: { call: scripted.callTool },
   })
-  handleSessions(operations, { all: scripted.sessions, close: scripted.closeSession })
+  handleSessions(operations, { all: scripted.sessions, close: scripted.closeSession, principalOf: () => null })
   handleKv(operations, kv)
   handleBackup(operations, {
     cluster: { barrier: async () => scripted.barrier?.() },

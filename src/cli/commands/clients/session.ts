@@ -10,7 +10,7 @@ import {
 import { fieldText } from '../../client.ts'
 import type { CommandContext } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
-import { printRows, timeText, type Column } from '../../printers/printers.ts'
+import { nameColumn, printRows, timeText, type Column } from '../../printers/printers.ts'
 import { say } from '../../printers/terminal.ts'
 
 export function addSession(program: Command, context: CommandContext): void {
@@ -30,13 +30,18 @@ export function addSession(program: Command, context: CommandContext): void {
 
 async function list({ terminal, client, report }: Invocation): Promise<void> {
   report(await client.call(sessionList, {}), (body) => {
-    const rows = body.sessions
-    printRows(terminal, rows, columns)
+    const rows = body.sessions.map((session) => ({ ...session, principal: session.principal ?? null }))
+    const hasPrincipals = rows.some(({ principal }) => principal !== null)
+    printRows(terminal, rows, [...columns, ...(hasPrincipals ? [principalColumn] : []), ...nameColumn(body.names)])
     if (rows.length === 0) say(terminal, `no sessions: point an MCP client at ${client.url}/mcp`)
   })
 }
 
-const columns: readonly Column<SessionView>[] = [
+type Row = Omit<SessionView, 'principal'> & { readonly principal: string | null }
+
+const principalColumn: Column<Row> = { title: 'PRINCIPAL', text: ({ principal }) => principal ?? '-' }
+
+const columns: readonly Column<Row>[] = [
   { title: 'SESSION', text: (row) => fieldText(row, 'id') },
   { title: 'CLIENT', text: (row) => fieldText(row, 'client') },
   { title: 'PROTOCOL', text: (row) => fieldText(row, 'protocolVersion') },

@@ -1,6 +1,6 @@
 /** `quorate policy`: list the policies, and explain their decision about a call. */
 import type { Command } from 'commander'
-import { policyList, policyTest } from '../../../features/security/policies/operations.ts'
+import { policyList, policyTest, type ToolAccess } from '../../../features/security/policies/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
 import { isJson } from '../../../std/json-syntax.ts'
@@ -8,7 +8,7 @@ import { asJsonText, jsonKind } from '../../../std/json-text.ts'
 import { argumentText, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printPairs, printRows } from '../../printers/printers.ts'
-import { say } from '../../printers/terminal.ts'
+import { oneLine, say, warn, type Terminal } from '../../printers/terminal.ts'
 
 type TestOptions = NodeOptions & {
   readonly args: string
@@ -21,7 +21,7 @@ export function addPolicy(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('policy').description('list and test the policies for tool calls'), context)
   verb('list', 'list the policies in force', list, 'policy list')
   const example = `policy test pay__refund --args '{"amount":250}' --principal key:agent`
-  verb('test <tool>', 'explain what the policies would do with a call', test, example)
+  verb('test <tool>', 'explain what the policies would do with a call, and what hides its tool', test, example)
     .option('--args <json>', 'arguments as a JSON object (- reads stdin)', '{}')
     .option('--principal <id>', 'the caller, such as key:ci (default: you)')
     .option('--role <role>', 'a role of the caller (repeatable)', (role, roles: string[] | undefined) => [
@@ -63,6 +63,7 @@ async function test({ terminal, client, options, report }: Invocation<TestOption
       ['tool', body.tool],
       ['principal', `${body.principal.id} (roles: ${body.principal.roles.join(', ') || 'none'})`],
     ])
+    sayAccess(terminal, body.principal.id, body.access)
     if (body.policies.length === 0) return say(terminal, 'no policy names this tool')
     printRows(terminal, body.policies, [
       { title: 'POLICY', text: (row) => row.name },
@@ -73,4 +74,17 @@ async function test({ terminal, client, options, report }: Invocation<TestOption
     // An older node sends none.
     for (const warning of body.warnings ?? []) say(terminal, `warning: ${warning}`)
   })
+}
+
+function sayAccess(terminal: Terminal, principal: string, access: ToolAccess | undefined): void {
+  if (access === undefined) return say(terminal, 'the decision covers only the policies; roles were not checked')
+  const { isAllowed, endpoints, hiddenBy } = access
+  const places = endpoints.map(({ path, name, isSearched }) => `${path} as ${name}${isSearched ? ' (by search)' : ''}`)
+  if (isAllowed) say(terminal, oneLine(`${principal} finds the tool at ${places.join(', ')}`))
+  else
+    warn(
+      terminal,
+      oneLine(`the tool exists, but ${principal} can neither see nor call it, whatever the policies decide`),
+    )
+  for (const { message } of hiddenBy) say(terminal, `  ${oneLine(message)}`)
 }

@@ -5,12 +5,18 @@ import { ActionButton } from '../../components/forms.tsx'
 import { Card, Page } from '../../components/layout.tsx'
 import { Empty, Loaded } from '../../components/status.tsx'
 import { actionsColumn, matchesSearch, PagedTable, SearchFilter } from '../../components/table.tsx'
-import { formatTime, plural } from '../../core/format.ts'
+import { formatTime, missing, plural } from '../../core/format.ts'
+import { Principal } from '../../components/principal.tsx'
 
 export function SessionsPage(): VNode {
   const query = useQuery('session.list', {})
   const all = query.data?.sessions ?? []
-  const sessions = all.filter(({ id, client, path }) => matchesSearch(id, client, path)).toReversed()
+  const names = query.data?.names
+  const sessions = all
+    .filter(({ id, client, path, principal = '' }) =>
+      matchesSearch(id, client, path, principal, names?.[principal] ?? ''),
+    )
+    .toReversed()
   const empty =
     all.length > 0 ? (
       <Empty title="No session matches" />
@@ -33,6 +39,7 @@ export function SessionsPage(): VNode {
                     <code class="muted">{id}</code>
                   </>
                 ),
+                Principal: ({ principal }) => (principal ? <Principal id={principal} names={names} /> : missing),
                 Path: ({ path }) => <code>{path}</code>,
                 Protocol: ({ protocolVersion }) => protocolVersion,
                 Started: ({ startedAt }) => formatTime(startedAt),

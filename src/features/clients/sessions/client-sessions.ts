@@ -64,6 +64,10 @@ export class ClientSessions implements ClusterSessions {
     return this.#options.cluster.state.clientSessionCount
   }
 
+  principalOf(id: SessionId): string | null {
+    return this.#options.shares?.().holderOf(id) || null
+  }
+
   get figures(): ClientSessionFigures {
     return { opened: this.#opened, seeks: this.#seeks, touched: this.#touches.told }
   }

@@ -8,10 +8,15 @@ import { sessionViews } from './views.ts'
 import type { SessionSettings } from './session-settings.ts'
 
 /** Handles the session operations. */
-export function handleSessions(operations: OperationRegistry, sessions: Pick<ClientSessions, 'all' | 'close'>): void {
+export function handleSessions(
+  operations: OperationRegistry,
+  sessions: Pick<ClientSessions, 'all' | 'close' | 'principalOf'>,
+): void {
   operations.defineOwners('session', { isOwnedBy: isSessionOf, notFound })
   operations.register(sessionList, (_, { isVisible }) => ({
-    sessions: sessionViews(sessions.all()).filter(({ id }) => isVisible?.(id) !== false),
+    sessions: sessionViews(sessions.all(), (id) => sessions.principalOf(id)).filter(
+      ({ id }) => isVisible?.(id) !== false,
+    ),
   }))
   operations.register(
     sessionClose,

@@ -1,6 +1,6 @@
 /** Operations on MCP client sessions. Every node serves every session. */
 import { z } from 'zod'
-import { timestamp } from '../../../operations/fields.ts'
+import { namesOutput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
 
@@ -11,6 +11,10 @@ const session = z.object({
   path: z.string().describe('`/mcp`, `/mcp/{server}` or `/mcp/group/{group}`.'),
   startedAt: timestamp,
   lastUsedAt: timestamp.describe('May be off by up to a quarter of the idle timeout.'),
+  principal: z
+    .string()
+    .optional()
+    .describe('Who opened it. Absent without authentication, or if that was not recorded.'),
 })
 export type SessionView = View<typeof session>
 
@@ -20,7 +24,8 @@ export const sessionList = defineOperation({
   method: 'GET',
   path: '/v1/sessions',
   input: z.strictObject({}),
-  output: z.object({ sessions: z.array(session) }),
+  output: z.object({ sessions: z.array(session), ...namesOutput }),
+  principals: { shownIn: ({ sessions }) => sessions.map(({ principal = null }) => principal) },
   permission: 'read',
   mutates: false,
   owned: { kind: 'session' },

@@ -67,7 +67,7 @@ export class SessionShares {
 
   /** Throws `overloaded` unless the session may store this much more text. */
   admitText(id: SessionId, length: number): void {
-    this.#charge(this.#holderOf(id), itemBytes + 2 * length)
+    this.#charge(this.holderOf(id), itemBytes + 2 * length)
   }
 
   opened(id: SessionId, holder: string): void {
@@ -98,7 +98,7 @@ export class SessionShares {
     if (tally === undefined || victim === undefined) return false
     const ids: SessionId[] = []
     for (const { id } of sessions.all())
-      if (this.#holderOf(id) === victim && !this.#ending.has(id) && ids.push(id) === candidatesMax) break
+      if (this.holderOf(id) === victim && !this.#ending.has(id) && ids.push(id) === candidatesMax) break
     const uses = await this.#usesOf(ids)
     const firstWithout = (...excluded: SessionUse[]): SessionId | undefined =>
       ids.find(
@@ -148,7 +148,8 @@ export class SessionShares {
   }
 
   /** Empty if it is not known. */
-  #holderOf(id: SessionId): string {
+  /** Empty without authentication, and until the node that opened the session has recorded its holder. */
+  holderOf(id: SessionId): string {
     return this.#options.state.tables.holders.get(id) ?? this.#unrecorded.get(id) ?? ''
   }
 
@@ -159,7 +160,7 @@ export class SessionShares {
     if (this.#tally !== undefined && nowMs < this.#tally.at + ageMaxMs) return this.#tally
     const tally = { sessions: new Budget(), bytes: new Budget(), at: nowMs }
     for (const session of sessions.all()) {
-      const holder = this.#holderOf(session.id)
+      const holder = this.holderOf(session.id)
       if (holder !== '') tally.sessions.charge(holder)
       tally.bytes.charge(holder, this.#bytesOf(session))
     }

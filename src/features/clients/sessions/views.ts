@@ -1,11 +1,14 @@
 import { isObject } from '../../../std/is-object.ts'
 import type { JsonText } from '../../../std/json-text.ts'
-import { compareIds } from '../../../model/ids.ts'
+import { compareIds, type SessionId } from '../../../model/ids.ts'
 import type { SessionView } from './operations.ts'
 import type { SessionRecord } from '../../../model/client-session.ts'
 
 /** The API's view of client sessions, sorted by start time and then id. */
-export function sessionViews(sessions: readonly SessionRecord[]): readonly SessionView[] {
+export function sessionViews(
+  sessions: readonly SessionRecord[],
+  principalOf: (id: SessionId) => string | null,
+): readonly SessionView[] {
   return sessions
     .map(({ id, clientInfo, protocolVersion, path, openedAt, usedAt }) => ({
       id,
@@ -14,6 +17,7 @@ export function sessionViews(sessions: readonly SessionRecord[]): readonly Sessi
       path,
       startedAt: openedAt,
       lastUsedAt: usedAt,
+      principal: principalOf(id) ?? undefined,
     }))
     .sort((a, b) => a.startedAt - b.startedAt || compareIds(a.id, b.id))
 }

@@ -14,9 +14,16 @@ import { principalOf, type KnownKey } from '../access/core/policy.ts'
 import { judge, type Finding } from './core/judge.ts'
 import { openRoutesWarning } from './core/open-routes.ts'
 import type { PolicySet } from './core/policy-set.ts'
-import type { policyTest } from './operations.ts'
+import type { Obstacle, policyTest, ToolAccess } from './operations.ts'
+import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 
 type TestInput = z.output<typeof policyTest.input>
+
+/** What only an admin learns. See `visibility.ts`. */
+export type Visibility = {
+  accessTo(tool: ListingEntry): ToolAccess
+  whyUnknown(name: string): Obstacle[]
+}
 
 /** How many listed tools, and workflows without a tool, each policy names. */
 export function toolCounts(policies: PolicySet, catalog: Catalog, workflows: readonly string[]): Map<string, number> {
@@ -52,10 +59,12 @@ export function explain(
     catalog,
     workflows,
     routes,
+    visibility,
   }: {
     readonly catalog: Catalog
     readonly workflows: readonly string[]
     readonly routes?: ReadonlyMap<string, string>
+    readonly visibility?: Visibility | undefined
   },
   input: Pick<TestInput, 'tool' | 'arguments'>,
   principal: Principal | null,
@@ -69,7 +78,13 @@ export function explain(
     const personal = placeholdersIn(catalog).find((server) => input.tool.startsWith(`${server}__`))
     const advice =
       personal === undefined ? 'see "tool list"' : `server ${personal} is personal, so connect your own account first`
-    throw new OperatingError('not-found', `unknown tool ${quoted(input.tool)}; ${advice}`)
+    const hiddenBy = visibility?.whyUnknown(input.tool)
+    const why = hiddenBy?.map(({ message }) => message).join('; ') || advice
+    throw new OperatingError(
+      'not-found',
+      `unknown tool ${quoted(input.tool)}; ${why}`,
+      hiddenBy && { details: { hiddenBy } },
+    )
   }
   const findings = judge(rules, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>
@@ -81,6 +96,7 @@ export function explain(
   return {
     warnings: isBound ? [`policy "${decisive.policy.name}": ${openRoutesWarning([own], routes)}`] : [],
     tool: rules.tool,
+    access: entry && visibility?.accessTo(entry),
     principal: { id, roles },
     decision: decisive === undefined || decisive.effect === 'none' ? 'allow' : decisive.effect,
     policy: decisive?.policy.name ?? null,

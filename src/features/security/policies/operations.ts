@@ -1,6 +1,6 @@
 /** Operations that list policies and explain their decision about a call. */
 import { z } from 'zod'
-import { defineOperation } from '../../../operations/operation.ts'
+import { defineOperation, type View } from '../../../operations/operation.ts'
 import { rawJsonObject } from '../../../operations/raw-json.ts'
 
 const mode = z.enum(['enforce', 'report'])
@@ -33,10 +33,30 @@ export const policyList = defineOperation({
   mutates: false,
 })
 
+const obstacle = z.object({
+  kind: z.enum(['role', 'group', 'filter', 'version', 'server', 'account', 'collision']),
+  name: z.string().optional().describe('Of the role, the group or the server.'),
+  version: z.int().optional(),
+  message: z.string(),
+})
+export type Obstacle = View<typeof obstacle>
+
+const toolAccess = z.object({
+  isAllowed: z
+    .boolean()
+    .describe('Whether the principal can reach the tool at some endpoint. Policies apply after that.'),
+  endpoints: z.array(
+    z.object({ path: z.string(), name: z.string(), isSearched: z.boolean().describe('Only a search finds it there.') }),
+  ),
+  hiddenBy: z.array(obstacle).describe('What hides it at the other endpoints.'),
+})
+export type ToolAccess = View<typeof toolAccess>
+
 export const policyTest = defineOperation({
   name: 'policy.test',
   summary: 'Explain what the policies would do with a call',
-  description: 'Calls neither the tool nor a guard.',
+  description:
+    'Calls neither the tool nor a guard. If the tool does not exist, the 404 tells an admin why, also in `hiddenBy`.',
   method: 'POST',
   path: '/v1/policies/test',
   principals: { field: 'principal', keepsUnknown: true },
@@ -73,6 +93,7 @@ export const policyTest = defineOperation({
         }),
       )
       .describe('Every policy that names the tool.'),
+    access: toolAccess.optional().describe('For admins. `decision` covers only the policies.'),
     warnings: z.array(z.string()),
   }),
   permission: 'read',

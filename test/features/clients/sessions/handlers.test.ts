@@ -27,7 +27,7 @@ describe('the sessions of clients', () => {
     const clientInfo = asJsonText('{"version":2,"name":"d"}')
     const records = [make(3, {}), make(1, { openedAt: 6, clientInfo }), make(2, { clientInfo: asJsonText('[]') })]
     const common = { protocolVersion: '2024-11-05', path: '/mcp', lastUsedAt: 7 }
-    expect(sessionViews(records)).toEqual([
+    expect(sessionViews(records, () => null)).toEqual([
       { id: sessionIdOf(2), client: '', startedAt: 5, ...common },
       { id: sessionIdOf(3), client: 'c 1', startedAt: 5, ...common },
       { id: sessionIdOf(1), client: 'd', startedAt: 6, ...common },
