@@ -6,9 +6,13 @@ import { useQuery, type Query } from './query.ts'
 export const ranges = ['5m', '15m', '1h', '6h', '24h', '7d', '30d']
 const refreshMs: Readonly<Record<string, number>> = { '5m': 2000, '15m': 10_000 }
 
-export function useHistory(range: string, input: Input<'history.show'>): Query<History> {
-  const stepMs = refreshMs[range]
-  const query = useQuery('history.show', { ...input, from: range, stepMs }, { everyMs: stepMs ?? 60_000 })
+/** An age from `ranges`, or the bounds of a period. */
+export type HistoryRange = string | Pick<Input<'history.show'>, 'from' | 'to'>
+
+export function useHistory(range: HistoryRange, input: Input<'history.show'>): Query<History> {
+  const stepMs = typeof range === 'string' ? refreshMs[range] : undefined
+  const bounds = typeof range === 'string' ? { from: range } : range
+  const query = useQuery('history.show', { ...input, ...bounds, stepMs }, { everyMs: stepMs ?? 60_000 })
   return { ...query, data: useMemo(() => query.data && withoutEmptyStart(query.data), [query.data]) }
 }
 

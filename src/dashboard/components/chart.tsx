@@ -15,7 +15,13 @@ export type Line = {
   /** An index into `lineColors`. The default is the position of the line. */
   readonly color?: number
 }
-type PlotProps = { times: readonly number[]; lines: readonly Line[]; format: Format }
+type PlotProps = {
+  times: readonly number[]
+  lines: readonly Line[]
+  format: Format
+  /** Where a point leads. `line` is the label of the line under the pointer. */
+  linkAt?: (time: number, line?: string) => string
+}
 
 export const lineColors = ['#7470f2', '#14a79a', '#dd8a0b', '#e0569b', '#3b94e8', '#7fa523', '#b465dd', '#e5604d']
 export const failureColor = lineColors.indexOf('#e5604d')
@@ -36,7 +42,9 @@ export function Chart({
   ...plot
 }: PlotProps & { title: string; note?: string; actions?: ComponentChildren }): VNode {
   const [isTable, setTable] = useState(false)
-  const { times, lines, format } = plot
+  const { times, lines, format, linkAt } = plot
+  const timeCell = (time = 0): ComponentChildren =>
+    linkAt ? <a href={linkAt(time)}>{formatTime(time)}</a> : formatTime(time)
   const steps = [...times.keys()].filter((step) => lines.some(({ values }) => values[step] !== null))
   const columns = Object.fromEntries(
     lines.map(({ label, values }) => [label, (step: number) => optional(values[step], format)]),
@@ -60,7 +68,7 @@ export function Chart({
           <Table
             rows={steps.toReversed()}
             keyOf={(step) => step}
-            columns={{ Time: (step) => optional(times[step], formatTime), ...columns }}
+            columns={{ Time: (step) => timeCell(times[step]), ...columns }}
           />
         ) : (
           <Plot {...plot} />
@@ -75,7 +83,7 @@ export function Chart({
   )
 }
 
-function Plot({ times, lines, format }: PlotProps): VNode {
+function Plot({ times, lines, format, linkAt }: PlotProps): VNode {
   const host = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot>(null)
   const data: uPlot.AlignedData = [[...times], ...lines.map(({ values }) => [...values])]
@@ -92,11 +100,46 @@ function Plot({ times, lines, format }: PlotProps): VNode {
     }
   }, [theme.value, format, lines.map(({ label, color }) => `${label} ${color}`).join()])
   useLayoutEffect(() => plot.current?.setData(data), [times])
+  // The table offers the same links to a keyboard.
+  useLayoutEffect(() => {
+    const drawn = plot.current
+    if (drawn === null || linkAt === undefined) return undefined
+    const follow = (event: MouseEvent): void => {
+      const { step, line } = pointAt(drawn, lines, event)
+      location.hash = linkAt(times[step] ?? 0, line)
+    }
+    drawn.over.style.cursor = 'pointer'
+    drawn.over.addEventListener('click', follow)
+    return () => drawn.over.removeEventListener('click', follow)
+  })
   const summaries = lines.map(({ label, values }) => {
     const { mean, peak } = summarize(values) ?? {}
     return `${label}: mean ${optional(mean, format)}, peak ${optional(peak, format)}`
   })
   return <div ref={host} role="img" aria-label={summaries.join('; ')} />
+}
+
+/** A spike can be narrower than a pixel, so a click within this distance counts as a click on it. */
+const snapPx = 12
+
+/** The point above zero that is nearest to a click, or else the step under it. Lines that meet there name no line. */
+function pointAt(
+  plot: uPlot,
+  lines: readonly Line[],
+  { clientX, clientY }: MouseEvent,
+): { step: number; line?: string } {
+  const { left, top } = plot.over.getBoundingClientRect()
+  const distanceTo = (step: number, value: number): number =>
+    Math.hypot(left + plot.valToPos(plot.data[0][step] ?? 0, 'x') - clientX, top + plot.valToPos(value, 'y') - clientY)
+  const near = lines
+    .flatMap(({ label, values }) =>
+      values.flatMap((value, step) => (value ? [{ step, line: label, px: distanceTo(step, value) }] : [])),
+    )
+    .filter(({ px }) => px <= snapPx)
+    .sort((a, b) => a.px - b.px)
+  const [nearest] = near
+  if (nearest === undefined) return { step: plot.posToIdx(clientX - left) }
+  return near.every(({ line }) => line === nearest.line) ? nearest : { step: nearest.step }
 }
 
 function optionsOf(lines: readonly Line[], format: Format, width: number): uPlot.Options {

@@ -2,10 +2,10 @@
 import type { VNode } from 'preact'
 import { formatBytes, formatDuration, formatNumber, formatPercent, formatRate, type Format } from '../core/format.ts'
 import { summarize } from '../core/series.ts'
-import { useHistory } from '../client/history.ts'
+import { useHistory, type HistoryRange } from '../client/history.ts'
 import type { History, Input, Series } from '../client/operations.ts'
 import type { Query } from '../client/query.ts'
-import { link } from '../client/router.ts'
+import { link, route } from '../client/router.ts'
 import { may } from '../client/session.ts'
 import { Chart, lineColors, type Line } from './chart.tsx'
 import { Loaded, Unreachable } from './status.tsx'
@@ -55,7 +55,7 @@ export function MetricCharts({
 }: {
   charts: readonly ChartName[]
   scope: Scope
-  range?: string
+  range?: HistoryRange
 }): VNode {
   const query = useHistory(range, { ...scope, metric: metricsOf(charts, scope.by) })
   return <ChartGrid charts={charts} query={query} {...scope} />
@@ -82,12 +82,13 @@ export function ChartGrid({
   charts: readonly ChartName[]
   query: Query<History>
 }): VNode {
+  const { since, until } = route.value.parameters
   const failedCalls = may('call.list') && (
-    <a href={link('calls', '', { outcome: 'failed', node, server })}>
+    <a href={link('calls', '', { outcome: 'failed', node, server, since, until })}>
       <small>Failed calls</small>
     </a>
   )
-  const chartOf = (name: ChartName, { times, series }: History): VNode => {
+  const chartOf = (name: ChartName, { times, series, stepMs }: History): VNode => {
     const { title, format, labels, compared } = definitions[name]
     const all = series
       .filter(({ metric }) => metric in labels)
@@ -99,12 +100,22 @@ export function ChartGrid({
     const highest = new Set(all.toSorted((a, b) => b.mean - a.mean).slice(0, lineColors.length))
     const lines = all.filter((line) => highest.has(line))
     const note = all.length > highest.size ? `The ${highest.size} highest of ${all.length} ${by}s.` : undefined
+    const callsAt = (time: number, line?: string): string =>
+      link('calls', '', {
+        since: new Date(time).toISOString(),
+        until: new Date(time + stepMs).toISOString(),
+        outcome: name === 'errors' ? 'failed' : undefined,
+        node,
+        server,
+        ...(by !== 'cluster' && line !== undefined && { [by]: line }),
+      })
     return (
       <Chart
         key={name}
         title={by !== 'cluster' && compared ? `${title} ${labels[compared]}` : title}
         note={note}
         actions={name === 'errors' && failedCalls}
+        linkAt={may('call.list') ? callsAt : undefined}
         times={times}
         lines={
           by === 'cluster'

@@ -13,13 +13,19 @@ export function useRange(): { from: number | undefined; to: number | undefined }
 }
 
 /** `anyLabel` names what the page shows without a range. */
-export function RangeFilter({ anyLabel = 'Any time' }: { anyLabel?: string }): VNode {
+export function RangeFilter({
+  anyLabel = 'Any time',
+  hasAges = true,
+}: {
+  anyLabel?: string
+  hasAges?: boolean
+}): VNode {
   const { since = '', until = '' } = route.value.parameters
   const { from, to } = useRange()
   const [isEditing, setIsEditing] = useState(false)
   const presets = [
     { label: anyLabel, since: '', until: '' },
-    ...[...rangePresets].map(([age, label]) => ({ label, since: age, until: '' })),
+    ...(hasAges ? [...rangePresets] : []).map(([age, label]) => ({ label, since: age, until: '' })),
     { label: 'Today', ...dayRange(0, Date.now()) },
     { label: 'Yesterday', ...dayRange(1, Date.now()) },
   ]

@@ -12,13 +12,19 @@ import { useAction, useContains, useQuery } from '../client/query.ts'
 import { route } from '../client/router.ts'
 import { may } from '../client/session.ts'
 import { shownOutcome } from '../../features/security/audit/shown-outcome.ts'
+import { RangeFilter, useRange } from '../components/range-filter.tsx'
 
 type AuditRecord = Output<'audit.list'>['records'][number]
 
 export function AuditPage(): VNode {
   const { kind, outcome, after } = route.value.parameters as Input<'audit.list'>
   const patterns = { principal: useContains('principal'), action: useContains('action'), target: useContains('target') }
-  const query = useQuery('audit.list', { ...patterns, kind, outcome, after, limit: pageSize }, { everyMs: 10_000 })
+  const range = useRange()
+  const query = useQuery(
+    'audit.list',
+    { ...patterns, ...range, kind, outcome, after, limit: pageSize },
+    { everyMs: 10_000 },
+  )
   const [verdicts, setVerdicts] = useState<Output<'audit.verify'> | null>(null)
   const [selected, setSelected] = useState<AuditRecord | null>(null)
   const action = useAction()
@@ -36,6 +42,7 @@ export function AuditPage(): VNode {
         name="outcome"
         options={['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown', 'held']}
       />
+      <RangeFilter />
     </>
   )
   const verifyButton = (

@@ -1,7 +1,6 @@
 /** Use against declared capacity, its trend, and what the loss of a node would do to the replicas. */
 import type { VNode } from 'preact'
 import { Chart } from '../components/chart.tsx'
-import { Segments } from '../components/forms.tsx'
 import { Card, Page } from '../components/layout.tsx'
 import { Badge, Empty, Loaded, Unreachable } from '../components/status.tsx'
 import { PagedTable, Table } from '../components/table.tsx'
@@ -16,11 +15,12 @@ import {
 } from '../core/format.ts'
 import { summarize, trendOf } from '../core/series.ts'
 import { onClusterEvents } from '../client/cluster.ts'
-import { ranges, useHistory } from '../client/history.ts'
+import { useHistory } from '../client/history.ts'
 import type { History, Series } from '../client/operations.ts'
 import { useQuery } from '../client/query.ts'
-import { link, route, setFilter } from '../client/router.ts'
+import { link } from '../client/router.ts'
 import { ChartGrid } from '../components/metric-charts.tsx'
+import { ChartRange, useChartRange } from '../components/chart-range.tsx'
 
 const metric: Series['metric'][] = ['resource_capacity', 'resource_used', 'resource_reserved', 'cpu', 'memory']
 const formatOf = (resource: string | null): Format => (resource === 'memory' ? formatBytes : formatNumber)
@@ -40,15 +40,13 @@ function usesOf(
 }
 
 export function CapacityPage(): VNode {
-  const { range = '15m' } = route.value.parameters
+  const range = useChartRange()
   const history = useHistory(range, { metric })
   return (
     <Page
       title="Capacity"
       summary="What the nodes declare, what is in use, and what a failure would cost."
-      actions={
-        <Segments label="Range" options={ranges} value={range} onChange={(value) => setFilter('range', value)} />
-      }
+      actions={<ChartRange />}
     >
       <Loaded query={history}>
         {(data) =>

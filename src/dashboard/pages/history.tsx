@@ -5,12 +5,13 @@ import { Page } from '../components/layout.tsx'
 import { MetricCharts, type ChartName, type Scope } from '../components/metric-charts.tsx'
 import { SelectFilter } from '../components/table.tsx'
 import { useCluster } from '../client/cluster.ts'
-import { ranges } from '../client/history.ts'
 import { useQuery } from '../client/query.ts'
 import { route, setFilter } from '../client/router.ts'
+import { ChartRange, useChartRange } from '../components/chart-range.tsx'
 
 export function HistoryPage(): VNode {
-  const { range = '15m', by = 'cluster', node, server } = route.value.parameters
+  const range = useChartRange()
+  const { by = 'cluster', node, server } = route.value.parameters
   const members = useCluster().status.data?.members ?? []
   const servers = useQuery('server.list', {}, { everyMs: 30_000 }).data?.servers ?? []
   const charts: ChartName[] = ['throughput', 'latency', 'errors', 'cpu', 'memory']
@@ -18,10 +19,8 @@ export function HistoryPage(): VNode {
   return (
     <Page
       title="History"
-      summary="Traffic and resource use, kept for 30 days."
-      actions={
-        <Segments label="Range" options={ranges} value={range} onChange={(value) => setFilter('range', value)} />
-      }
+      summary="Traffic and resource use, kept for 30 days. Select a point to see its calls."
+      actions={<ChartRange />}
     >
       <div class="row">
         <span class="muted">Group by</span>

@@ -9,6 +9,7 @@ import type { Input, Run } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, route } from '../../client/router.ts'
 import { RunStatus } from './record.tsx'
+import { RangeFilter, useRange } from '../../components/range-filter.tsx'
 
 const statuses: readonly Run['status'][] = [
   'queued',
@@ -38,12 +39,15 @@ export function RunsPage(): VNode {
 
 export function RunList({ workflow, filters }: { workflow?: string; filters?: VNode }): VNode {
   const { status, attention, after } = route.value.parameters
+  const { from: since, to: until } = useRange()
   const query = useQuery(
     'run.list',
     {
       workflow,
       status: status as Run['status'],
       attention: attention as Input<'run.list'>['attention'],
+      since,
+      until,
       after,
       limit: pageSize,
       consistency: 'stale',
@@ -51,7 +55,7 @@ export function RunList({ workflow, filters }: { workflow?: string; filters?: VN
     onRunEvents,
   )
   const empty =
-    status || attention ? (
+    status || attention || since || until ? (
       <Empty title="No run matches the filters" />
     ) : (
       <Empty title="No runs yet">
@@ -66,6 +70,7 @@ export function RunList({ workflow, filters }: { workflow?: string; filters?: VN
           {filters}
           {attention && <SelectFilter name="attention" options={['approval', 'failure']} />}
           <SelectFilter name="status" options={statuses} />
+          <RangeFilter />
         </>
       }
     >
