@@ -153,7 +153,7 @@ routing show memory
 routing usage
 alert list --state firing
 alert test
-history show error_rate --from 6h --by server
+history show error_rate --since 6h --by server
 usage --since 7d
 usage --by tool --sort bytes # The tools that return the most
 usage --unused --since 90d

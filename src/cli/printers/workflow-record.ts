@@ -1,6 +1,7 @@
 /** Describes the record of a workflow. */
 import type { RecordView } from '../../features/workflows/record/schema.ts'
 import { timeText } from './printers.ts'
+import type { WorkflowView } from '../../features/workflows/schemas.ts'
 
 export function recordLines({ lastSuccess, lastFailure, undone, problems }: RecordView): string[] {
   return [
@@ -9,6 +10,15 @@ export function recordLines({ lastSuccess, lastFailure, undone, problems }: Reco
     ...undone.map(undoneText),
     ...problems.map(({ message }) => message),
   ]
+}
+
+export function scheduleLine(schedule: NonNullable<WorkflowView['schedule']>): string {
+  const { paused, isOrphaned, deferred, blockedBy, nextAt } = schedule
+  if (isOrphaned) return 'schedule: paused, because its principal was removed'
+  if (paused) return 'schedule: paused'
+  if (deferred) return 'schedule: deferred, because the cluster has too many unfinished runs'
+  if (blockedBy !== undefined) return `schedule: skips its starts until run ${blockedBy} ends`
+  return nextAt === null ? 'schedule: no further start' : `schedule: next start at ${timeText(nextAt)}`
 }
 
 export const toleratedText = (count: number): string => `${count} tolerated failure${count === 1 ? '' : 's'}`

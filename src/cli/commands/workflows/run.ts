@@ -130,7 +130,7 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
       else printRuns(terminal, runs)
       if (runs.length === 0 && workflow !== undefined) {
         const command = onward(terminal, options, `workflow show ${shellWord(workflow)}`)
-        say(terminal, `old runs are deleted; for the last outcomes and the skipped starts, see: ${command}`)
+        say(terminal, `for skipped starts, and the last outcomes even of deleted runs, see: ${command}`)
       }
       if (next !== undefined) say(terminal, `more runs follow; add --after ${next}`)
     },

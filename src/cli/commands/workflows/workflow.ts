@@ -29,7 +29,7 @@ import { confirmLosses, consentOption, type Consent } from './workflow-consent.t
 import { addHistoryVerbs } from './workflow-history.ts'
 import type { TestInvocation } from './workflow-test.ts'
 import { addMemoryVerb } from './workflow-memory.ts'
-import { recordLines } from '../../printers/workflow-record.ts'
+import { scheduleLine, recordLines } from '../../printers/workflow-record.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
 type RunOptions = StartingOptions & Consent & { readonly once?: boolean }
@@ -94,6 +94,7 @@ async function show({ terminal, client, options }: Invocation, name: string): Pr
   if (options.json === true) return printJson(terminal, shown)
   const { printDefinition } = await import('../../../features/workflows/definition/print.ts')
   terminal.stdout.write(harmless(terminal.stdout, printDefinition(shown.definition)))
+  if (shown.schedule) say(terminal, scheduleLine(shown.schedule))
   if (shown.record !== undefined) for (const line of recordLines(shown.record)) say(terminal, line)
 }
 
