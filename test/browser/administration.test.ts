@@ -1,12 +1,11 @@
-import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../scripts/lib/node-process.ts'
 import { act, button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
 import { keyOf, request, sandbox, serversReady } from './cluster.ts'
+import { execCliSync } from '../e2e/built-cli.ts'
 
 const published = (name) => ({
   command: process.execPath,
@@ -171,7 +170,7 @@ describe('nodes', () => {
     const page = await visit('nodes')
     const [download] = await Promise.all([page.waitForEvent('download'), act(page, 'Download backup')])
     expect(download.suggestedFilename()).toMatch(/^quorate-.*\.snapshot$/)
-    const facts = execFileSync(process.execPath, [builtCli, 'snapshot', 'inspect', await download.path(), '--json'])
+    const facts = execCliSync(['snapshot', 'inspect', await download.path(), '--json'])
     expect(String(facts)).toContain((await api('raft')).clusterId)
   })
 

@@ -1,13 +1,11 @@
-import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
 import { button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
 import { keyOf, request, sandbox, sql } from './cluster.ts'
+import { execCli } from '../e2e/built-cli.ts'
 
 const markup = '<img src="x" onerror="document.title=1"><b>bold</b>'
 let cluster, url
@@ -74,7 +72,7 @@ it('warns before each change of what apply manages, and of nothing else', async 
   }
   for (const [name, content] of Object.entries(files)) writeFileSync(path.join(sandbox, name), JSON.stringify(content))
   const env = { QUORATE_URL: url, QUORATE_API_KEY: keyOf('admin') }
-  await promisify(execFile)(process.execPath, [builtCli, 'apply', ...Object.keys(files), '--owner', markup], {
+  await execCli(['apply', ...Object.keys(files), '--owner', markup], {
     cwd: sandbox,
     env,
   })

@@ -2,19 +2,19 @@
  * The most used servers of npm and PyPI in the default sandbox, and then the loss of every node while the registry is
  * off.
  */
-import { execFile, execFileSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
-import { builtCli } from '../../scripts/lib/node-process.ts'
 import { api, call, joinThrough } from '../e2e/server-api.ts'
 import { waitFor } from '../wait.ts'
 import { fetched, publish } from './registries.ts'
 import { homeFiles, serversWith, sharedFiles } from './servers.ts'
 import { marker, startStandIns } from './stand-ins.ts'
+import { tryCli } from '../e2e/built-cli.ts'
 
 // A longer random name would be masked as a token.
 const root = realpathSync(mkdtempSync(`${tmpdir()}/q-`))
@@ -80,11 +80,8 @@ const logsOf = async (name: string) =>
 
 /** Resolves with the command's output if it fails or warns of a hidden path, and otherwise with null. */
 const cli = (verb: string, name: string, ...args: string[]) =>
-  new Promise<string | null>((resolve) => {
-    const options = { env: { QUORATE_URL: members[0].url } }
-    execFile(process.execPath, [builtCli, 'server', verb, name, ...args], options, (error, stdout, stderr) =>
-      resolve(error !== null || /^warning: .*server allow \S+ --/m.test(stderr) ? stdout + stderr : null),
-    )
+  tryCli(['server', verb, name, ...args], { env: { QUORATE_URL: members[0].url } }).then(({ code, stdout, stderr }) => {
+    return code !== 0 || /^warning: .*server allow \S+ --/m.test(stderr) ? stdout + stderr : null
   })
 
 /** The answers to the server's calls, unless they show that it works. */

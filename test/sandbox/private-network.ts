@@ -3,7 +3,7 @@
  * names and addresses that are not loopback. This file is both the process in that namespace and the test's handle on
  * it.
  */
-import { execFile, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -13,9 +13,9 @@ import { createServer as createTcpServer } from 'node:net'
 import path from 'node:path'
 import { decode, encode } from 'dns-packet'
 import { startLocalCluster, type LocalClusterOptions } from '../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../scripts/lib/node-process.ts'
 import { createAuthority } from '../../src/features/security/tls/authority.ts'
 import { api, call, hostsOf } from '../e2e/server-api.ts'
+import { tryCli } from '../e2e/built-cli.ts'
 
 export const mockAddress = '10.77.0.1'
 export const mockAddress6 = 'fd77::1'
@@ -123,12 +123,7 @@ async function serveInside(optionsFile: string) {
       return (body.result ?? body).structuredContent?.value ?? body
     },
     logs: async (server) => JSON.stringify((await api(node, `GET /servers/${server}/logs`)).body),
-    cli: (args) =>
-      new Promise((resolve) =>
-        execFile(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: node.url } }, (_, stdout, stderr) =>
-          resolve(stdout + stderr),
-        ),
-      ),
+    cli: (args) => tryCli(args, { env: { QUORATE_URL: node.url } }).then(({ stdout, stderr }) => stdout + stderr),
     seen: async () => seen.splice(0),
   }
   process.on('message', ({ action, args }: { action: string; args: [string, object] }) => {

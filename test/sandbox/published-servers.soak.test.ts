@@ -4,10 +4,11 @@ import path from 'node:path'
 import { buildSync } from 'esbuild'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../scripts/lib/local-cluster.ts'
-import { builtCli, repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { repositoryRoot } from '../../scripts/lib/node-process.ts'
 import { api, call, hostsOf } from '../e2e/server-api.ts'
 import { waitFor } from '../wait.ts'
 import { callTool, directoryWith, installed, listen } from './helpers.ts'
+import { execCliSync } from '../e2e/built-cli.ts'
 
 const memoryPackage = '@modelcontextprotocol/server-memory'
 const manifest = {
@@ -79,7 +80,7 @@ afterAll(async () => {
 
 it("runs the memory server with npx from the node's registry, and keeps its data across a restart", async () => {
   const add = ['server', 'add', 'memory', '--sandbox', '--no-wait', '--url', node.url, '--', 'npx', '-y', memoryPackage]
-  execFileSync(process.execPath, [builtCli, ...add], { stdio: 'pipe' })
+  execCliSync(add, { stdio: 'pipe' })
   await hostsOf(node, 'memory')
   const entities = [{ name: 'Quorate', entityType: 'project', observations: [] }]
   await callTool(node, 'memory__create_entities', { entities })

@@ -1,15 +1,14 @@
 /** Curated groups on two nodes. Only n1 has them in its file, and clients use n2. */
-import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { Client, StreamableHTTPClientTransport } from '@modelcontextprotocol/client'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { textOf } from '../mcp-client.ts'
 import { modernRequest, withTasks } from '../modern-client.ts'
 import { editConfig, fixture } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 const headersOf = (who) => ({ authorization: `Bearer key-of-${who}-0123456789` })
 const apiKeys = ['admin', 'agent'].map((name) => ({ name, key: `key-of-${name}-0123456789`, roles: [name] }))
@@ -25,11 +24,7 @@ async function send(node, route, body?) {
 
 function cli(...args) {
   const env = { ...process.env, QUORATE_URL: n1.url, QUORATE_API_KEY: apiKeys[0].key }
-  return new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, ...args], { env }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+  return tryCli(args, { env })
 }
 
 async function connect(group, { era = 'legacy', who = 'admin', onChanged = () => undefined } = {}) {

@@ -1,4 +1,3 @@
-import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -17,6 +16,7 @@ import { waitFor } from '../../wait.ts'
 import { request } from '../http-json.ts'
 import { fixture, textOf } from '../mcp-client.ts'
 import { startProcess } from '../one-process.ts'
+import { tryCli } from '../built-cli.ts'
 
 // n1 has a model endpoint and runs `sql`; n2 has no model and runs `glossary`.
 const dir = await mkdtemp(path.join(tmpdir(), 'quorate-query-'))
@@ -40,11 +40,7 @@ const use = (client, tool, args = {}, options = {}) =>
 
 function cli(...args) {
   const env = { ...process.env, QUORATE_URL: n1.url, QUORATE_API_KEY: keys.admin }
-  return new Promise((resolve) => {
-    execFile(process.execPath, [builtCli, ...args], { env, encoding: 'latin1' }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    )
-  })
+  return tryCli(args, { env, encoding: 'latin1' })
 }
 
 async function reconfigure(node, change) {

@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process'
+import { type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,6 +11,7 @@ import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 import { fixture } from '../server-api.ts'
+import { spawnCli } from '../built-cli.ts'
 
 // A cluster from `quorate init` gets n2 from `init --add-node`, and n3 from a bare token.
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-added-'))
@@ -27,7 +28,7 @@ const until = (what: string, isDone: () => Promise<unknown>) => waitFor(what, is
 const warnings = async (): Promise<string> => (await json('status')).warnings.join('\n')
 
 function start(id: string, args = ['--config', at(`${id}/cluster.yaml`)]) {
-  children.set(id, spawn(process.execPath, [builtCli, 'start', ...args], { cwd: dir, stdio: 'ignore' }))
+  children.set(id, spawnCli(['start', ...args], { cwd: dir, stdio: 'ignore' }))
 }
 
 async function stop(id: string) {

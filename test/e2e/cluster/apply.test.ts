@@ -1,11 +1,10 @@
-import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { fixture } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-apply-'))
 let cluster: LocalCluster
@@ -19,12 +18,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
-const quorate = (...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', cluster.nodes[0].url, ...args], (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const quorate = (...args: string[]) => tryCli(['--url', cluster.nodes[0].url, ...args])
 
 function apply(mcpServers: object, ...flags: string[]) {
   const file = path.join(folder, 'team.json')

@@ -1,11 +1,10 @@
-import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { api, call, fixture, hostsOf, serverWhen } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 120_000 })
 
@@ -26,12 +25,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster?.stop())
 
-const quorate = (node: LocalNode, ...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', node.url, ...args], (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const quorate = (node: LocalNode, ...args: string[]) => tryCli(['--url', node.url, ...args])
 
 /**
  * Adds a server with one replica. Returns its node, another node, and a function that changes how it starts from now

@@ -3,12 +3,12 @@ import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { startDrainLoad, callTool, openSession } from '../drain-load.ts'
 import { errorCode, getJson, request } from '../http-json.ts'
 import { fixture } from '../mcp-client.ts'
 import { recordDuration } from '../../durations.ts'
+import { spawnCli } from '../built-cli.ts'
 
 // Three real processes; a stdio and an HTTP server with replicas on n1 and n2, so that n3 forwards every call.
 const drainTimeoutMs = 2500
@@ -245,7 +245,7 @@ async function listen(at: LocalNode): Promise<{ kinds: (id: string) => string[];
 }
 
 async function cli(args: readonly string[]): Promise<{ code: number | null; stderr: string }> {
-  const child = spawn(process.execPath, [builtCli, ...args], { stdio: ['ignore', 'ignore', 'pipe'] })
+  const child = spawnCli(args, { stdio: ['ignore', 'ignore', 'pipe'] })
   let stderr = ''
   child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
   const code = await new Promise<number | null>((resolve) => {

@@ -1,15 +1,14 @@
-import { spawn } from 'node:child_process'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { errorCode, getJson, putUntilDone, request } from '../http-json.ts'
 import type { Answer } from '../http-json.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 import { recordDuration } from '../../durations.ts'
+import { spawnCli } from '../built-cli.ts'
 
 // Three real processes that snapshot every few entries, and a fourth that comes and goes.
 const snapshotEntries = 40
@@ -285,7 +284,7 @@ async function watched(via: LocalNode, what: { pattern: string; from: number; co
 }
 
 async function cli(args: readonly string[]): Promise<{ code: number | null; stderr: string }> {
-  const child = spawn(process.execPath, [builtCli, ...args], { stdio: ['ignore', 'ignore', 'pipe'] })
+  const child = spawnCli(args, { stdio: ['ignore', 'ignore', 'pipe'] })
   let stderr = ''
   child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
   const code = await new Promise<number | null>((resolve) => {
@@ -301,7 +300,7 @@ class WatchProcess {
   #text = ''
 
   constructor(args: readonly string[]) {
-    const child = spawn(process.execPath, [builtCli, ...args], { stdio: ['ignore', 'pipe', 'ignore'] })
+    const child = spawnCli(args, { stdio: ['ignore', 'pipe', 'ignore'] })
     child.stdout.on('data', (chunk: Buffer) => (this.#text += chunk.toString()))
     this.#child = child
     this.#closed = new Promise((resolve) => {

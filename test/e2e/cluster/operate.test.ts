@@ -1,16 +1,15 @@
-import { spawn } from 'node:child_process'
 import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { errorCode, getJson, putUntilDone, request } from '../http-json.ts'
 import { startProcess } from '../one-process.ts'
 import { WriteLoad } from '../write-load.ts'
 import { recordDuration } from '../../durations.ts'
+import { spawnCli } from '../built-cli.ts'
 
 // The manual's operating procedures, run on three real processes through the CLI.
 let dir: string
@@ -270,7 +269,7 @@ function configOf(of: LocalNode): string {
 type Ended = { readonly code: number | null; readonly stdout: string; readonly stderr: string }
 
 async function cli(...args: readonly string[]): Promise<Ended> {
-  const child = spawn(process.execPath, [builtCli, ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
+  const child = spawnCli(args, { stdio: ['ignore', 'pipe', 'pipe'] })
   const ended: Record<'stdout' | 'stderr', string> = { stdout: '', stderr: '' }
   for (const name of ['stdout', 'stderr'] as const)
     child[name].on('data', (chunk: Buffer) => (ended[name] += chunk.toString()))

@@ -19,6 +19,7 @@ import { connectClient, fixture } from '../mcp-client.ts'
 import { WriteLoad } from '../write-load.ts'
 import { api, hostsOf } from '../server-api.ts'
 import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
+import { execCli } from '../built-cli.ts'
 
 // A cluster started by each release is upgraded node by node while clients write keys and call a tool.
 let cluster: LocalCluster
@@ -28,8 +29,7 @@ const deadlineMs = 120_000
 
 const logOf = (node: LocalNode) => readFile(node.logFile, 'utf8')
 const statusAt = (node: LocalNode) => getJson(`${node.url}/v1/upgrade`)
-const quorate = (node: LocalNode, ...args: string[]) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args, '--url', node.url])
+const quorate = (node: LocalNode, ...args: string[]) => execCli([...args, '--url', node.url])
 
 async function hold(node: LocalNode, featureLevelMax: number) {
   const file = path.join(node.dataDir, '../cluster.yaml')

@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { rm, writeFile } from 'node:fs/promises'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
@@ -19,6 +19,7 @@ import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
 import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
 import { waitFor } from '../../wait.ts'
+import { execCliSync } from '../built-cli.ts'
 
 it('starts at the newest level, and opens a data directory and a backup of 0.1.0', async () => {
   const cluster = await startLocalCluster({ nodes: 1 })
@@ -26,8 +27,7 @@ it('starts at the newest level, and opens a data directory and a backup of 0.1.0
     await cluster.stop()
   })
   const node = cluster.node('n1')
-  const quorate = (...args: string[]) =>
-    execFileSync(process.execPath, [builtCli, ...args], { encoding: 'utf8', stdio: 'pipe' })
+  const quorate = (...args: string[]) => execCliSync(args, { encoding: 'utf8', stdio: 'pipe' })
   const keys = async () => (await getJson(`${node.url}/v1/kv?prefix=key/&limit=1000`))['entries']
   const wipe = () => node.kill('SIGKILL').then(() => rm(node.dataDir, { recursive: true }))
   expect(await getJson(`${node.url}/v1/upgrade`)).toMatchObject({ featureLevel: supportedFeatureLevel })
@@ -260,11 +260,9 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
 
   it('restores from a backup', async () => {
     const restore = ({ dataDir }) =>
-      execFileSync(
-        process.execPath,
-        [builtCli, 'snapshot', 'restore', releasedBackup(commit), '--data-dir', dataDir, '--node-id', 'n1'],
-        { stdio: 'pipe' },
-      )
+      execCliSync(['snapshot', 'restore', releasedBackup(commit), '--data-dir', dataDir, '--node-id', 'n1'], {
+        stdio: 'pipe',
+      })
     const opened = await open(restore)
     // A restore starts a new cluster, which the old join tokens must not open. Nor must its invitations.
     delete opened.frozen.state['/invitations']

@@ -1,5 +1,3 @@
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { untilHealthy } from '../../../scripts/lib/unreliable-servers.ts'
@@ -7,6 +5,7 @@ import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { fixture } from '../mcp-client.ts'
 import { startReceiver } from '../post-receiver.ts'
+import { execCli } from '../built-cli.ts'
 
 // Two nodes, so that losing n1 loses the quorum, the server and the webhook's sender at once.
 let cluster, n1, n2, hook
@@ -41,8 +40,7 @@ afterAll(async () => {
 const send = (node, route, body, method = 'POST') => request(node.url + route, { method, body: JSON.stringify(body) })
 const history = (node, query) => getJson(`${node.url}/v1/history?${query}`)
 const peaks = async (node, query) => (await history(node, query)).series.map(({ values }) => Math.max(...values))
-const cli = async (node, ...args) =>
-  (await promisify(execFile)(process.execPath, ['dist/cli/main.js', ...args, '--url', node.url])).stdout
+const cli = async (node, ...args) => (await execCli([...args, '--url', node.url])).stdout
 const notified = (wanted) =>
   waitFor(JSON.stringify(wanted), () =>
     hook.posts

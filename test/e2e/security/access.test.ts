@@ -1,5 +1,4 @@
 /** Only n1 has an auth section. n2 joins by token and learns everything from the cluster. */
-import { execFile } from 'node:child_process'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
@@ -11,6 +10,7 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { editConfig, fixture } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 const secret = (name) => `planted-${name}-0123456789`
 const roles = {
@@ -63,11 +63,7 @@ async function connect(transport, capabilities = {}) {
 
 function cli(who, line) {
   const env = { ...process.env, QUORATE_URL: n1.url, QUORATE_API_KEY: keyOf(who) }
-  return new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, ...line.split(' ')], { env }, (error, stdout) =>
-      resolve({ code: error?.code ?? 0, stdout }),
-    ),
-  )
+  return tryCli(line.split(' '), { env }).then(({ code, stdout }) => ({ code, stdout }))
 }
 
 const toolNames = async (client) => (await client.listTools()).tools.map(({ name }) => name)

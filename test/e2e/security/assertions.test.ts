@@ -2,21 +2,19 @@
  * Identity assertions on real nodes, with the official SDK's client. The same cluster shows usage, and writes its audit
  * records to stdout.
  */
-import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
-import { promisify } from 'node:util'
 import { Client, CrossAppAccessProvider, StreamableHTTPClientTransport } from '@modelcontextprotocol/client'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../server-api.ts'
 import { storedText } from '../stored-text.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 const publicUrl = 'http://127.0.0.1'
 const secret = 'a+secret:with%signs-0123456789'
@@ -215,8 +213,7 @@ it('refuses a removed person, and lets her in again after a readmission', async 
 
 it('shows usage in the CLI', async () => {
   const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
-  const run = (...args) =>
-    promisify(execFile)(process.execPath, [builtCli, 'usage', '--url', cluster.nodes[1].url, ...args], { env })
+  const run = (...args) => execCli(['usage', '--url', cluster.nodes[1].url, ...args], { env })
   const cli = async (...args) => (await run(...args)).stdout
   expect(await cli('--principal', 'Ann Lee')).toMatch(/^jwt:ann\t1\t\d(?:\t\d+){3}\tAnn Lee\n$/)
   expect(await cli('--by', 'server', '--csv')).toMatch(/^server,calls,failures,durationMs,resultBytes\nsearch,1,/)

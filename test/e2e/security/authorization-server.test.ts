@@ -1,16 +1,13 @@
 /** The cluster issues tokens to MCP clients. test/browser has the same with real clients and a real browser. */
-import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
 import { text } from 'node:stream/consumers'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { decodeJwt } from 'jose'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { createAuthority } from '../../../src/features/security/tls/authority.ts'
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
@@ -19,6 +16,7 @@ import { startSignInIssuer, submitSignIn } from '../sign-in-issuer.ts'
 import { storedText } from '../stored-text.ts'
 import { oauthClient, publicUrl, redirectUri } from './oauth-client.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 let cluster, issuer, documents
 const scratch = mkdtempSync(path.join(tmpdir(), 'quorate-oauth-'))
@@ -110,7 +108,7 @@ const failure = ({ status, body }) => `${status} ${body.error}`
 
 async function cli(who, ...args) {
   const env = { ...process.env, QUORATE_URL: cluster.nodes[0].url, QUORATE_API_KEY: keyOf(who) }
-  return (await promisify(execFile)(process.execPath, [builtCli, ...args], { env })).stdout
+  return (await execCli(args, { env })).stdout
 }
 
 describe('discovery and registration', () => {

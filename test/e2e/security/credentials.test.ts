@@ -1,21 +1,18 @@
 /** Two nodes obtain tokens from a real issuer that rotates refresh tokens and revokes a login that reuses one. */
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { clientSecret, consent, startHosted } from '../hosted-server.ts'
 import { api, call, hostsOf, serverWhen } from '../server-api.ts'
 import { storedText } from '../stored-text.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
 let cluster, hosted, n1, n2
-const cli = (...args) =>
-  promisify(execFile)(process.execPath, [builtCli, '--url', n2.url, 'server', ...args], { timeout: 60_000 })
+const cli = (...args) => execCli(['--url', n2.url, 'server', ...args], { timeout: 60_000 })
 const whoami = async (node, server) => JSON.stringify(await call(node, `${server}__whoami`))
 const add = (name, entry = {}) => api(n1, 'POST /servers', { name, url: `${hosted.url}/${name}`, ...entry })
 const begin = (name) => api(n2, `POST /servers/${name}/login`, { redirectUri: 'http://127.0.0.1:6279/callback' })

@@ -1,19 +1,17 @@
 /** Held calls and idempotency keys where they meet keys, tenants, cancellations, secrets and changing policies. */
-import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { request as httpRequest } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { fixture } from '../mcp-client.ts'
 import { modernRequest } from '../modern-client.ts'
 import { storedText } from '../stored-text.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 120_000 })
 
@@ -44,7 +42,7 @@ const bearer = (who) => ({ authorization: `Bearer ${who.includes('.') ? who : ke
 const modern = (method, params, options = {}, who = 'agent') =>
   modernRequest(`${n1.url}/mcp`, method, params, { headers: bearer(who), ...options })
 const cli = (who, ...words) =>
-  promisify(execFile)(process.execPath, [builtCli, ...words, '--url', n2.url], {
+  execCli([...words, '--url', n2.url], {
     env: { ...process.env, QUORATE_API_KEY: keyOf(who) },
   })
 const refund = (id) => ({ name: 'pay__refund', arguments: { id } })

@@ -1,9 +1,7 @@
-import { execFile } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { Agent, request } from 'undici'
@@ -14,14 +12,14 @@ import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { createAuthority, openAuthority } from '../../../src/features/security/tls/authority.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../server-api.ts'
+import { execCli } from '../built-cli.ts'
 
 // `quorate dev` runs a configuration that `quorate init` wrote.
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-https-'))
 const at = (name: string) => path.join(dir, name)
 const read = (name: string) => readFileSync(at(name), 'utf8')
 const env: Record<string, string> = {}
-const quorate = (args: string[], more = {}) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args], { cwd: dir, env: { ...env, ...more } })
+const quorate = (args: string[], more = {}) => execCli(args, { cwd: dir, env: { ...env, ...more } })
 const reloads = () => read('data/n1/node.log').split('certificate-reloaded').length - 1
 let dev: ReturnType<typeof quorate>
 

@@ -1,16 +1,14 @@
 /** Follows the manual's recipes for issuers on one real node, with the CLI and a stand-in for each provider. */
-import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { blocksUnder, clientSecret, providers, startStandIn } from '../../features/security/sign-in/stand-ins.ts'
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
 import { editConfig } from '../server-api.ts'
 import { oauthClient } from './oauth-client.ts'
 import { apiKeysOf, keyOf, send } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 const { auth, http } = blocksUnder('Issuers').node
 /** Only a name: the client sends every request to the node. */
@@ -29,7 +27,7 @@ async function apply(name, standIn?) {
   const file = `${node.dataDir}-issuer.yaml`
   writeFileSync(file, blocksUnder(name, standIn).stored)
   const env = { QUORATE_URL: node.url, QUORATE_API_KEY: keyOf('admin') }
-  await promisify(execFile)(process.execPath, [builtCli, 'apply', file, '--yes'], { env })
+  await execCli(['apply', file, '--yes'], { env })
 }
 
 async function reload(authorizationServer) {

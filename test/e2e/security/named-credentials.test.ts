@@ -1,13 +1,11 @@
 /** Two nodes give named credentials to the servers that they are meant for, and to no other. */
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { startHosted } from '../hosted-server.ts'
 import { fixture } from '../server-api.ts'
 import { storedText } from '../stored-text.ts'
 import { answers, apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
@@ -47,7 +45,7 @@ it('names a missing credential, and starts the server once it is set', async () 
   ])
 
   const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
-  const running = promisify(execFile)(process.execPath, [builtCli, 'credential', 'set', 'filed', '--url', n2.url], {
+  const running = execCli(['credential', 'set', 'filed', '--url', n2.url], {
     env,
   })
   running.child.stdin.end('first-planted-1\n')

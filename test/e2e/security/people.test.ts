@@ -1,14 +1,12 @@
 /** At a real issuer, someone joins by a group, changes teams and leaves. */
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../server-api.ts'
 import { startSignInIssuer, submitSignIn } from '../sign-in-issuer.ts'
 import { oauthClient, publicUrl } from './oauth-client.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 90_000 })
 
@@ -16,7 +14,7 @@ let cluster, issuer, n1, n2
 let groups = ['staff', 'admin']
 const client = oauthClient(() => cluster.nodes)
 const cli = (...args) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args, '--url', n2.url], {
+  execCli([...args, '--url', n2.url], {
     env: { QUORATE_API_KEY: keyOf('admin') },
   })
 const post = (path, body, method = 'POST') =>

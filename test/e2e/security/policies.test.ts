@@ -1,19 +1,17 @@
 /** Policies bind every way to a tool on two nodes, although only the first node's file has them. */
-import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../mcp-client.ts'
 import { answering, modernRequest, withTasks } from '../modern-client.ts'
 import { storedText } from '../stored-text.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 120_000 })
 
@@ -52,7 +50,7 @@ const headersOf = (who) => ({ authorization: `Bearer ${keyOf(who)}` })
 const modern = (node, method, params, options = {}, who = 'agent') =>
   modernRequest(`${node.url}/mcp`, method, params, { headers: headersOf(who), ...options })
 const cli = (who, ...words) =>
-  promisify(execFile)(process.execPath, [builtCli, ...words, '--url', n2.url], {
+  execCli([...words, '--url', n2.url], {
     env: { ...process.env, QUORATE_API_KEY: keyOf(who) },
   })
 

@@ -1,13 +1,11 @@
-import { execFile } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { api, editConfig, fixture, hostsOf } from '../server-api.ts'
 import { WriteLoad } from '../write-load.ts'
+import { execCli } from '../built-cli.ts'
 
 // n4 joins by token before the first rotation, and n5 after the last. The server "echo" is sealed under the first
 // secret.
@@ -18,7 +16,7 @@ const fileOf = (name: string) => path.join(cluster.dir, name)
 const logOf = (node: LocalNode) => readFileSync(node.logFile, 'utf8')
 const token = async () => (await api(n1, 'POST /tokens', {})).body.token
 const rotate = (name: string, ...args: string[]) =>
-  promisify(execFile)(process.execPath, [builtCli, 'secret', 'rotate', fileOf(name), ...args, '--url', n1.url])
+  execCli(['secret', 'rotate', fileOf(name), ...args, '--url', n1.url])
 const untilStates = (wanted: string) =>
   waitFor(wanted, async () => (await api(n1, 'GET /secret')).body.nodes.map(({ state }) => state).join() === wanted)
 

@@ -2,16 +2,14 @@
  * A login to a server that challenges only tool calls, at an issuer that has client ID metadata documents and no
  * registration.
  */
-import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, get } from 'node:http'
 import { text } from 'node:stream/consumers'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { api, call, hostsOf } from '../server-api.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
@@ -71,7 +69,7 @@ async function serve(request, response) {
   return json({ jsonrpc: '2.0', id, ...(result ? { result } : { error: { code: -32_601, message: 'Not found' } }) })
 }
 
-const cli = (...args) => promisify(execFile)(process.execPath, [builtCli, '--url', node.url, 'server', ...args])
+const cli = (...args) => execCli(['--url', node.url, 'server', ...args])
 const save = async () => JSON.stringify(await call(node, 'notes__save'))
 const patiently = { timeout: 45_000, interval: 500 }
 

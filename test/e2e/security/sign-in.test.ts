@@ -1,18 +1,16 @@
 /** `quorate login` at a real issuer. Only one of the two nodes has the `auth` section. */
-import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { api, editConfig } from '../server-api.ts'
 import { startSignInIssuer, submitSignIn } from '../sign-in-issuer.ts'
 import { storedText } from '../stored-text.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
@@ -21,8 +19,7 @@ const file = join(home, '.config/quorate/logins.json')
 const key = 'planted-admin-key-0123456789'
 let cluster, issuer, n1, n2
 
-const cli = (node, args, env = {}) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args, '--url', node.url], { env: { HOME: home, ...env } })
+const cli = (node, args, env = {}) => execCli([...args, '--url', node.url], { env: { HOME: home, ...env } })
 const whoami = async (node, env = {}) => JSON.parse((await cli(node, ['whoami', '--json'], env)).stdout).principal
 
 async function login(node, user) {

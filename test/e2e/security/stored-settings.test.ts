@@ -1,16 +1,14 @@
 /** Stored settings where they leave the node: the issuer, the webhook, the model, and the CLI. */
-import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { promisify } from 'node:util'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { startReceiver } from '../post-receiver.ts'
 import { storedText } from '../stored-text.ts'
 import { answers, apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 120_000 })
 
@@ -44,7 +42,7 @@ const tokenFrom = (iss) =>
 
 async function cli(...args) {
   const env = { ...process.env, QUORATE_URL: n2.url, QUORATE_API_KEY: keyOf('admin') }
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, [builtCli, ...args], { env })
+  const { stdout, stderr } = await execCli(args, { env })
   return stdout + stderr
 }
 

@@ -1,5 +1,5 @@
 /** From `quorate init` to a colleague's calls, with the real CLI, TLS and the bridge. */
-import { spawn, type ChildProcess } from 'node:child_process'
+import { type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -7,11 +7,11 @@ import path from 'node:path'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 import { fixture } from '../server-api.ts'
+import { spawnCli } from '../built-cli.ts'
 
 const dir = fs.mkdtempSync(path.join(tmpdir(), 'quorate-team-'))
 const at = (name: string) => path.join(dir, name)
@@ -29,7 +29,7 @@ const linkFor = async (name: string) => (await operator(`invite ${name} --role c
 const until = (what: string, isDone: () => Promise<unknown>) => waitFor(what, isDone, 90_000, 300)
 
 function start(id: string) {
-  nodes.set(id, spawn(process.execPath, [builtCli, 'start', '--config', at(`${id}/cluster.yaml`)], { stdio: 'ignore' }))
+  nodes.set(id, spawnCli(['start', '--config', at(`${id}/cluster.yaml`)], { stdio: 'ignore' }))
 }
 
 async function kill(id: string) {

@@ -1,12 +1,10 @@
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { callTool, UnreliableServers, untilHealthy } from '../../../scripts/lib/unreliable-servers.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { connectClient } from '../mcp-client.ts'
+import { execCli } from '../built-cli.ts'
 
 const servers = new UnreliableServers()
 let cluster, n1, n2, n3
@@ -37,8 +35,7 @@ afterAll(async () => {
   servers.stop()
 })
 
-const cli = async (...args) =>
-  (await promisify(execFile)(process.execPath, [builtCli, ...args, '--url', n1.url])).stdout
+const cli = async (...args) => (await execCli([...args, '--url', n1.url])).stdout
 const usage = async () => (await getJson(`${n1.url}/v1/routing/usage`)).nodes
 const untilQueued = (count) =>
   waitFor(`${count} queued calls`, async () => (await usage()).reduce((sum, { queued }) => sum + queued, 0) === count)

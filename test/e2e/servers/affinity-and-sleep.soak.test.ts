@@ -1,13 +1,12 @@
-import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { findProcess } from '../../../scripts/lib/processes.ts'
 import { waitFor } from '../../wait.ts'
 import { connectClient } from '../mcp-client.ts'
 import { api, call, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -20,12 +19,7 @@ const memory = () => [
   '-c',
   `MEMORY_FILE_PATH="$(mktemp -d '${cluster.dir}/memory-XXXXXX')/graph.jsonl" exec '${process.execPath}' '${memoryServer}'`,
 ]
-const cli = (...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', n2.url, ...args], (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const cli = (...args: string[]) => tryCli(['--url', n2.url, ...args])
 const note = (name: string) => ({ entities: [{ name, entityType: 'note', observations: [] }] })
 const sixNodes = () => [...cluster.nodes, ...cluster.nodes]
 const namesIn = (graph): string[] => graph.entities.map(({ name }) => name)

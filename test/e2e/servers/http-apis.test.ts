@@ -1,13 +1,11 @@
 /** HTTP APIs on two real nodes. The servers run on n1, and clients use n2. */
-import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { reply, startApi } from '../../mcp/upstream/api/api-under-test.ts'
 import { modernRequest } from '../modern-client.ts'
 import { answers, apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
@@ -51,7 +49,7 @@ const admin = (route, body?) => send(node, 'admin', route, body)
 const call = (tool, given = {}, who = 'admin') => send(node, who, `POST /tools/${tool}/call`, { arguments: given })
 const breaks = (response) => response.destroy()
 const cli = (...args) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args], {
+  execCli(args, {
     env: { ...process.env, QUORATE_URL: node.url, QUORATE_API_KEY: keyOf('admin') },
   }).then(({ stdout, stderr }) => ({ stdout, all: stdout + stderr }))
 

@@ -2,7 +2,6 @@
  * Whose process a call reaches on a cluster with authentication, and what a client learns when that process is
  * replaced.
  */
-import { execFile } from 'node:child_process'
 import { createServer } from 'node:http'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -12,13 +11,13 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import { ElicitRequestSchema, ToolListChangedNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { isAlive } from '../../mcp/upstream/upstreams-under-test.ts'
 import { parentOf } from '../../../scripts/lib/processes.ts'
 import { waitFor } from '../../wait.ts'
 import { answering, modernRequest } from '../modern-client.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
 import { fixture } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -29,14 +28,10 @@ let cluster, n1, n2, n3
 
 const headersOf = (who) => ({ authorization: `Bearer ${who.includes('.') ? who : keyOf(who)}` })
 const cli = (...args) =>
-  new Promise((resolve) =>
-    execFile(
-      process.execPath,
-      [builtCli, '--url', n1.url, ...args],
-      { env: { QUORATE_API_KEY: keyOf('admin') } },
-      (error, _, stderr) => resolve({ code: error?.code ?? 0, stderr }),
-    ),
-  )
+  tryCli(['--url', n1.url, ...args], { env: { QUORATE_API_KEY: keyOf('admin') } }).then(({ code, stderr }) => ({
+    code,
+    stderr,
+  }))
 const shown = (name, condition: (server) => unknown = () => true) =>
   sendUntil(n1, 'admin', `GET /servers/${name}`, condition)
 

@@ -1,14 +1,14 @@
 /**
  * Nodes that install from a loopback registry with a token, and a package whose server runs the code that it is sent.
  */
-import { execFile, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
-import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { call } from '../server-api.ts'
 
@@ -27,6 +27,7 @@ const source = readFileSync(path.join(repositoryRoot, 'test/fixtures/volume-serv
 export function publish(name: string, version: string, manifest: object = {}, files: Record<string, string> = {}) {
   const head = `#!/usr/bin/env node
 import dependency from 'part'
+import { tryCli } from '../built-cli.ts'
 Object.assign(globalThis, { version: '${version}', dependency, here: new URL('.', import.meta.url).pathname })\n`
   const whole = { name, version, bin: { [name]: 'main.mjs' }, dependencies: { part: '^1' }, ...manifest }
   registry.publish(whole, { 'main.mjs': head + source, ...files })
@@ -40,14 +41,7 @@ export const running = (): LocalNode => cluster.nodes.find((node) => node.isRunn
 export const quorate = (...args: string[]) => quorateWith({}, ...args)
 
 export const quorateWith = (variables: object, ...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(
-      process.execPath,
-      [builtCli, ...args],
-      { env: { QUORATE_URL: running().url, ...variables } },
-      (error, stdout, stderr) => resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+  tryCli(args, { env: { QUORATE_URL: running().url, ...variables } })
 
 /** Waits until the server answers. */
 export async function run(server: string, code: string, { tool = 'read', node = running() } = {}) {

@@ -1,16 +1,14 @@
 /** A server on one node changes its tools, and clients and operators use the other node. */
-import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, call, fixture, hostsOf } from '../server-api.ts'
 import { modernRequest } from '../modern-client.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
@@ -18,7 +16,7 @@ const dir = mkdtempSync(path.join(tmpdir(), 'quorate-pinning-'))
 const file = path.join(dir, 'tools.json')
 const clients = []
 let cluster, n1, n2, direct
-const cli = (...args) => promisify(execFile)(process.execPath, [builtCli, '--url', n2.url, 'server', ...args])
+const cli = (...args) => execCli(['--url', n2.url, 'server', ...args])
 const patiently = { timeout: 30_000 }
 const names = async (client = direct) => (await client.listTools()).tools.map(({ name }) => name)
 const changes = async (server = 'strict') => (await api(n2, `GET /servers/${server}/pins`)).body.changes

@@ -1,19 +1,16 @@
-import { execFile } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, call, fixture, hostsOf, serverWhen } from '../server-api.ts'
+import { execCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 150_000, hookTimeout: 120_000 })
 
 let cluster: LocalCluster
 let node: LocalNode
 const env = { DATABASE: 'hunter2-hunter2' }
-const cli = (...args: string[]) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: node.mcpUrl } })
+const cli = (...args: string[]) => execCli(args, { env: { QUORATE_URL: node.mcpUrl } })
 
 beforeAll(async () => {
   cluster = await startLocalCluster({ nodes: 1, config: { registry: { allowCommands: true } } })

@@ -1,4 +1,3 @@
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
@@ -6,10 +5,10 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import { ToolListChangedNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { api, call, editConfig, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 import { storedText } from '../stored-text.ts'
+import { tryCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
@@ -18,12 +17,7 @@ let n1: LocalNode, n2: LocalNode, n3: LocalNode
 const echo = fixture('echo')
 const on = (node: string) => ({ placement: { where: { node } } })
 const names = async (query = '') => (await api(n2, `GET /servers?${query}`)).body.servers.map(({ name }) => name)
-const cli = (...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', n2.url, ...args], (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const cli = (...args: string[]) => tryCli(['--url', n2.url, ...args])
 
 beforeAll(async () => {
   cluster = await startLocalCluster({

@@ -1,9 +1,8 @@
 /** Three nodes for the test file that imports this one, and the helpers that update their servers. */
-import { execFile } from 'node:child_process'
 import { afterAll, beforeAll, expect, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, call, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
+import { tryCli } from '../built-cli.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
@@ -15,12 +14,7 @@ export const crashing = ['-e', 'console.error("unknown flag --prot"); process.ex
 /** Runs the echo server after a statement. */
 export const after = (statement: string) => ['-e', `${statement}; import(${JSON.stringify(echo.args[0])})`]
 
-export const quorate = (node: LocalNode, ...args: string[]) =>
-  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', node.url, ...args], (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+export const quorate = (node: LocalNode, ...args: string[]) => tryCli(['--url', node.url, ...args])
 export const cli = (...args: string[]) => quorate(n2, 'server', ...args)
 
 export async function add(name: string, entry: object, count = 1) {

@@ -1,12 +1,12 @@
 /** What a volume keeps when calls time out, servers exit and all nodes stop, on real nodes. */
-import { execFile, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { api } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
+import { execCli } from '../built-cli.ts'
 
 const scripted = { command: process.execPath, args: [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')] }
 const hasSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
@@ -20,8 +20,7 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop())
 
 const ask = (route, body) => api(cluster.nodes[0], route, body)
-const cli = (...args) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: cluster.nodes[0].url } })
+const cli = (...args) => execCli(args, { env: { QUORATE_URL: cluster.nodes[0].url } })
 const call = async (tool, code, more = {}) =>
   (await ask(`POST /v1/tools/${tool}/call`, { arguments: { code }, ...more })).result.structuredContent
 /** Waits until the server answers. */

@@ -1,12 +1,13 @@
-import { execFile, execFileSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { api } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
+import { tryCli } from '../built-cli.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-volumes-'))
 const program = (file, ...args) => ({ command: process.execPath, args: [path.join(repositoryRoot, file), ...args] })
@@ -46,12 +47,7 @@ const hostOf = (name, node = entry()) =>
 const call = async (tool, input = {}, node = entry()) =>
   (await api(node, `POST /v1/tools/${tool}/call`, { arguments: input })).result.structuredContent
 const run = async (code) => (await call('notes__write', { code })).value
-const cli = (...args) =>
-  new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: entry().url } }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const cli = (...args) => tryCli(args, { env: { QUORATE_URL: entry().url } })
 const entity = (name) => ({ name, entityType: 'person', observations: ['was here'] })
 const namesInGraph = async (node = entry()) =>
   (await call('memory__read_graph', {}, node)).entities.map(({ name }) => name)

@@ -13,6 +13,7 @@ import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 import { fixture } from '../server-api.ts'
+import { execCliSync, spawnCli } from '../built-cli.ts'
 
 const windowsNode = process.env['WINDOWS_NODE_DIR'] ?? path.join(repositoryRoot, 'node_modules/.cache/quorate-windows')
 const dir = fs.mkdtempSync(path.join(tmpdir(), 'quorate-wine-'))
@@ -64,7 +65,7 @@ beforeAll(async () => {
   adminEnv['QUORATE_API_KEY'] = fs.readFileSync(at('cluster/admin.key'), 'utf8').trim()
   const config = at('cluster/n1/cluster.yaml')
   fs.writeFileSync(config, fs.readFileSync(config, 'utf8').replace('allowCommands: sandboxed', 'allowCommands: true'))
-  node = spawn(process.execPath, [builtCli, 'start', '--config', config], { stdio: 'ignore' })
+  node = spawnCli(['start', '--config', config], { stdio: 'ignore' })
   await waitFor('the node', async () => (await operator('kv put up true')).code === 0, 90_000, 300)
   const { command, args } = fixture('echo')
   for (const name of ['echo', 'other']) {
@@ -72,7 +73,7 @@ beforeAll(async () => {
     if (code !== 0) throw new Error(stderr)
   }
   // Leaves a code cache of Linux in dist/.
-  execFileSync(process.execPath, [builtCli, 'status', '--url', url], { env: adminEnv })
+  execCliSync(['status', '--url', url], { env: adminEnv })
   profile = (await windows('-p', 'process.env.USERPROFILE')).stdout.trim()
 }, 1_800_000)
 

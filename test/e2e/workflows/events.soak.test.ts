@@ -1,4 +1,3 @@
-import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -6,9 +5,9 @@ import path from 'node:path'
 import { json } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
+import { tryCli } from '../built-cli.ts'
 
 /** Endpoints whose tasks outlive a connection, and end when the test says so. Each knows only its own tasks. */
 const tasks = []
@@ -68,12 +67,7 @@ afterAll(async () => {
   jobs.close()
 })
 
-const cli = (...args) =>
-  new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: n3.url } }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const cli = (...args) => tryCli(args, { env: { QUORATE_URL: n3.url } })
 
 async function start(definition, inputs = {}) {
   await api(n3, 'PUT /v1/workflows/w', definition)

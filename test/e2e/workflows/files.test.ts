@@ -1,14 +1,12 @@
-import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { scriptCommand } from '../../../scripts/lib/child-script.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
+import { execCli } from '../built-cli.ts'
 
 const server = (node) => ({ ...scriptCommand('files-server'), placement: { where: { node } } })
 let cluster, n1, n2, n3
@@ -26,8 +24,7 @@ const sha256 = (data) => createHash('sha256').update(data).digest('hex')
 const write = (to, out, bytes = 10) => ({ tool: 'a__write', arguments: { to, bytes }, files: { out } })
 const hash = (from, files) => ({ tool: 'b__hash', arguments: { from }, files: { in: files } })
 const download = (id, step, name) => fetch(`${n3.url}/v1/runs/${id}/steps/${step}/files/${encodeURIComponent(name)}`)
-const cli = (...args) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: n3.url }, cwd: cluster.dir })
+const cli = (...args) => execCli(args, { env: { QUORATE_URL: n3.url }, cwd: cluster.dir })
 
 function isGone(pattern) {
   try {

@@ -1,15 +1,13 @@
-import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { Workspace } from '../../../examples/pipeline/workspace.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
+import { execCli } from '../built-cli.ts'
 
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-planning-'))
 const requires = {
@@ -93,8 +91,7 @@ it('tells each replica its device, also after a restart, and enforces capabiliti
 
 it('drafts and runs a file from the command line without storing it', { timeout: 300_000 }, async () => {
   const env = { QUORATE_URL: cluster.node('n1').url }
-  const cli = async (...args) =>
-    (await promisify(execFile)(process.execPath, [builtCli, 'workflow', ...args], { env })).stdout
+  const cli = async (...args) => (await execCli(['workflow', ...args], { env })).stdout
   const file = path.join(dir, 'draft.yaml')
   writeFileSync(file, await cli('draft', '--goal', 'data__list_tables'))
   expect(await cli('run', file, '--once', '-i', 'subject=1.10', '-i', 'resource=r')).toContain('purchases')

@@ -1,13 +1,12 @@
-import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { scriptCommand } from '../../../scripts/lib/child-script.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, effectsOf, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
+import { tryCli } from '../built-cli.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-run-control-'))
 let cluster, node
@@ -28,12 +27,7 @@ afterAll(async () => {
 })
 
 const act = (args = {}, options = {}) => ({ tool: 'a__act', arguments: args, ...options })
-const cli = (...args) =>
-  new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: node.url } }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const cli = (...args) => tryCli(args, { env: { QUORATE_URL: node.url } })
 
 describe('controlling runs', { timeout: 120_000 }, () => {
   it('keeps the digits of a number through the CLI, the API and MCP', async () => {

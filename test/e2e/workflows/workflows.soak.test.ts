@@ -1,17 +1,16 @@
-import { execFile } from 'node:child_process'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { scriptCommand } from '../../../scripts/lib/child-script.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, chain, effectsOf, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { readSnapshotFile } from '../../../src/features/cluster/backup/snapshot-file.ts'
 import { workflowApply } from '../../../src/features/workflows/operations.ts'
 import { waitFor } from '../../wait.ts'
 import { connectClient, textOf } from '../mcp-client.ts'
+import { spawnCli, tryCli } from '../built-cli.ts'
 
 // The servers `a` and `b` run on n1 and n2 alone, so a test can kill an owner without killing the call.
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-workflows-'))
@@ -38,12 +37,7 @@ const act = (args = {}, options = {}) => ({ tool: 'a__act', arguments: args, ...
 const create = (name, content = '') => (writeFileSync(path.join(folder, name), content), path.join(folder, name))
 const called = (id, key, event = 'start') =>
   waitFor(`${event} of ${key}`, () => effectsOf(folder, id, event).includes(key))
-const cli = (...args) =>
-  new Promise((resolve) =>
-    execFile(process.execPath, [builtCli, ...args], { env: { QUORATE_URL: n3.url } }, (error, stdout, stderr) =>
-      resolve({ code: error?.code ?? 0, stdout, stderr }),
-    ),
-  )
+const cli = (...args) => tryCli(args, { env: { QUORATE_URL: n3.url } })
 
 async function start(name, definition, query = '', through = n3) {
   await api(n1, `PUT /v1/workflows/${name}`, definition)
@@ -113,7 +107,7 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
     const [inner] = (await api(n1, 'GET /v1/runs?workflow=inner')).runs
     const hint = `run approve ${inner.id} ok`
     expect((await cli('run', 'show', id)).stderr).toContain(hint)
-    const watch = execFile(process.execPath, [builtCli, 'run', 'watch', id, '--url', n3.url])
+    const watch = spawnCli(['run', 'watch', id, '--url', n3.url])
     onTestFinished(() => void watch.kill())
     let progress = ''
     watch.stderr.on('data', (chunk) => (progress += chunk))
