@@ -38,6 +38,12 @@ it('reaches every page from the README', () => {
   expect(pages.filter((page) => page.startsWith('docs/') && !reached.has(page))).toEqual([])
 })
 
+it("lists every page in the manual's index", () => {
+  const index = 'docs/README.md'
+  const listed = new Set([index, ...linksOf(repositoryRoot, index).map(({ file }) => file)])
+  expect(pages.filter((page) => page.startsWith('docs/') && !listed.has(page))).toEqual([])
+})
+
 it('ships a changelog whose newest release is this version, and checks it like every page', () => {
   const { version, files } = JSON.parse(read('package.json'))
   expect(pages).toContain('CHANGELOG.md')
