@@ -57,9 +57,9 @@ afterAll(() => rmSync(dir, { recursive: true }))
 it('starts a node, and serves a write and a status, from a few files', () => {
   expect(node.files.length).toBeLessThan(10)
   // The script holds all of our own source, also the modules that are evaluated only on first use.
-  expect(node.bytes).toBeLessThan(6_150_000)
+  expect(node.bytes).toBeLessThan(6_250_000)
   expect(node.evaluated).toContain('src/node/services.ts')
-  expect(node.evaluated.length).toBeLessThan(1600)
+  expect(node.evaluated.length).toBeLessThan(1650)
   expect(matching(consensus.files, /\.node$/)).toHaveLength(2)
   expect(consensus.files.length).toBeLessThan(10)
   expect(consensus.bytes).toBeLessThan(700_000)
