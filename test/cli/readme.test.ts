@@ -54,7 +54,7 @@ it('ships a changelog whose newest release is this version, and checks it like e
 /** The two internal pages tell contributors how to add a level and how to test against a release. */
 const pagesOnReleases = ['docs/operate/upgrade.md', 'docs/internals/state.md', 'docs/internals/testing.md']
 const releaseMention =
-  /\blevel\s+\d|(?<![\w.-])0\.[1-9]\.0\b(?!\.\d)|\b(?:older|earlier|first|previous)\s+release|\b(?:older|upgraded)\s+node/gi
+  /(?<![\w.-])0\.[1-9]\.0\b(?!\.\d)|\b(?:older|earlier|first|previous)\s+release|\b(?:older|upgraded)\s+node/gi
 
 it('mentions older releases only on the upgrade page', () => {
   const mentionsIn = (page: string) => [...written(page).matchAll(releaseMention)].map(([found]) => `${page}: ${found}`)

@@ -248,8 +248,7 @@ export const exemptions = {
   /** A call that ran on a node which was reported as drained from `from` on. */
   drainedNode: {
     'stale-drained': {
-      sentence:
-        'Until an upgrade is complete, a drain that follows a cancelled one can be reported as `drained` too early.',
+      sentence: 'Below feature level 6, a drain that follows a cancelled one can be reported as `drained` too early.',
       applies: (history, { node, from }) =>
         wasBelow(history, levelOf.drainedAt, from) &&
         history.troubles.all(['drained'], node).some(({ to }) => to < from),
@@ -375,7 +374,7 @@ export const exemptions = {
         ended - began >= slowStartMs && troubles.between(began, ended, replacements),
     },
     'move-before-upgrade': {
-      sentence: "Until an upgrade is complete, a user's process on another node may start only with their next call.",
+      sentence: "Below feature level 5, a user's process on another node may start only with their next call.",
       applies: ({ plan, troubles }, { call }) =>
         beginsBelow(plan, levelOf.userProcesses) && troubles.between(0, call.ended, moves),
     },
@@ -385,7 +384,7 @@ export const exemptions = {
   untriedVersion: {
     'own-users-only': {
       sentence:
-        'Until an upgrade is complete, a node may try a personal server only with its own users, so do not drain during such an update.',
+        'Below feature level 7, a node may try a personal server only with its own users, so do not drain during such an update.',
       applies: (history, { server, at }) =>
         history.server(server).credential === 'personal' &&
         history.troubles
