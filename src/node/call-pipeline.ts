@@ -107,6 +107,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     addConnectLinks(connectLinkPorts(parts)),
     // Metrics, recent calls and audit precede every refusal, so that they see it.
     observing(record, parts),
+    records.noteBeginning,
     records.noteClient,
     audit.recordStreams,
     // If so configured, no call runs while the audit log cannot be written.

@@ -11,7 +11,7 @@ import { handleNodeLogs } from '../../features/observability/logs/handlers.ts'
 import { isConcealedDenial } from '../../features/security/access/enforcement.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
 import type { Call } from '../../mcp/calls/call.ts'
-import type { CallEnd } from '../../mcp/calls/stages.ts'
+import type { CallEnd, Receive } from '../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { levelOf } from '../../model/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -20,10 +20,14 @@ import type { Permission } from '../../operations/operation.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from '../parts.ts'
 import type { Audit } from '../security/audit.ts'
+import { withoutQuotes } from '../../features/observability/calls/stored/quotes.ts'
+import { isWork } from '../../mcp/routing/demand.ts'
+import type { Stage } from '../../std/stage.ts'
 
 export type CallRecords = {
   /** Records a call of the pipeline, in the list of calls and in the audit log. */
   readonly callEnded: (end: CallEnd) => void
+  readonly noteBeginning: Stage<Receive>
   readonly noteClient: ClientNames['note']
   readonly unrouted: UnroutedCalls
 }
@@ -92,7 +96,9 @@ export function startRecentCalls(
   const recent = new RecentCalls(config.calls, {
     hasEarlier,
     hasWriteOnlyArgument,
-    onFailure: (record) => store.addFailure(record),
+    onFailure: (record, end) => {
+      if (store.keepMs > 0) store.addFailure(withoutQuotes(record, end))
+    },
     hasRunSecrets,
     capture: (end, keep) => payloads.capture(end, keep),
     clock,
@@ -142,19 +148,24 @@ export function startRecentCalls(
   const clients = new ClientNames((session) => parts.sessions.find(session)?.clientInfo)
   return {
     callEnded: (end) => recordCall(end, recent, audit, store),
+    noteBeginning: (next) => (call, caller, delivery) => {
+      if (isWork(call.method)) store.activity.callBegan()
+      return next(call, caller, delivery)
+    },
     noteClient: clients.note,
     unrouted: new UnroutedCalls({ recent, clients, nextCallId: parts.nextCallId, isConcealed: isConcealedDenial }),
   }
 }
 
 function recordCall(end: CallEnd, recent: RecentCalls, audit: Audit, store: CallStore): void {
+  if (isWork(end.call.method)) store.activity.callEnded()
   const { counters } = audit.auditLog
   const { dropped } = counters
   let record: CallRecord | undefined
   try {
     record = recent.callEnded(end)
   } finally {
-    audit.recorder.callEnded(end, record)
+    audit.recorder.callEnded(end, record, record?.outcome === 'ok' ? (record.code ?? undefined) : undefined)
   }
   if (record?.outcome !== 'ok') return
   if (audit.isEnabled()) store.noteSuccess(record.time, counters.dropped > dropped ? 'audit-failed' : null)

@@ -13,6 +13,9 @@ function inOffice({ nodes = 1, server = {}, ...config }, scenario) {
     const tools = {
       ok: () => 'a private result',
       fail: ({ text = 'no such file' }) => ({ content: [{ type: 'text', text }], isError: true }),
+      open: ({ path }) => ({ content: [{ type: 'text', text: `cannot open '${path}': locked` }], isError: true }),
+      guard: ({ result, arguments: given }) =>
+        JSON.stringify({ decision: 'deny', reason: JSON.stringify(result ?? given) }),
       slow: () => cluster.time.sleep(5000).then(() => 'late'),
     }
     cluster.scripts.a = () => ({ tools })
@@ -22,8 +25,8 @@ function inOffice({ nodes = 1, server = {}, ...config }, scenario) {
       cluster,
       call: (who, tool, args = {}) => cluster.send(keyOf(who), `POST /tools/a__${tool}/call`, { arguments: args }),
       list: (who, query = '') => cluster.must(keyOf(who), `GET /calls?${query}`),
-      async restart(change = {}) {
-        await cluster.time.sleep(1000)
+      async restart(change = {}, idleMs = 11_000) {
+        await cluster.time.sleep(idleMs)
         for (const machine of cluster.machines) {
           machine.cutPower()
           Object.assign(machine.config, change)
@@ -43,6 +46,24 @@ async function openSession(cluster, who) {
   const params = { protocolVersion: '2025-11-25', capabilities: {}, clientInfo: { name: 'editor', version: '2' } }
   headers['mcp-session-id'] = (await post({ id: 0, method: 'initialize', params })).headers['mcp-session-id']
   return post
+}
+
+function callStateless(cluster, who, name, input = {}) {
+  const _meta = {
+    'io.modelcontextprotocol/protocolVersion': '2026-07-28',
+    'io.modelcontextprotocol/clientCapabilities': {},
+    'io.modelcontextprotocol/clientInfo': { name: 'agent', version: '3' },
+  }
+  const headers = {
+    authorization: `Bearer ${keyOf(who)}`,
+    'content-type': 'application/json',
+    accept: 'application/json, text/event-stream',
+    'mcp-protocol-version': '2026-07-28',
+    'mcp-method': 'tools/call',
+    'mcp-name': name,
+  }
+  const message = { jsonrpc: '2.0', id: 1, method: 'tools/call', params: { name, arguments: input, _meta } }
+  return cluster.fetch('/mcp', { method: 'POST', headers, body: JSON.stringify(message) })
 }
 
 function storedText({ machines: [{ disk, dataDir }] }, folder) {
@@ -190,3 +211,91 @@ it("audits a held call as held, and counts it once against its server's rate lim
     ])
   })
 })
+
+it('keeps an argument that an error quotes in memory, and off the disk', () =>
+  inOffice({}, async ({ cluster, call, list, restart }) => {
+    await call('ada', 'ok', 'private')
+    await cluster.send(keyOf('ada'), 'POST /tools/a__ok/call', { arguments: ['private'] })
+    await callStateless(cluster, 'ada', 'a__ok', 'private')
+    await callStateless(cluster, 'ada', 'a__open', { path: 'private', content: 'x'.repeat(2 ** 20) })
+    await call('ada', 'open', { path: 'private/plan.txt' })
+    expect((await list('ada')).calls[0].error).toBe("cannot open 'private/plan.txt': locked")
+    await restart()
+    expect(storedText(cluster, 'calls') + storedText(cluster, 'audit')).not.toContain('private')
+    expect((await list('ada')).calls[0].error).toBe("cannot open '[omitted]': locked")
+  }))
+
+it.each(['arguments', 'result'])('does not store the %s that a guard quotes', (on) => {
+  const policies = [{ name: 'screen', tools: ['a__ok'], check: { tool: 'a__guard', on } }]
+  return inOffice({ policies }, async ({ cluster, call, list, restart }) => {
+    await call('ada', 'ok', on === 'result' ? {} : { text: 'private' })
+    expect((await list('ada')).calls[0].error).toContain('private')
+    await restart()
+    expect(storedText(cluster, 'calls') + storedText(cluster, 'audit')).not.toContain('private')
+    expect((await list('ada')).calls[0].error).toContain('screen')
+  })
+})
+
+it('says that a crash has interrupted calls, and when', () =>
+  inOffice({}, async ({ call, list, restart }) => {
+    await call('ada', 'ok')
+    await restart()
+    const lost = call('ada', 'slow').catch(() => undefined)
+    await restart({}, 2000)
+    await lost
+    await restart()
+    const { calls, gaps } = await list('ada')
+    expect(gaps).toMatchObject([{ node: 'n1', reason: 'crashed' }])
+    expect(reasons(await list('ada', 'outcome=failed'))).toEqual(['crashed'])
+    for (const query of [`to=${Math.ceil(calls[0].time)}`, `from=${Math.ceil(gaps[0].to) + 1}`])
+      expect(reasons(await list('ada', query)), query).toEqual([])
+  }))
+
+it('lists a call that was in flight at an orderly stop, and reports no crash', () =>
+  inOffice({}, async ({ cluster, call, list }) => {
+    const slow = call('ada', 'slow').catch(() => undefined)
+    await cluster.time.sleep(500)
+    await cluster.machines[0].terminate()
+    await slow
+    await cluster.start()
+    expect(await list('ada')).toMatchObject({ calls: { length: 1 }, gaps: [] })
+  }))
+
+it("records a stateless client's call of a hidden tool like that of an unknown one", () =>
+  inOffice({ server: { deny: { tools: ['slow'] } } }, async ({ cluster, list, restart }) => {
+    for (const name of ['a__slow', 'a__gone']) await callStateless(cluster, 'ada', name)
+    await restart()
+    const alike = { client: 'agent 3', outcome: 'error', code: 'not-found', server: 'a', replica: null }
+    expect((await list('ada')).calls).toMatchObject(
+      ['a__gone', 'a__slow'].map((target) => ({ ...alike, target, error: `Unknown tool: ${target}` })),
+    )
+  }))
+
+it('tells the request that waited for an approval from the call that ran', () => {
+  const policies = [{ name: 'p', tools: ['a__ok'], approval: { timeoutMs: 600_000 } }]
+  return inOffice({ policies }, async ({ cluster, call, list, restart }) => {
+    const held = call('ada', 'ok')
+    await cluster.time.sleep(1000)
+    const [{ id }] = (await cluster.admin('GET /approvals')).approvals
+    await cluster.admin(`POST /approvals/${id}/approve`, {})
+    await held
+    const expected = [
+      { code: 'waited-for-approval', replica: null },
+      { code: null, replica: 'n1' },
+    ]
+    expect((await list('ada')).calls).toMatchObject(expected)
+    await restart()
+    expect((await list('ada')).calls).toMatchObject(expected)
+  })
+})
+
+it('says that the calls of a removed node are gone', () =>
+  inOffice({ nodes: 3 }, async ({ cluster, call, list }) => {
+    for (let count = 0; count < 3; count++) await call('ada', 'ok')
+    await cluster.time.sleep(120_000)
+    cluster.machine('n3').kill()
+    await cluster.time.sleep(30_000)
+    await cluster.admin('DELETE /nodes/n3')
+    await cluster.time.sleep(5000)
+    expect((await list('ada')).gaps).toMatchObject([{ node: 'n3', reason: 'removed' }])
+  }))

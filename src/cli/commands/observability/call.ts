@@ -45,8 +45,8 @@ function filtered(command: Command): Command {
 }
 
 const restrictedText = '(needs the "operate" permission)'
-const errorOf = ({ error, code, isRestricted }: CallView): string =>
-  error ?? (code === null ? '-' : isRestricted ? `${code} ${restrictedText}` : code)
+const errorOf = ({ outcome, error, code, isRestricted }: CallView): string =>
+  error ?? (code === null ? '-' : isRestricted && outcome !== 'ok' ? `${code} ${restrictedText}` : code)
 
 const columns: readonly Column<CallView>[] = [
   { title: 'TIME', text: ({ time }) => timeText(time) },
@@ -122,7 +122,7 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
       ['target', call.target],
       ['outcome', call.outcome],
       ['code', call.code],
-      ['error', call.isRestricted && call.code !== null ? restrictedText : call.error],
+      ['error', call.isRestricted && call.outcome !== 'ok' && call.code !== null ? restrictedText : call.error],
       ['duration', `${call.durationMs} ms`],
       ['trace', call.traceId],
       ['run', call.run],

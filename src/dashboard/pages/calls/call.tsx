@@ -35,10 +35,10 @@ function linked(needs: OperationName, section: string, id: string | null): VNode
 }
 
 function CallCards({ call }: { call: CallDetail }): VNode {
-  const { error, code, isRestricted, attempts } = call
+  const { outcome, error, code, isRestricted, attempts } = call
   return (
     <>
-      {code !== null && isRestricted && <Card title="Error">{restricted}</Card>}
+      {outcome !== 'ok' && code !== null && isRestricted && <Card title="Error">{restricted}</Card>}
       {error !== null && (
         <Card title="Error">
           <div class="padded">

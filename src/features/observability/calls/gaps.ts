@@ -4,6 +4,7 @@ export const gapTexts = {
   disabled: 'the node records no calls; set calls.enabled: true',
   'older-release': 'only the calls in memory are listed until every node is upgraded',
   removed: 'the node was removed or replaced, and its records left with it',
+  crashed: 'the node stopped abruptly; calls that were in flight or had just ended have no record, and may have run',
   expired: 'calls older than calls.keepMs are not listed',
   'not-stored': 'calls were not stored, because of an older release, a restore, calls.keepMs or calls.enabled',
   'audit-off': 'successful calls are missing, because the audit log was off; audit.enabled: true keeps them',

@@ -40,7 +40,7 @@ export type RecentCallsOptions = {
   readonly hasRunSecrets: (call: Call) => boolean
   readonly hasWriteOnlyArgument: (end: CallEnd) => boolean
   /** Gets every call that did not succeed. */
-  readonly onFailure: (record: CallRecord) => void
+  readonly onFailure: (record: CallRecord, end: CallEnd) => void
   /** Whether the node has run before. */
   readonly hasEarlier: boolean
   /** Passes the masked payloads to `keep`, possibly later. */
@@ -127,7 +127,7 @@ export class RecentCalls {
       name: tool !== null && tool.length <= nameLengthMax ? tool : nameOf(call),
       replica: node,
       outcome,
-      code: outcome === 'ok' ? (isHeldTask(end.outcome) ? 'approval-pending' : null) : codeOf(end.outcome),
+      code: outcome === 'ok' ? successCodeOf(end) : codeOf(end.outcome),
       error: outcome === 'ok' ? null : this.#errorOf(end, end.outcome, errorLengthMax),
       durationMs: end.durationMs,
       traceId: traceIdOf(context) ?? id,
@@ -139,7 +139,7 @@ export class RecentCalls {
     if (record.time < this.#lastTime) this.#setBackFrom = Math.max(this.#setBackFrom, this.#lastTime)
     this.#lastTime = record.time
     this.#rings[groupOf[outcome]].push(record)
-    if (outcome !== 'ok') this.#options.onFailure(record)
+    if (outcome !== 'ok') this.#options.onFailure(record, end)
     if (end.outcome.kind === 'rejected' || end.outcome.kind === 'not-sent') this.#refusals.add(end.outcome.error)
     if (this.#config.payloads && options?.hasPayloads !== false) this.#capture(end, record)
     return record
@@ -195,6 +195,12 @@ export class RecentCalls {
     const secrets = isFromServer ? argumentSecrets(call.params, this.#options.hasWriteOnlyArgument(end)) : undefined
     return maskedText(errorTextOf(outcome, end.cancelled), lengthMax, secrets)
   }
+}
+
+/** An approved call has its own record, so the request that waited for it must not read as a second execution. */
+function successCodeOf({ outcome, wasHeld }: CallEnd): string | null {
+  if (isHeldTask(outcome)) return 'approval-pending'
+  return wasHeld === true ? 'waited-for-approval' : null
 }
 
 function makeRings({ recentMax }: CallsConfig): Record<Group, Ring<CallRecord>> {

@@ -12,6 +12,8 @@ import { toolCall } from '../../clients/tools/operations.ts'
 import type { RecentCalls } from './recent-calls.ts'
 import type { UnroutedCall } from '../../../mcp/calls/unrouted-call.ts'
 import type { ClientNames } from './client-names.ts'
+import { argumentsOf } from './call-texts.ts'
+import { patched } from '../../../mcp/protocol/modern.ts'
 
 export type UnroutedCallsOptions = {
   readonly recent: Pick<RecentCalls, 'callEnded' | 'hasRecorded'>
@@ -49,7 +51,9 @@ export class UnroutedCalls {
     const readings = isRead || unrouted.server ? [] : splitName(target ?? '')
     const reading = readings.find((each) => isServerName(each.server))
     const server = unrouted.server ?? reading?.server ?? ('' as ServerName)
-    const params = toJsonText(isRead ? { uri: target } : { name: reading?.own ?? target })
+    const named = toJsonText(isRead ? { uri: target } : { name: reading?.own ?? target })
+    // The arguments serve only to find them in the error.
+    const params = patched(named, { arguments: argumentsOf(request.params) })
     recent.callEnded(
       {
         call: { id: unrouted.id ?? nextCallId(), server, method, params, timeoutMs: null, origin: null, context },

@@ -4,6 +4,7 @@ import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { objectAt, patched, resultTypeOf, textAt } from '../../../mcp/protocol/modern.ts'
 import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { GuardVerdict } from './guards.ts'
+import { withheldResultText } from '../../../model/withheld-result.ts'
 
 /** Asks one policy's guard about a tool result. */
 export type AskGuard = (policy: PolicyConfig, result: JsonText) => Promise<GuardVerdict>
@@ -18,8 +19,7 @@ export async function checkOutcome(
     let result = original
     for (const policy of policies) {
       const verdict = await ask(policy, result)
-      if (verdict.decision === 'deny')
-        return toolError(`The call ran, but policy "${policy.name}" withheld its result: ${verdict.reason}`)
+      if (verdict.decision === 'deny') return toolError(withheldResultText(policy.name, verdict.reason))
       if (verdict.decision === 'redact') result = verdict.replacement
     }
     return result === original ? null : result

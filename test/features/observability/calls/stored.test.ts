@@ -13,6 +13,7 @@ import { realClock as clock } from '../../../../src/std/clock.ts'
 import { realFiles } from '../../../../src/std/files.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
+import { quoteRemover } from '../../../../src/features/observability/calls/stored/quotes.ts'
 
 const earlier = Date.now() - 3_600_000
 
@@ -30,8 +31,11 @@ function start(folder, files = realFiles) {
   const recent = new RecentCalls(config, { hasEarlier: true, clock })
   const auditLog = { start: genesis, queued: [] }
   const search = new CallSearch({ node: 'n1', generation: 1, recent, store, auditLog, auditFiles, clock, log })
-  const list = (owner, query = {}) =>
-    search.share({ reader: { principal: owner, owner, others: 'nothing', isAdmin: false }, limit: 1000, ...query }, {})
+  const list = (owner, query = {}, signal = {}) =>
+    search.share(
+      { reader: { principal: owner, owner, others: 'nothing', isAdmin: false }, limit: 1000, ...query },
+      signal,
+    )
   const fail = (owner, number, outcome = 'error') =>
     store.addFailure({
       id: `n1.1.${number}`,
@@ -113,4 +117,45 @@ it('finds each audit record once in a growing file of many blocks, although the 
     }
     expect([keys.length, new Set(keys).size]).toEqual([count, count])
   }
+})
+
+it('keeps the failures of a quiet caller when many others fill the store', async () => {
+  const limits = { ...failureLimits }
+  onTestFinished(() => void Object.assign(failureLimits, limits))
+  Object.assign(failureLimits, { fileBytes: 16_384, totalBytes: 200_000 })
+  const folder = newFolder()
+  const { store, fail } = start(folder)
+  fail('ada', 0)
+  for (let number = 1; number <= 200; number++) fail(`bot${number % 10}`, number)
+  await store.stop()
+  const files = readdirSync(folder).filter((name) => name.endsWith('.jsonl'))
+  expect(files.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0)).toBeLessThanOrEqual(200_000)
+  const { list } = start(folder)
+  expect(await list('ada')).toMatchObject({ calls: { length: 1 }, gaps: [] })
+  expect((await list('bot1')).gaps).toMatchObject([{ reason: 'failures-dropped' }])
+})
+
+it('says that a search was cut short, and tells only its owner of a file that cannot be read', async () => {
+  const readFile = (path) => (path.endsWith('.jsonl') ? Promise.reject(new Error('I/O')) : realFiles.readFile(path))
+  const { store, fail, list } = start(newFolder(), { ...realFiles, readFile })
+  fail('ada', 1)
+  await store.flush()
+  expect((await list('ada', {}, { aborted: true })).gaps).toMatchObject([{ reason: 'timed-out' }])
+  expect((await list('ada')).gaps).toMatchObject([{ reason: 'storage-failed' }])
+  expect((await list('bob')).gaps).toEqual([])
+})
+
+it.each([
+  [{ pin: 4711 }, 'pin 4711 is wrong', 'pin [omitted] is wrong'],
+  [{ to: [{ mail: 'Ann@corp.example' }] }, 'no mailbox ann@corp.example', 'no mailbox [omitted]'],
+  [{ sql: 'select salary from staff' }, 'no such column: salary', 'no such column: [omitted]'],
+  [{ name: 'Jo Müller' }, 'GET /u/Jo%20M%C3%BCller: 404', 'GET /u/[omitted]: 404'],
+  [{ name: 'Jo\nMüller' }, String.raw`got "Jo\nM\u00fcller"`, 'got "[omitted]"'],
+  [{ id: 'abcdefghijklmnopqrstuvwxyz' }, "got 'abcdefghi...rstuvwxyz'", "got '[omitted]'"],
+  [{ name: '张伟' }, '找不到张伟', '找不到[omitted]'],
+  [{ text: 'the bill is due' }, 'the period is closed', 'the period is closed'],
+  [{ name: 'crm__find' }, 'crm__find failed', 'crm__find failed'],
+  [{ text: 'x'.repeat(200_000) }, 'permission denied: plan.txt', 'permission denied: [omitted]'],
+])('omits the words of arguments from an error (%#)', (given, error, stored) => {
+  expect(quoteRemover(JSON.stringify(given), 'crm find')(error)).toBe(stored)
 })

@@ -14,6 +14,7 @@ import type { GapReason } from '../gaps.ts'
 import type { CallRecord } from '../recent-calls.ts'
 import { Coverage, lossMergeMs, type Loss } from './coverage.ts'
 import { FailureFiles, seriesOf } from './failure-files.ts'
+import { Activity } from './activity.ts'
 
 export type CallStoreOptions = LoopPorts & {
   readonly files: Files
@@ -33,6 +34,7 @@ const crowdedAt = 10_000
 const queuedIfCrowdedMax = 20
 
 export class CallStore {
+  readonly activity: Activity
   readonly #options: CallStoreOptions
   readonly #writes: ReconcileLoop
   #queues = new Map<string, CallRecord[]>()
@@ -50,6 +52,7 @@ export class CallStore {
     this.#keepMs = keepMsOf(config)
     this.#contents = this.#newContents(options.hasEarlier)
     this.#writes = new ReconcileLoop(() => this.flush(), options)
+    this.activity = new Activity(options.clock, () => this.#writes.trigger())
     if (this.#keepMs === 0) this.#erase()
     else this.#writes.trigger()
   }
@@ -130,6 +133,7 @@ export class CallStore {
 
   async stop(): Promise<void> {
     this.#writes.stop()
+    this.activity.stop()
     if (this.#unaudited !== null) this.#unaudited.isOpen = false
     await this.flush()
     if (!this.#isFailing || this.#contents.loading === undefined) return
@@ -179,6 +183,7 @@ export class CallStore {
     }
     const { expiredUntil } = this
     if (coverage.losses.some(({ to, isOpen }) => to < expiredUntil && !isOpen)) coverage.forgetUntil(expiredUntil)
+    coverage.busyAt = this.activity.busyAt
     await failures.trim(expiredUntil)
     await coverage.save()
   }

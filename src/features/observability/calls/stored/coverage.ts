@@ -6,7 +6,8 @@ import type { GapReason } from '../gaps.ts'
 
 export type Loss = {
   readonly reason: GapReason
-  readonly outcome: OutcomeName
+  /** Absent if the calls may have any outcome. */
+  readonly outcome?: OutcomeName
   /** Absent if the calls may be anybody's. */
   readonly owner?: string | null
   readonly principal?: string | null
@@ -16,10 +17,12 @@ export type Loss = {
   isOpen?: boolean
 }
 
-type Saved = Pick<Coverage, 'since' | 'hasEarlier' | 'losses'>
+type Saved = Pick<Coverage, 'since' | 'hasEarlier' | 'losses' | 'busyAt'>
 
 /** Losses of one kind that lie closer together are kept as one period. */
 export const lossMergeMs = 600_000
+/** A call that ended this long before `busyAt` may still have waited for the disk. */
+const unwrittenMs = 1000
 const lossesMax = 5000
 const fileName = 'coverage.json'
 
@@ -29,11 +32,13 @@ export class Coverage {
   /** Whether the node may have received calls before that. */
   hasEarlier: boolean
   losses: Loss[] = []
+  /** See activity.ts. An orderly stop clears it. */
+  busyAt: number | undefined
   readonly #files: Files
   readonly #folder: string
   #savedText = ''
 
-  constructor(files: Files, folder: string, start: Omit<Saved, 'losses'>) {
+  constructor(files: Files, folder: string, start: Pick<Saved, 'since' | 'hasEarlier'>) {
     this.#files = files
     this.#folder = folder
     this.since = start.since
@@ -64,8 +69,9 @@ export class Coverage {
   async load(): Promise<void> {
     try {
       const text = String(await this.#files.readFile(join(this.#folder, fileName)))
-      const { since, hasEarlier, losses } = JSON.parse(text) as Saved
+      const { since, hasEarlier, losses, busyAt } = JSON.parse(text) as Saved
       this.losses.unshift(...losses.map(({ isOpen, ...loss }) => (isOpen ? { ...loss, to: this.since } : loss)))
+      if (busyAt !== undefined) this.losses.push({ reason: 'crashed', from: busyAt - unwrittenMs, to: this.since })
       this.since = since
       this.hasEarlier = hasEarlier
       this.#savedText = text
@@ -77,7 +83,12 @@ export class Coverage {
 
   async save(): Promise<void> {
     const losses = this.losses.map((loss) => (loss.isOpen ? { ...loss, to: loss.from } : loss))
-    const text = JSON.stringify({ since: this.since, hasEarlier: this.hasEarlier, losses } satisfies Saved)
+    const text = JSON.stringify({
+      since: this.since,
+      hasEarlier: this.hasEarlier,
+      losses,
+      busyAt: this.busyAt,
+    } satisfies Saved)
     if (text === this.#savedText) return
     const file = join(this.#folder, fileName)
     await withFile(this.#files.open(`${file}.new`, 'w', 0o600), async (handle) => {

@@ -169,7 +169,7 @@ type Report = (gap: Gap & { readonly outcome?: Loss['outcome'] }) => void
 /** Whether the reader asks for such calls, and may see them. */
 function concerns({ owner, principal, outcome }: Loss | FailureFile, { query, outcomes }: Selection): boolean {
   const { reader, principal: pattern = '*' } = query
-  if (!outcomes.includes(outcome)) return false
+  if (outcome !== undefined && !outcomes.includes(outcome)) return false
   if (owner === undefined) return true
   return (reader.isAdmin === true || owner === reader.owner) && (!principal || matchesWildcard(pattern, principal))
 }
