@@ -4,6 +4,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
 import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
+import type { Signal } from '../../std/signal.ts'
 import { compose, type Stage } from '../../std/stage.ts'
 import { toolNameOf } from '../routing/demand.ts'
 import type { Affinity } from '../routing/choose.ts'
@@ -20,13 +21,13 @@ import {
 import { Attempts, isFailure } from './attempts.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Peers, Resumable } from './call.ts'
 import { mayFallBack } from './fallback.ts'
-import { awaitPinnedNode, passPinOn, pinAwayError, unroutedOutcome, type PinOptions } from './pinned-node.ts'
+import { passPinOn, pinAwayError, PinWaits, unroutedOutcome, type PinOptions, type PinWaitEnd } from './pinned-node.ts'
 import { verdictOf } from './verdict.ts'
 import type { Delivery, Receive } from './stages.ts'
 import type { WaitingCalls } from './waiting-calls.ts'
 import { isEventStream } from './event-streams.ts'
 import { isSubscriptionMethod } from '../protocol/events.ts'
-import { silentPeerError, type DoubtWait } from './doubts.ts'
+import { silentPeerError, type DoubtWait, type DoubtWaitEnd } from './doubts.ts'
 
 /** What dispatch needs to reach a replica on this node or another. */
 export type DispatchOptions = PinOptions & {
@@ -70,6 +71,7 @@ const noAffinity = { affinity: 'none', isolation: 'auto' } as const
 export class Dispatch implements Calls {
   readonly router: Router
   readonly #options: DispatchOptions
+  readonly #pinWaits: PinWaits
   #isStopped = false
   readonly #counters = { active: 0, forwarded: 0, retries: 0, retriesDenied: 0 }
   readonly #route: Receive = (call, caller, delivery) => this.#routeAttempts(call, caller, delivery)
@@ -79,6 +81,7 @@ export class Dispatch implements Calls {
   constructor(options: DispatchOptions) {
     this.#options = options
     this.router = options.router
+    this.#pinWaits = new PinWaits(options)
   }
 
   /** Installs the stages that every call passes before it is routed. */
@@ -196,16 +199,18 @@ export class Dispatch implements Calls {
       // The server's tools, and so its affinity, may become known only while the call waits.
       const affinity = (attempts.affinity = currentAffinity())
       const pin = affinity?.pin
-      if (pin !== undefined && pin !== awaitedPin && view.awayOf(call.server, pin) !== null) {
+      const nowMs = clock.monotonic()
+      const leftMs = (call.timeoutMs ?? Infinity) - (isFirst ? 0 : nowMs - timedFrom)
+      if (pin !== undefined && pin !== awaitedPin && this.#pinWaits.mustWait(call.server, pin)) {
+        if (isFirst) timedFrom = nowMs
         awaitedPin = pin
-        const outcome = await waiting.during(call, caller, (signal) =>
-          awaitPinnedNode(this.#options, call.server, currentAffinity, signal),
-        )
+        const outcome = await waiting.during(call, caller, async (signal) => {
+          const wait = { startedAt, limitMs: leftMs - attemptLeastMs, signal, currentAffinity }
+          return this.#afterWait(pin, call, await this.#pinWaits.wait(call.server, pin, wait), signal)
+        })
         if (outcome === null) continue
         return outcome.kind !== 'cancelled' && attempts.failure?.kind === 'unknown' ? attempts.failure : outcome
       }
-      const nowMs = clock.monotonic()
-      const leftMs = (call.timeoutMs ?? Infinity) - (isFirst ? 0 : nowMs - timedFrom)
       const { failure } = attempts
       if (failure !== null && leftMs < attemptLeastMs) return failure
       const target = route.choose(attempts, nowMs)
@@ -263,11 +268,15 @@ export class Dispatch implements Calls {
   async #delay(node: NodeId, call: Call, { affinity, only }: Attempts, wait: DoubtWait): Promise<Outcome | null> {
     const { view, peers } = this.#options
     const alternatives = affinity === null && only === null ? view.replicasOf(call.server).map((each) => each.node) : []
-    const end = await peers.delay(node, call, { ...wait, alternatives })
+    return this.#afterWait(node, call, await peers.delay(node, call, { ...wait, alternatives }), wait.signal)
+  }
+
+  /** Returns the outcome of a call that has waited for this node, or null if routing may proceed. */
+  async #afterWait(node: NodeId, call: Call, end: DoubtWaitEnd | PinWaitEnd, signal?: Signal): Promise<Outcome | null> {
     if (end instanceof OperatingError) return { kind: 'not-sent', error: end }
     if (end === 'timed-out') return { kind: 'not-sent', error: silentPeerError(node) }
     const refusal = end === 'cancelled' ? null : await this.#checkRights(call)
-    if (wait.signal?.aborted === true) return { kind: 'cancelled' }
+    if (signal?.aborted === true) return { kind: 'cancelled' }
     return this.#isStopped ? { kind: 'not-sent', error: stoppedError() } : refusal
   }
 

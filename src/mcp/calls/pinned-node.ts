@@ -23,26 +23,78 @@ export type PinOptions = AffinityPorts & {
 export const awayWaitMs = 2500
 const pollMs = 50
 
-/**
- * A brief loss of the link moves no pin, so the call waits. Returns the call's outcome, or null if routing may proceed.
- */
-export async function awaitPinnedNode(
-  { view, clock, linkWaitMs }: PinOptions,
-  server: ServerName,
-  currentAffinity: () => CallAffinity | null,
-  cancelled: Signal,
-): Promise<Outcome | null> {
-  const { pin, keepsState } = currentAffinity() ?? {}
-  if (pin === undefined) return null
-  const begunAt = clock.monotonic()
-  let liveness = view.awayOf(server, pin)
-  while (liveness !== null && clock.monotonic() - begunAt < (liveness === 'alive' ? awayWaitMs : linkWaitMs(pin))) {
-    await pause(pollMs, { clock })
-    if (cancelled.aborted) return { kind: 'cancelled' }
-    liveness = currentAffinity()?.pin === pin ? view.awayOf(server, pin) : null
-  }
-  return liveness === 'alive' && keepsState === true ? { kind: 'not-sent', error: pinAwayError(server, pin) } : null
+export type PinWait = {
+  /** When the call arrived, on the monotonic clock. */
+  readonly startedAt: number
+  readonly limitMs: number
+  readonly signal: Signal
+  currentAffinity(): CallAffinity | null
 }
+
+/** `proceed`: the call may be routed. An error refuses it unsent. */
+export type PinWaitEnd = 'proceed' | 'timed-out' | 'cancelled' | OperatingError
+
+type Waiter = PinWait & { readonly begunAt: number; end(how: PinWaitEnd): void }
+
+/**
+ * A brief loss of the link moves no pin, so calls wait for a new link. The calls for one replica share a queue and a
+ * timer, and so go on in their order of arrival.
+ */
+export class PinWaits {
+  readonly #options: PinOptions
+  readonly #queues = new Map<string, Set<Waiter>>()
+
+  constructor(options: PinOptions) {
+    this.#options = options
+  }
+
+  /** Also true if the node is back but earlier calls still wait, which a new call must not overtake. */
+  mustWait(server: ServerName, pin: NodeId): boolean {
+    if (this.#queues.size > 0 && this.#queues.has(queueKey(server, pin))) return true
+    return this.#options.view.awayOf(server, pin) !== null
+  }
+
+  wait(server: ServerName, pin: NodeId, wait: PinWait): Promise<PinWaitEnd> {
+    const { view, clock, linkWaitMs } = this.#options
+    const key = queueKey(server, pin)
+    const queue = this.#queues.get(key) ?? new Set()
+    const isFirst = queue.size === 0
+    if (isFirst && view.awayOf(server, pin) !== 'alive' && linkWaitMs(pin) <= 0) return Promise.resolve('proceed')
+    return new Promise((end) => {
+      this.#queues.set(key, queue.add({ ...wait, begunAt: clock.monotonic(), end }))
+      if (isFirst) void this.#poll(server, pin, queue)
+    })
+  }
+
+  async #poll(server: ServerName, pin: NodeId, queue: Set<Waiter>): Promise<void> {
+    while (queue.size > 0) {
+      await pause(pollMs, { clock: this.#options.clock })
+      // A call that first waited on the silent link joins after later ones.
+      for (const waiter of [...queue].toSorted((a, b) => a.startedAt - b.startedAt)) {
+        const how = this.#endOf(server, pin, waiter)
+        if (how === null) continue
+        queue.delete(waiter)
+        waiter.end(how)
+      }
+    }
+    this.#queues.delete(queueKey(server, pin))
+  }
+
+  /** Null if the call has to go on waiting. */
+  #endOf(server: ServerName, pin: NodeId, waiter: Waiter): PinWaitEnd | null {
+    const { view, clock, linkWaitMs } = this.#options
+    if (waiter.signal.aborted) return 'cancelled'
+    const waitedMs = clock.monotonic() - waiter.begunAt
+    if (waitedMs >= waiter.limitMs) return 'timed-out'
+    const affinity = waiter.currentAffinity()
+    const liveness = affinity?.pin === pin ? view.awayOf(server, pin) : null
+    if (liveness === null) return 'proceed'
+    if (waitedMs < (liveness === 'alive' ? awayWaitMs : linkWaitMs(pin))) return null
+    return liveness === 'alive' && affinity?.keepsState === true ? pinAwayError(server, pin) : 'proceed'
+  }
+}
+
+const queueKey = (server: ServerName, pin: NodeId): string => `${server}/${pin}`
 
 export function pinAwayError(server: ServerName, pin: NodeId): OperatingError {
   const message = `node ${pin} holds this client's state for server ${server} but is unreachable from this node`

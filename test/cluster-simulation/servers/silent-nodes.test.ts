@@ -2,7 +2,7 @@
  * Calls are not sent to a node that has fallen silent. They enter through n1, and the server runs on n2 and n3. Run one
  * seed with `-t "seed N$"`.
  */
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { byTier } from '../../suite.ts'
 import { adminKey, isolate, leaderOf, simulate } from '../world/cluster.ts'
 
@@ -71,13 +71,14 @@ function withServer(entry, scenario, seed = 1) {
     const isDoubted = (node) => front.parts.peers.doubts.isDoubted(node)
 
     /** Freezes the node that serves these calls, and spends one of them on raising the doubt. */
-    async function silence(send = call) {
+    async function silence(send = call, until = 'in doubt') {
       const [{ node }] = await load(200, send, 50)
       if (leaderOf(cluster) !== front) await cluster.admin('POST /raft/transfer', { to: 'n1', forward: true })
       await time.sleep(500)
       const thaw = cluster.machine(node).freeze()
       void send()
       await time.sleep(100)
+      if (until === 'closed') while (front.parts.peers.reachable(node)) await time.sleep(10)
       return { node, thaw, other: cluster.machine(node === 'n2' ? 'n3' : 'n2') }
     }
 
@@ -136,9 +137,23 @@ describe('a delayed call', () => {
     }),
   )
 
+  it('keeps its order when the link closes and opens again', () =>
+    withServer(stateful, async ({ cluster, time, connect, silence, load, runs }) => {
+      const { call } = await connect()
+      const { node, thaw } = await silence(call)
+      const results = load(3500, call, 20)
+      while (cluster.machine('n1').parts.peers.reachable(node)) await time.sleep(10)
+      time.after(300, thaw)
+      expect(processesOf(await results)).toEqual(processesOf([runs[0]]))
+      const ids = runs.map(({ id }) => id)
+      expect(ids).toEqual(ids.toSorted((a, b) => a - b))
+    }))
+})
+
+describe.each(['in doubt', 'closed'])('a call that waits while the link is %s', (link) => {
   it('keeps its deadline', () =>
     withServer(stateful, async ({ silence, call, time, hasRun }) => {
-      time.after(600, (await silence()).thaw)
+      time.after(600, (await silence(call, link)).thaw)
       const [short, long] = await Promise.all([call({ timeoutMs: 300 }), call({ timeoutMs: 5000 })])
       expect(short.error).toMatchObject({ code: 'server-unavailable', message: expect.stringContaining('not sent') })
       expect(hasRun(short)).toBe(false)
@@ -148,7 +163,7 @@ describe('a delayed call', () => {
   it('can be cancelled through another node', () =>
     withServer(stateful, async ({ silence, connect, time, hasRun }) => {
       const session = await connect()
-      const { thaw, other } = await silence(session.call)
+      const { thaw, other } = await silence(session.call, link)
       const cancelled = session.call()
       await time.sleep(50)
       await session.cancelLast(other)
@@ -160,15 +175,14 @@ describe('a delayed call', () => {
   it('is refused by its own node if its key was revoked meanwhile', () =>
     withServer(stateful, async ({ cluster, silence, call, time, hasRun }) => {
       const { key } = await cluster.admin('POST /keys', { name: 'bob', roles: ['client'] })
-      const { thaw, node } = await silence(() => call({ key }))
-      const sentCount = () => cluster.machine('n1').parts.calls.router.of('s').targetOn(node).attempts
-      const sentBefore = sentCount()
+      const { thaw } = await silence(() => call({ key }), link)
+      const forward = vi.spyOn(cluster.machine('n1').parts.peers.calls, 'call')
       const delayed = call({ key })
       await time.sleep(50)
       await cluster.admin('DELETE /keys/bob', undefined, { machine: cluster.machine('n1') })
       thaw()
       expect((await delayed).error).toMatchObject({ code: 'denied' })
-      expect([hasRun(await delayed), sentCount()]).toEqual([false, sentBefore])
+      expect([hasRun(await delayed), forward.mock.calls.length]).toEqual([false, 0])
     }))
 })
 
