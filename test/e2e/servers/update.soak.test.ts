@@ -1,3 +1,4 @@
+import { writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { api, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 import {
@@ -25,6 +26,7 @@ describe('a rolling update', () => {
     const { result, pids } = await underLoad('two', () => cli('update', 'two', '--', 'npxx', 'server'))
     expect(result.code).not.toBe(0)
     expect(result.stderr).toMatch(/version 2 failed, so server two is back at version 1: on n\d: .*npxx/)
+    expect(result.stderr).not.toContain('--force')
     expect(pids.size).toBe(2)
     expect((await api(n3, 'GET /servers/two')).body).toMatchObject({
       version: 1,
@@ -105,4 +107,19 @@ describe('a rolling update', () => {
     const good = await underLoad('two', () => update('two', { placement }))
     expect([good.result.rollout.status, await hostsOf(n1, 'two')]).toEqual(['complete', [placement.where.node]])
   })
+})
+
+it('names --force if an update is rolled back to a version that is failing too', async () => {
+  const outage = `${cluster.dir}/outage`
+  await add(
+    'down',
+    { args: after(`if (fs.existsSync(${JSON.stringify(outage)})) process.exit(1)`), placement: { replicas: 3 } },
+    3,
+  )
+  writeFileSync(outage, '')
+  await cli('restart', 'down')
+  await serverWhen(n1, 'down', ({ status }) => status === 'failed')
+  const { stderr } = await cli('update', 'down', '-e', 'STEP=1')
+  expect(stderr).toMatch(/version 1 is failing too, .*server update down --force/)
+  await remove('down')
 })

@@ -95,7 +95,10 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   const lines = final.rollout.stderr ?? rollout.stderr ?? []
   if (lines.length > 0) say(terminal, '\nlast stderr of the new process:')
   for (const line of lines) say(terminal, `  ${line}`)
-  throw new OperatingError('server-failed', failureMessage(invocation, rollout, server.version))
+  throw new OperatingError(
+    'server-failed',
+    failureMessage(invocation, rollout, server.version, final.status === 'failed'),
+  )
 }
 
 /** The client may have switched to a node that has not seen the change yet. */
@@ -121,13 +124,17 @@ function failureMessage(
   { terminal, options, name }: ServerInvocation,
   rollout: RolloutView,
   current: number | null,
+  isStillFailing: boolean,
 ): string {
   const { status, version, reason } = rollout
   const command = (text: string): string => onward(terminal, options, `server ${text}`)
+  const outageHint = isStillFailing
+    ? `; version ${current} is failing too, so to keep a change that cannot start yet, make it with "${command(`update ${name} --force`)}"`
+    : ''
   // Only the current definition can be logged in to.
   const hint = reason.includes('server login')
     ? '; to log in to the new definition, first repeat the update with --force'
-    : ''
+    : outageHint
   if (status === 'rolled-back')
     return `version ${version} failed, so server ${name} is back at version ${current}: ${reason}${hint}`
   if (status !== 'paused') return `the rolling restart of server ${name} failed: ${reason}`
