@@ -94,7 +94,9 @@ describe('dispatch', () => {
     expect(await remote.dispatch.call(call, caller)).toBe(done)
     expect(remote.tried).toEqual(['n3'])
     const attempts = [{ node: 'n3', outcome: done }]
-    expect(remote.ended).toEqual([{ call, tool: 'read', outcome: done, durationMs: 5, node: 'n3', attempts }])
+    expect(remote.ended).toEqual([
+      { call, tool: 'read', outcome: done, durationMs: 5, node: 'n3', attempts, cancelled: expect.any(AbortSignal) },
+    ])
   })
 
   it.each(['not-sent', 'rejected'] as const)('tries the next replica after %s', async (kind) => {
