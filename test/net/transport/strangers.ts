@@ -120,6 +120,8 @@ export class Relay {
   /** The connections that began while it swallowed. */
   readonly #unanswered = new Set<Socket>()
   #swallow = false
+  /** TCP loses no bytes of a connection that outlasts the silence. */
+  readonly #withheld: { from: Socket; to: Socket; data: Buffer }[] = []
   /** The chunks received from the dialer. */
   readonly dialled: Buffer[] = []
 
@@ -134,7 +136,7 @@ export class Relay {
         [far, near],
       ] as const) {
         this.#sockets.add(from)
-        from.on('data', (data) => this.#swallow || to.write(data))
+        from.on('data', (data) => (this.#swallow ? this.#withheld.push({ from, to, data }) : to.write(data)))
         from.on('error', () => undefined)
         from.on('close', () => {
           this.#sockets.delete(from)
@@ -158,6 +160,7 @@ export class Relay {
     if (on) return
     for (const socket of this.#unanswered) socket.destroy()
     this.#unanswered.clear()
+    for (const { from, to, data } of this.#withheld.splice(0)) if (!from.destroyed) to.write(data)
   }
 
   async close(): Promise<void> {
