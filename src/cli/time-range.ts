@@ -45,7 +45,9 @@ export function timeRange(
     if (text === undefined) return undefined
     const written = readTime(flag, text)
     const bound = written === null ? looseDate(flag, text, rules) : resolve(written, now, rules)
-    if (bound.reading !== undefined) say(terminal, `${flag} ${shellWord(text)} is read as ${bound.reading}`)
+    // Whoever types 1403 or 20270101 hardly means 1970.
+    const reading = /^\d{1,8}$/.test(text) ? `a Unix time, which is ${timeText(bound.time)}` : bound.reading
+    if (reading !== undefined) say(terminal, `${flag} ${shellWord(text)} is read as ${reading}`)
     return bound
   }
   const since = read(sinceFlag, options.since)

@@ -50,6 +50,8 @@ it.each<[string, Setting, string]>([
   ['2027-01-01T22:48', audit, '2027-01-01 22:48 local time, which is 2027-01-01T21:48:00.000Z'],
   ['02:30', { now: '2026-03-29T12:00Z' }, 'T01:30:00.000Z; the clocks skipped 2026-03-29 02:30'],
   ['02:30', { now: '2026-10-25T12:00Z' }, 'T00:30:00.000Z; the clocks showed that time again at 2026-10-25T01:30'],
+  ['23:30', { zone: 'America/Santiago', now: '2025-04-06T03:45Z' }, 'that time again at 2025-04-06T03:30'],
+  ['20270101', {}, 'a Unix time, which is 1970-08-23'],
   ['23:30', {}, 'lies in the future'],
   ['yesterday', { until: 'yesterday' }, '--until is not later than --since'],
 ])('says how it has read %s with %j', (text, setting, said) => expect(read(text, setting).said).toContain(said))
