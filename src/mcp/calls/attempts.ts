@@ -26,6 +26,8 @@ export class Attempts implements RouteRequest {
   returnsToPin = false
   /** Another server can take the call, so it does not wait for a replica to come back. */
   hasFallback = false
+  /** What `FindWait` has said of the latest attempt. */
+  askedAt: number | undefined
   /** What to report if no later attempt gets an answer. */
   failure: Failure | null = null
   readonly #isRepeatable: boolean

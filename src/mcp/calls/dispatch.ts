@@ -28,6 +28,7 @@ import type { WaitingCalls } from './waiting-calls.ts'
 import { isEventStream } from './event-streams.ts'
 import { isSubscriptionMethod } from '../protocol/events.ts'
 import { silentPeerError, type DoubtWait, type DoubtWaitEnd } from './doubts.ts'
+import type { FindWait } from './latency.ts'
 
 /** What dispatch needs to reach a replica on this node or another. */
 export type DispatchOptions = PinOptions & {
@@ -73,6 +74,7 @@ export class Dispatch implements Calls {
   readonly #options: DispatchOptions
   readonly #pinWaits: PinWaits
   #isStopped = false
+  #findWait: FindWait | undefined
   readonly #counters = { active: 0, forwarded: 0, retries: 0, retriesDenied: 0 }
   readonly #route: Receive = (call, caller, delivery) => this.#routeAttempts(call, caller, delivery)
   #receive = this.#route
@@ -148,6 +150,10 @@ export class Dispatch implements Calls {
     const route = this.router.of(call.server)
     const target = route.targetOn(node)
     return target === undefined ? () => undefined : this.#begin(target, call, new Attempts(call, route, node))
+  }
+
+  findWaitsWith(find: FindWait): void {
+    this.#findWait = find
   }
 
   /** Reattaches to a call on that node. The outcome is `unknown` if the node is unreachable. */
@@ -247,6 +253,7 @@ export class Dispatch implements Calls {
         delivery.node = node
         const outcome = await this.#attempt(target, sent, caller, attempts)
         delivery.attempts.push({ node, outcome })
+        if (attempts.askedAt !== undefined) delivery.askedAt = attempts.askedAt
         if (sent.isApart && rejoinPrincipal(this.#options, call.server, affinity, outcome)) continue
         if (!isFailure(outcome) || !attempts.recordFailure(node, outcome)) {
           if (affinity !== null) updatePins(this.#options, call, affinity, { outcome, node })
@@ -318,7 +325,8 @@ export class Dispatch implements Calls {
       // last replica shut out once it can serve again.
       if (verdict === 'failure' && (policy.hasEndpoints || !view.canReach(target.node) || view.isDraining(target.node)))
         verdict = policy.hasEndpoints ? 'provokable' : 'neutral'
-      const askedAt = caller?.askedAt ?? -Infinity
+      attempts.askedAt = this.#findWait?.(call, outcome, begunAt)
+      const askedAt = caller?.askedAt ?? attempts.askedAt ?? -Infinity
       const latencyMs = askedAt >= begunAt ? askedAt - begunAt : durationMs
       route.pool.end(target, policy.circuitBreaker, { ticket, verdict, durationMs: latencyMs, nowMs })
       if (tool !== null && outcome.kind === 'result') route.recordLatency(tool, durationMs)

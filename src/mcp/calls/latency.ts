@@ -3,6 +3,7 @@ import { builtinServerName } from '../../model/builtin-server.ts'
 import { callToolName } from '../../model/group.ts'
 import { jsonScalarAt, type JsonText } from '../../std/json-text.ts'
 import type { CallEnd } from './stages.ts'
+import type { Call, Outcome } from './call.ts'
 
 /**
  * The time until the server answered, or first asked its user. Null for a request that only waits for another call,
@@ -14,3 +15,6 @@ export function latencyOf({ call, tool, durationMs, wasHeld, askedAfterMs }: Cal
 }
 
 export const asksPerson = (message: JsonText): boolean => jsonScalarAt(message, 'method') === 'elicitation/create'
+
+/** When an attempt began to wait for a person whom its caller did not ask, if it did. Times are monotonic. */
+export type FindWait = (call: Call, outcome: Outcome, begunAt: number) => number | undefined

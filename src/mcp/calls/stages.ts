@@ -34,6 +34,8 @@ export type Delivery = {
   answeredBy?: ServerName | undefined
   /** The request has waited for an approval. The approved call has a delivery of its own. */
   wasHeld?: boolean | undefined
+  /** The monotonic time at which the called workflow first waited for an approval or a signal. */
+  askedAt?: number | undefined
 }
 
 /** Returns an error to refuse the call. */
@@ -45,7 +47,7 @@ export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'client' | 'node' | 'att
   /** The caller's signal, which may hold its reason. */
   readonly cancelled?: Caller['cancelled'] | undefined
   readonly durationMs: number
-  /** When the server first asked the client's user for input. */
+  /** When the server first asked a person for input. */
   readonly askedAfterMs?: number | undefined
 }
 
@@ -79,7 +81,8 @@ export function observing(
     next(call, caller, delivery).then((outcome) => {
       const { tool, client, node, attempts, answeredBy, wasHeld, startedAt } = delivery
       const durationMs = clock.monotonic() - startedAt
-      const askedAfterMs = caller.askedAt === undefined ? undefined : Math.max(0, caller.askedAt - startedAt)
+      const askedAt = caller.askedAt ?? delivery.askedAt
+      const askedAfterMs = askedAt === undefined ? undefined : Math.max(0, askedAt - startedAt)
       try {
         listener({
           call,

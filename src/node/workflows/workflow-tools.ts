@@ -6,6 +6,7 @@ import { inProcessLinks } from '../../mcp/upstream/connection/in-process-link.ts
 import { workflowServerName as name } from '../../model/builtin-server.ts'
 import type { Parts } from '../parts.ts'
 import { startingToolOf } from '../../model/result-tool.ts'
+import { FirstWaits } from '../../features/workflows/service/first-waits.ts'
 
 const callTimeoutMs = 24 * 3_600_000
 
@@ -19,8 +20,10 @@ export function exposeWorkflows(
     operations,
     access,
     catalog,
+    calls,
+    clock,
     log,
-  }: Parts<'catalog' | 'operations' | 'access' | 'servers'>,
+  }: Parts<'calls' | 'catalog' | 'operations' | 'access' | 'servers'>,
   services: WorkflowServices,
 ): WorkflowTools {
   const { state } = services.runtime.options
@@ -49,6 +52,14 @@ export function exposeWorkflows(
     else void servers.unmount(name)
   }
   reconcile()
-  const stop = state.watch(({ keys }) => keys.workflows.size > 0 && reconcile())
-  return { isServer: (other) => isMounted && other === name, stop }
+  const isServer = (other: string): boolean => isMounted && other === name
+  const waits = new FirstWaits(state.tables)
+  calls.findWaitsWith((call, outcome, begunAt) =>
+    isServer(call.server) ? waits.ofCall(call, outcome, begunAt) : undefined,
+  )
+  const stop = state.watch(({ keys }) => {
+    if (keys.workflows.size > 0) reconcile()
+    if (isMounted) for (const key of keys.tasks) waits.taskChanged(key, clock.monotonic())
+  })
+  return { isServer, stop }
 }

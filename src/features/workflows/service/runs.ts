@@ -414,7 +414,7 @@ export class RunService {
   }
 }
 
-function isHeldByPolicy(task: Task | undefined): boolean {
+export function isHeldByPolicy(task: Task | undefined): boolean {
   return task?.status === 'delayed' && task.error?.code === 'approval-pending'
 }
 
