@@ -221,3 +221,50 @@ it('lists the runs of a period, and the starts that an outage has cost', () =>
     expect((await cluster.admin('GET /runs?since=8m&until=2m')).runs).toEqual([])
     expect((await cluster.admin('GET /workflows/job')).record.undone).toMatchObject([{ kind: 'missed' }])
   }))
+
+it.each<[string, object, boolean]>([
+  ['an approval', { approval: { message: 'Sure?' } }, false],
+  ['a signal', { signal: {}, timeoutMs: 20_000 }, false],
+  ['a held call', { tool: 'a__held' }, false],
+  ["a child's approval", { workflow: 'child' }, false],
+  ['a sleep', { sleepMs: 20_000 }, true],
+])("ends the latency of a workflow's tool only at a wait for input: %s", (_, step, isSlow) => {
+  const config = { policies: [{ name: 'ask', tools: ['a__held'], approval: { timeoutMs: 600_000 } }] }
+  return simulate({ config, scripts: { listed } }, async (cluster) => {
+    await add(cluster, 'a', { args: ['held'] })
+    await cluster.admin('PUT /workflows/child', { name: 'child', steps: { one: { approval: { message: 'Sure?' } } } })
+    await cluster.admin('PUT /workflows/job', { name: 'job', expose: true, steps: { one: step } })
+    await cluster.time.sleep(5000)
+    const ann = await keyOf(cluster, 'ann', 'client')
+    const route = 'POST /tools/workflows__job/call'
+    const calls = cluster.machines.map((machine) => cluster.send(ann, route, {}, { machine, timeoutMs: 60_000 }))
+    const givenUp = await cluster.send(ann, route, { timeoutMs: 5000 })
+    expect(givenUp.body.error.code).toBe('outcome-unknown')
+    await cluster.time.sleep(3000)
+    for (const { id } of (await cluster.admin('GET /approvals')).approvals)
+      await cluster.send(adminKey, `POST /approvals/${id}/approve`, {})
+    expect((await Promise.all(calls)).map(({ status }) => status)).toEqual([200, 200, 200])
+    await cluster.time.sleep(30_000)
+    const peak = async (metric) =>
+      Math.max(...(await cluster.admin(`GET /history?metric=${metric}&server=workflows`)).series[0].values)
+    expect((await peak('latency_p99')) > 2000).toBe(isSlow)
+    expect(await peak('error_rate')).toBeGreaterThan(0)
+  })
+})
+
+it('says for which servers it keeps no history of tools', () => {
+  const config = { mcpServers: { filed: { command: 'listed', args: ['echo'] } } }
+  return simulate({ nodes: 1, config, scripts: { listed } }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 'mail', command: 'listed', env: { TOKEN: '${personal:token}' } })
+    await add(cluster, 'a', { args: ['echo'] })
+    await cluster.time.sleep(2000)
+    const said = async (name) => [
+      JSON.stringify((await cluster.send(adminKey, `GET /servers/${name}/versions`)).body),
+      (await tested(cluster, `${name}__gone`)).error.message,
+    ]
+    for (const text of await said('filed')) expect(text).toMatch(/no history is kept.*own configuration/)
+    for (const text of await said('mail')) expect(text).toMatch(/no history is kept.*personal/)
+    for (const text of await said('a')) expect(text).not.toContain('no history')
+    expect((await tested(cluster, 'gone')).error.message).toMatch(/no history is kept.*filed, mail/)
+  })
+})

@@ -40,6 +40,7 @@ export function Versions({ server }: { server: ServerDetail }): VNode {
   return (
     <Card title="Versions">
       <RefreshFailure query={query} subject="versions" />
+      {query.data?.toolsNote !== undefined && <small class="block">Note: {query.data.toolsNote}.</small>}
       <Table
         rows={query.data?.versions.toReversed() ?? []}
         keyOf={({ version }) => String(version)}

@@ -20,6 +20,8 @@ import { suggestion } from '../../../std/suggestion.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import type { Authorizer } from '../access/authorizer.ts'
 import type { Obstacle, ToolAccess } from './operations.ts'
+import { toolHistoryGap } from '../../servers/registry/tool-history-gap.ts'
+import { shortList } from '../../../std/short-list.ts'
 
 export type VisibilityPorts = {
   readonly access: Authorizer
@@ -154,9 +156,10 @@ function whyAbsent({ registry }: VisibilityPorts, catalog: Catalog, name: string
     const known = [...filterObstacles(registry.entries.get(named.server)?.policy, named), ...removals(registry, named)]
     const state = serverState(registry, catalog, named.server)
     const why = state ?? (known.length === 0 ? unlistedText(registry, catalog, named) : null)
-    return why === null
-      ? known
-      : [...known, { kind: 'server', name: named.server, message: `server ${named.server} ${why}` }]
+    if (why === null) return known
+    const gap = toolHistoryGap(registry, named.server)
+    const message = `server ${named.server} ${why}${gap === null ? '' : `; ${gap}`}`
+    return [...known, { kind: 'server', name: named.server, message }]
   }
   const found = [...registry.entries.values()].flatMap(({ name: server, policy }): Obstacle[] => {
     const tool = { server, own: name }
@@ -166,7 +169,8 @@ function whyAbsent({ registry }: VisibilityPorts, catalog: Catalog, name: string
     return [...(policy.deny.tools.includes(name) ? filterObstacles(policy, tool) : []), ...removals(registry, tool)]
   })
   const [prefixed] = splitName(name)
-  if (found.length > 0 || prefixed === undefined) return found.slice(0, candidatesMax)
+  if (found.length > 0) return found.slice(0, candidatesMax)
+  if (prefixed === undefined) return unrecorded(registry)
   const { server } = prefixed
   const wasRemoved = registry.state.tables.removed.values().some((each) => each.name === server)
   const message = wasRemoved
@@ -176,6 +180,15 @@ function whyAbsent({ registry }: VisibilityPorts, catalog: Catalog, name: string
 }
 
 const candidatesMax = 10
+
+/** The servers that may have had any tool, for all that the history knows. */
+function unrecorded(registry: VisibilityPorts['registry']): Obstacle[] {
+  const servers = [...registry.entries.keys()].filter((server) => toolHistoryGap(registry, server) !== null).sort()
+  const [name] = servers
+  if (name === undefined) return []
+  const message = `see "tool list"; no history is kept of the tools of these servers: ${shortList(servers)}`
+  return [{ kind: 'server', name, message }]
+}
 
 function filterObstacles(policy: ServerPolicy | undefined, { server, own }: Tool): Obstacle[] {
   if (policy === undefined || new ListingFilter(policy).allows('tools', own)) return []

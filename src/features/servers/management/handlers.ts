@@ -26,6 +26,7 @@ import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
 import { handleWholeEntries } from './whole-entries.ts'
 import type { FindUsers } from '../tool-history/views.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 
 /**
  * Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what
@@ -105,11 +106,17 @@ export function handleServerChanges(
   })
   operations.register(serverHistory, async ({ name }, context) => {
     const view = await queries.find(name)
+    const { toolHistoryGap } = await import('../registry/tool-history-gap.ts')
+    const gap = toolHistoryGap(registry, name)
+    if (gap !== null && registry.entries.get(name)?.source !== 'api')
+      throw new OperatingError('conflict', `${gap}; it has no versions either; for its current tools, see "tool list"`)
     changes.registered(name)
     const versions = historyView(views, name, view?.isServing === true)
-    if (!seesAllTools(context.request)) return versions
+    if (!seesAllTools(context.request))
+      return { ...versions, toolsNote: 'changes of the tools are shown only to those who may see all tools' }
     const { toolHistoryView } = await import('../tool-history/views.ts')
-    return { ...versions, ...(await toolHistoryView(registry.state.tables.tools.get(name), userSearch(name, context))) }
+    const tools = await toolHistoryView(registry.state.tables.tools.get(name), userSearch(name, context))
+    return { ...versions, ...tools, toolsNote: gap ?? undefined }
   })
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)

@@ -85,6 +85,7 @@ export const serverHistory = defineOperation({
       }),
     ),
     toolChanges: z.array(toolChange).optional().describe('Oldest first. Recorded from feature level 8.'),
+    toolsNote: z.string().optional().describe('Why changes of the tools are not recorded or not shown.'),
     toolsVersion: z.int().nullable().optional().describe('The version whose tools were recorded last.'),
     ...namesOutput,
   }),
