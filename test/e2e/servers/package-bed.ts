@@ -10,6 +10,7 @@ import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../s
 import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
 import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
+import { tryCli } from '../built-cli.ts'
 import { call } from '../server-api.ts'
 
 vi.setConfig({ testTimeout: 240_000, hookTimeout: 120_000 })
@@ -27,7 +28,6 @@ const source = readFileSync(path.join(repositoryRoot, 'test/fixtures/volume-serv
 export function publish(name: string, version: string, manifest: object = {}, files: Record<string, string> = {}) {
   const head = `#!/usr/bin/env node
 import dependency from 'part'
-import { tryCli } from '../built-cli.ts'
 Object.assign(globalThis, { version: '${version}', dependency, here: new URL('.', import.meta.url).pathname })\n`
   const whole = { name, version, bin: { [name]: 'main.mjs' }, dependencies: { part: '^1' }, ...manifest }
   registry.publish(whole, { 'main.mjs': head + source, ...files })
