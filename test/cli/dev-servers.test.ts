@@ -47,3 +47,19 @@ it.each(['unreachable', 'unreported', 'moved'])(
     expect(output).toBe('1 of 1 servers are ready\n')
   },
 )
+
+it('says that its count omits the servers that an earlier run has added', async () => {
+  const servers = [
+    { name: 'sql', status: 'ready', replicas: [{ status: 'ready' }] },
+    { name: 'added', status: 'failed', replicas: [{ status: 'failed', cause: 'failed' }] },
+  ]
+  let output = ''
+  await reportServers({
+    terminal: { env: {}, stderr: { write: (text) => (output += text) } },
+    config: configSchema.parse({ mcpServers: { sql: { command: 'node' } } }),
+    processes: [{ node: { id: 'n1' } }],
+    client: { call: async () => ({ servers }) },
+    signal: new AbortController().signal,
+  })
+  expect(output).toBe('1 of 1 servers are ready, not counting 1 that you added; see "quorate server list"\n')
+})

@@ -21,15 +21,18 @@ export type DevCluster = {
 /** Resolves when every server has started, failed or found no node. A download can take minutes. Never rejects. */
 export async function reportServers(cluster: DevCluster): Promise<void> {
   const { terminal, client, signal } = cluster
-  const total = allServersOf(cluster.config).length
+  const configured = new Set<string>(allServersOf(cluster.config).map(({ name }) => name))
   const pending = expectedReplicas(cluster)
   const blockedSince = new Map<string, number>()
   const startedAt = performance.now()
   let ready = 0
+  let added = 0
   for (let round = 0; pending.size > 0 && !signal.aborted; round += 1) {
     await pause(Math.min(20 * round, 2000), { signal })
     try {
-      for (const server of (await client.call(serverList, {})).servers) {
+      const { servers } = await client.call(serverList, {})
+      added = servers.filter(({ name }) => !configured.has(name)).length
+      for (const server of servers) {
         const settled = server.replicas.filter((each) => isSettled(each, performance.now() - startedAt))
         const blocked = server.pending?.blocked === true ? server.pending : null
         const since = blockedSince.get(server.name) ?? performance.now()
@@ -54,7 +57,8 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
       return warn(terminal, `cannot check the servers: ${describeError(error)}`)
     }
   }
-  if (total > 0 && !signal.aborted) say(terminal, `${ready} of ${total} servers are ready`)
+  const others = added === 0 ? '' : `, not counting ${added} that you added; see "quorate server list"`
+  if (configured.size > 0 && !signal.aborted) say(terminal, `${ready} of ${configured.size} servers are ready${others}`)
 }
 
 /** The records of an earlier run say `failed` until their nodes are linked and have reported again. */
