@@ -9,7 +9,7 @@
  *   simulate --cluster --with a,b    skips the seeds that lack one of these options or events
  *   simulate --cluster --calm        makes every seed quiet: one planned change or a pair, and no fault
  *   simulate --cluster --minutes 25  plays seeds for that long, instead of a number of them
- *     --safety-and-status            prints other kinds of failure too, but exits with 0 for them
+ *     --safety-and-status            prints other kinds of failure too, but exits with 0 unless most seeds fail
  *   simulate --joins ...             uses plans in which nodes join and autopilot chooses the voters
  *   simulate --json                  ends with a line of JSON
  *   simulate --report                also reports the speed and statistics of the runs

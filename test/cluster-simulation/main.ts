@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { allExemptions } from './checks/exemptions.ts'
-import { safetyChecks } from './checks/safety.ts'
+import { questionOf, whyReleaseIsBlocked } from './checks/verdict.ts'
 import { coverageTable, hasAll, uncovered } from './coverage.ts'
 import { drawPlan, type Plan } from './plan.ts'
 import { play } from './play.ts'
@@ -20,12 +20,6 @@ export async function main(options): Promise<boolean> {
 }
 
 const planFor = (seed: number, { calm }): Plan => (calm ? drawPlan(seed, true) : drawPlan(seed))
-
-function questionOf(check: string): string {
-  if (check in safetyChecks || check === 'crash') return 'safety'
-  if (check === 'status' || check === 'false-alert') return 'status'
-  return check === 'planned' || check === 'shares' ? 'disturbance' : 'liveness'
-}
 
 const describeExemptions = (used: ReadonlyMap<string, number>): string =>
   `exemptions used: ${allExemptions.map(([name]) => `${name} ${used.get(name) ?? 0}`).join(', ')}`
@@ -88,7 +82,10 @@ async function playMany(options): Promise<boolean> {
     console.log(`${coverageTable(seedsByPair)}\n${missing.length} pairs of an option and an event have not met`)
   }
   if (options.json) console.log(JSON.stringify({ played, failed, hashes, pairs: [...seedsByPair.keys()] }))
-  return failed.every(({ claim }) => options['safety-and-status'] && !['safety', 'status'].includes(questionOf(claim)))
+  if (!options['safety-and-status']) return failed.length === 0
+  const reason = whyReleaseIsBlocked(played, failed)
+  if (reason !== null) console.error(`error: ${reason}`)
+  return reason === null
 }
 
 async function printShrunk(plan: Plan): Promise<boolean> {
