@@ -148,7 +148,7 @@ function report(results: readonly Round[], { left, lostLater }: { left: number; 
       `acknowledged writes lost: ${lost}; calls failed on living nodes: ${callsFailed}; processes left: ${orphans + left}`,
     )
   }
-  if (lost > 0 || orphans > 0 || left > 0) process.exitCode = 1
+  if (lost > 0 || callsFailed > 0 || orphans > 0 || left > 0) process.exitCode = 1
 }
 
 await main()

@@ -32,7 +32,7 @@ export const releaseSoakFiles = [
 ].map((name) => `test/e2e/${name}.soak.test.ts`)
 
 const vitest = ['npx', 'vitest', 'run']
-const soak = { QUORATE_SOAK: '1', QUORATE_SHARD: '1/1' }
+const soak = { QUORATE_SOAK: '1', QUORATE_SHARD: '1/1', TEST_SEED: '' }
 const script = (name: string, ...args: string[]): string[] => ['npx', 'tsx', `scripts/${name}.ts`, ...args]
 
 /** A seed takes more than a second, so no run repeats the seeds of an earlier one. */

@@ -91,3 +91,4 @@ for (const { name, benchmark } of chosen) {
   console.error(`${name} took ${Math.round((performance.now() - startedAt) / 1000)} s`)
 }
 printTable(['', path.basename(flags.against), 'this build', 'ratio', 'half of the rounds', 'control'], rows)
+console.log('The builds share the cores while the CPU time of a load is measured, so use only its ratio.')

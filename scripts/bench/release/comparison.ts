@@ -53,7 +53,8 @@ export async function compare(benchmark: Benchmark, builds: readonly string[], o
       await playRound(rotated(sides, round), options)
     return benchmark.figures.flatMap(({ key, label }) => {
       const [current, baseline, control] = sides.map(({ values }) => values.get(key))
-      return current === undefined ? [] : [[label, ...cellsOf(current, baseline, control)]]
+      const average = key.endsWith('.rate') ? overallRate : mean
+      return current === undefined ? [] : [[label, ...cellsOf(average, current, baseline, control)]]
     })
   } finally {
     for (const stop of stops) await stop()
@@ -79,17 +80,22 @@ async function playRound(sides: readonly Side[], { isCpuOnly }: Options): Promis
   record('lone.', await measureLatency(subjects.flatMap(({ lone }) => lone ?? [])))
 }
 
-function cellsOf(current: number[], baseline?: number[], control?: number[]): string[] {
-  if (baseline === undefined) return ['-', format(mean(current))]
+function cellsOf(average: typeof mean, current: number[], baseline?: number[], control?: number[]): string[] {
+  if (baseline === undefined) return ['-', format(average(current))]
   const ratios = current.map((value, round) => value / (baseline[round] ?? Number.NaN))
   const range = ratios.length > 1 ? [0.25, 0.75].map((share) => quantile(ratios, share).toFixed(2)).join(' to ') : ''
-  const ratio = (values?: number[]): string => (values ? (mean(values) / mean(baseline)).toFixed(2) : '-')
-  return [format(mean(baseline)), format(mean(current)), ratio(current), range, ratio(control)]
+  const ratio = (values?: number[]): string => (values ? (average(values) / average(baseline)).toFixed(2) : '-')
+  return [format(average(baseline)), format(average(current)), ratio(current), range, ratio(control)]
 }
 
 /** A median would omit the work that only some rounds contain, such as snapshots and full collections. */
 function mean(values: readonly number[]): number {
   return values.reduce((sum, value) => sum + value, 0) / values.length
+}
+
+/** The rounds have equal counts, so this is all operations divided by all time. */
+function overallRate(rates: readonly number[]): number {
+  return 1 / mean(rates.map((rate) => 1 / rate))
 }
 
 function format(value: number): string {
