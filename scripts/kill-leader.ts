@@ -1,7 +1,7 @@
 /**
  * Measures failover as clients see it. Three real nodes serve a steady load of calls and writes, and each round kills
  * the leader with SIGKILL. It reports the time to the first acknowledged write and the first successful call that began
- * after the kill. Exits with 1 if an acknowledged write is lost or a process is left behind.
+ * after the kill. Exits with 1 if an acknowledged write is lost, a call fails or a process is left behind.
  */
 import { parseArgs } from 'node:util'
 import { scriptCommand } from './lib/child-script.ts'
