@@ -61,7 +61,7 @@ export const releaseParts: readonly Part[] = [
     command: [...vitest, '--tags-filter=not soak', ...featureSeedFiles],
     env: { ...soak, QUORATE_SHARD: `${(freshSeed % featureShards) + 1}/${featureShards}` },
   },
-  { name: 'soak', command: [...vitest, ...releaseSoakFiles], env: soak },
+  { name: 'soak', command: [...vitest, ...releaseSoakFiles], env: { ...soak, USERS: '8' } },
   {
     name: 'upgrades',
     command: [...vitest, 'test/e2e/cluster/release-upgrade.soak.test.ts'],

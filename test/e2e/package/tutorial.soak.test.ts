@@ -37,7 +37,7 @@ it('works as it is written', async () => {
     /:62[78]0\b/g,
     (given) => `:${port + Number(given.slice(1)) - 6270}`,
   )
-  const [start, ...blocks] = [...page.matchAll(/(?:Save it as `(\S+)`:\n\n)?^```(\w+)\n([^]*?)^```/gm)].map(
+  const [start, ...blocks] = [...page.matchAll(/(?:Save\sit\sas\s`(\S+)`:\n\n)?^```(\w+)\n([^]*?)^```/gm)].map(
     ([, file, language, text]) => ({ file, language, text }),
   )
   for (const name of ['bin', 'node_modules']) mkdirSync(at(name))
