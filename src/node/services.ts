@@ -217,6 +217,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     credentials: base.storedCredentials.named,
     revocations: base.revocations,
     features: () => features,
+    linkedGeneration: (id): number | undefined => peers.linked().find((hello) => hello.node === id)?.generation,
     publisher: () => publisher,
     clock,
     random,

@@ -120,6 +120,8 @@ export type LocalServersOptions = {
   readonly features: () => ServerFeatures
   /** Called only after the node has started. */
   readonly publisher: () => Pick<Publisher, 'setReplica' | 'trigger'>
+  /** The generation of a linked peer. Called only after the node has started. */
+  readonly linkedGeneration: (node: string) => number | undefined
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

@@ -292,6 +292,38 @@ describe("a session's own process", () => {
       expect([await call(others[0]), await call(others[0])]).toMatchObject([{ isTold: true }, { isTold: false }])
     }))
 
+  // A principal's pin is chosen afresh after the partition, so it stays on only one of the two other nodes.
+  it.each([
+    ['session', 'stays down', 0],
+    ['session', 'restarts', 0],
+    ['session', 'lasts', 0],
+    ['principal', 'stays down', 0],
+    ['principal', 'stays down', 1],
+  ])(
+    'repeats the notice after a late move only if the former node cannot report: isolation %s, the node %s (%i)',
+    (isolation, fate, index) =>
+      scenario({ entry: { isolation }, nodes: 3 }, async ({ cluster, key }) => {
+        const { call, host, others } = await openSession(cluster, key)
+        const cutOff = others[index]
+        const heal = isolate(cluster, cutOff.id)
+        await cluster.time.sleep(10_000)
+        expect([await call(cutOff), await call(cutOff)]).toMatchObject([{ isTold: true }, { isTold: false }])
+        await cluster.time.sleep(2000)
+        if (fate !== 'lasts') {
+          await call(host)
+          await cluster.time.sleep(2000)
+          host.kill()
+        }
+        if (fate === 'restarts') await host.start()
+        heal()
+        await cluster.time.sleep(15_000)
+        expect([await call(cutOff), await call(cutOff)]).toMatchObject([
+          { isTold: fate !== 'lasts' },
+          { isTold: false },
+        ])
+      }),
+  )
+
   it('is given up with a notice if two nodes have served the session while neither had a leader', () =>
     scenario({ entry: { isolation: 'session' }, nodes: 3 }, async ({ cluster, key }) => {
       const { call, host, others } = await openSession(cluster, key)

@@ -21,6 +21,7 @@ import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
+import { LateMoves, type LateMovesOptions } from './late-moves.ts'
 import { principalPins, sessionPins, type PinTable } from './pins.ts'
 import { StoredProcessRecords, type RecordsOptions } from './process-records.ts'
 import { affinityState, processesState } from './state.ts'
@@ -37,9 +38,10 @@ export type BindingStores = {
   readonly keepNearFiles: Stage<Execute>
 }
 
-export type BindingsOptions = Omit<RecordsOptions, 'state' | 'onSessionUse'> & {
+export type BindingsOptions = Omit<RecordsOptions, 'state' | 'onSessionUse' | 'lateMoves'> & {
+  readonly linkedGeneration: LateMovesOptions['linkedGeneration']
   readonly node: NodeId
-  readonly cluster: Pick<Cluster, 'watch' | 'module'>
+  readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
   readonly sessions: ClientSessions
   readonly policyOf: PolicyLookup
 }
@@ -48,14 +50,31 @@ export function makeBindings(options: BindingsOptions): BindingStores {
   const { node, cluster, policyOf, log } = options
   const asks: CallSessions['asks'] = (session) => options.sessions.asks(session)
   const sessions = Object.assign(sessionPins(options.sessions, log), { asks })
+  const lateMoves = new LateMoves({
+    ...options,
+    knownGeneration: (id) => cluster.state.members().find((member) => member.node === id)?.generation,
+  })
   const onSessionUse = (server: string, session: string): void => {
     const id = session as SessionId
     const name = server as ServerName
+    const committed = options.sessions.find(id)?.pins.get(name) ?? node
+    if (committed !== node) lateMoves.began(`${server} ${session}`, committed)
     if ((sessions.pinOf(id, name) ?? node) !== node) sessions.pin(id, name, node)
   }
-  const processes = new StoredProcessRecords({ ...options, state: cluster.module(processesState), onSessionUse })
+  const processes = new StoredProcessRecords({
+    ...options,
+    state: cluster.module(processesState),
+    onSessionUse,
+    lateMoves,
+  })
   cluster.watch(({ sessionsPinned }) => {
-    for (const pin of sessionsPinned) if (processes.hasServedSince(pin)) sessions.pin(pin.session, pin.server, node)
+    for (const pin of sessionsPinned) {
+      const { server, session } = pin
+      const key = `${server} ${session}`
+      if (pin.node === node) lateMoves.committed(key, () => processes.repeatSessionNotice(server, session))
+      else if (processes.hasServedSince(pin)) sessions.pin(session, server, node)
+      else lateMoves.abandoned(key)
+    }
   })
   return {
     sessions,

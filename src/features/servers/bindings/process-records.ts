@@ -15,6 +15,7 @@ import { ReconcileLoop } from '../../../state/reconcile-loop.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
+import { lateCommitMs, type LateMoves } from './late-moves.ts'
 import { processRecordsMax, processRecordTtlMs, withBehind, type processesState, type ProcessRecord } from './state.ts'
 
 export type RecordsOptions = {
@@ -22,6 +23,7 @@ export type RecordsOptions = {
   readonly state: ModuleHandle<typeof processesState>
   readonly revocations: Revocations
   readonly onSessionUse?: (server: string, session: string) => void
+  readonly lateMoves?: LateMoves
   readonly registry: { readonly entries: ReadonlyMap<string, unknown>; onChange(listener: () => void): unknown }
   readonly clock: Clock
   readonly random: Random
@@ -38,6 +40,8 @@ export class StoredProcessRecords implements ProcessRecords {
   readonly #uses = new Map<string, Map<string, number>>()
   /** When each session last used a process of its own on this node. */
   readonly #sessionUses = new Map<string, number>()
+  /** The sessions whose next call must repeat the notice. */
+  readonly #owedSessions = new Map<string, true>()
   /** By record, the clients that have used a replaced process. */
   readonly #servedLate = new Map<string, readonly string[]>()
   /** By record, the node of the process that this node's has replaced. */
@@ -114,9 +118,15 @@ export class StoredProcessRecords implements ProcessRecords {
     return records.filter(([, record]) => record.node === node).length
   }
 
-  usedBySession(server: string, session: string): void {
-    dropOldest(this.#sessionUses.set(`${server}/${session}`, this.#options.clock.now()), processRecordsMax)
+  usedBySession(server: string, session: string): boolean {
+    const key = `${server}/${session}`
+    dropOldest(this.#sessionUses.set(key, this.#options.clock.now()), processRecordsMax)
     this.#options.onSessionUse?.(server, session)
+    return this.#owedSessions.delete(key)
+  }
+
+  repeatSessionNotice(server: string, session: string): void {
+    dropOldest(this.#owedSessions.set(`${server}/${session}`, true), processRecordsMax)
   }
 
   /**
@@ -173,6 +183,7 @@ export class StoredProcessRecords implements ProcessRecords {
 
   stop(): void {
     this.#replication.stop()
+    this.#options.lateMoves?.stop()
   }
 
   #recordOf(key: string): ProcessRecord | undefined {
@@ -188,7 +199,10 @@ export class StoredProcessRecords implements ProcessRecords {
     const from = local === undefined ? (stored?.process ?? null) : local.from
     const before = this.#recordOf(key)
     if (before?.process !== process) this.#formerNodes.delete(key)
-    if (before !== undefined && before.node !== node) dropOldest(this.#formerNodes.set(key, before.node), receiptsMax)
+    if (before !== undefined && before.node !== node) {
+      dropOldest(this.#formerNodes.set(key, before.node), receiptsMax)
+      this.#options.lateMoves?.began(key, before.node)
+    }
     const record = withProcess(before, { node, process, client }, clock.now())
     this.#local.set(key, { server, owner, record: { ...record, [list]: [...record[list], client] }, from })
     dropOldest(this.#local, processRecordsMax)
@@ -245,6 +259,14 @@ export class StoredProcessRecords implements ProcessRecords {
     if (this.#unsent.size + this.#servedLate.size > 0) this.#replication.trigger()
   }
 
+  /** A run needs a majority for each step, so it cannot have used both sides. */
+  #repeatNotice(key: string): void {
+    const clients = this.#recordOf(key)?.current.filter((client) => !isRunKey(client)) ?? []
+    if (clients.length === 0) return
+    this.#servedLate.set(key, [...(this.#servedLate.get(key) ?? []), ...clients])
+    this.#replication.trigger()
+  }
+
   async #markBehind(key: string, clients: readonly string[]): Promise<void> {
     const { state } = this.#options
     if (state.supports('markBehind')) await state.propose('markBehind', { key, clients })
@@ -267,6 +289,8 @@ export class StoredProcessRecords implements ProcessRecords {
   async #send(key: string): Promise<void> {
     const sent = this.#local.get(key)
     const result = sent && (await this.#options.state.propose('put', sent))
+    if (result === 'stored') this.#options.lateMoves?.committed(key, () => this.#repeatNotice(key))
+    else this.#options.lateMoves?.abandoned(key)
     const latest = this.#local.get(key)
     if (result === 'stored' && latest !== undefined && latest !== sent) {
       latest.from = sent?.record.process ?? null
@@ -328,5 +352,4 @@ const clientsMax = 64
 /** Beyond it, the oldest notice is given again. */
 const receiptsMax = 10_000
 const renewAfterMs = 86_400_000
-const lateCommitMs = 1000
 const batchMax = 64

@@ -63,8 +63,8 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
    * unsubscribes.
    */
   onMoved(listener: (server: string, owner: string) => void): () => void
-  /** A session is using a process of its own on this node. */
-  usedBySession(server: string, session: string): void
+  /** A session is using a process of its own on this node. Returns whether its notice must be repeated. */
+  usedBySession(server: string, session: string): boolean
   /** A second principal has used the server's shared process. */
   shared(server: string): void
 }
@@ -74,8 +74,8 @@ export type SessionFacts = Pick<LostStateTracker, 'appliesTo'> & {
   readonly isContinued: boolean
   /** A node that was cut off routes a session's call as its first, and may learn otherwise while the process starts. */
   readonly isPinnedElsewhere: () => boolean
-  /** Called when a call reaches a running process. */
-  readonly onUse: () => void
+  /** Called when a call reaches a running process. Returns whether the notice must be repeated. */
+  readonly onUse: () => boolean
 }
 
 export function sessionBinding({ isContinued, isPinnedElsewhere, appliesTo, onUse }: SessionFacts): LostStateTracker {
@@ -86,8 +86,8 @@ export function sessionBinding({ isContinued, isPinnedElsewhere, appliesTo, onUs
     appliesTo,
     isBroken,
     follow(process) {
-      onUse()
-      isOwed = isBroken(process) || (last === null && isPinnedElsewhere())
+      const isRepeated = onUse()
+      isOwed = isRepeated || isBroken(process) || (last === null && isPinnedElsewhere())
       last = process
       return isOwed
     },

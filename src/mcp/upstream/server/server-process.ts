@@ -61,7 +61,7 @@ export class ServerProcess extends PooledProcess {
         appliesTo: host.keepsState,
         isPinnedElsewhere: () =>
           (options.clients.find(session)?.pins.get(server.name) ?? options.node) !== options.node,
-        onUse: () => options.processes?.usedBySession(server.name, session),
+        onUse: () => options.processes?.usedBySession(server.name, session) === true,
       })
     this.loop = new ConnectionLoop({
       ...options,
