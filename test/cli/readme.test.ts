@@ -60,7 +60,8 @@ it('mentions older releases only on the upgrade page', () => {
   const mentionsIn = (page: string) => [...written(page).matchAll(releaseMention)].map(([found]) => `${page}: ${found}`)
   expect(mentionsIn('docs/operate/upgrade.md').length).toBeGreaterThan(10)
   const others = ['README.md', ...pages.filter((page) => page.startsWith('docs/') && !pagesOnReleases.includes(page))]
-  expect(others.flatMap(mentionsIn)).toEqual([])
+  // Each measurement names its version.
+  expect(others.filter((page) => page !== 'docs/internals/measurements.md').flatMap(mentionsIn)).toEqual([])
 })
 
 it('has every page and heading that messages, help, the dashboard, comments and examples refer to', () => {
