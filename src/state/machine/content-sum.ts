@@ -53,6 +53,7 @@ export class ContentSum {
       if (after !== undefined) this.#length += codec.length?.(after) ?? 0
       const known = pending.get(key)
       if (known !== undefined) {
+        if (known.after !== undefined) this.#length -= codec.length?.(known.after as Item) ?? 0
         known.after = after
         return
       }

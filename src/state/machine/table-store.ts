@@ -21,8 +21,7 @@ export class IndexedRows {
     this.#spec = spec
   }
 
-  write(key: string, row: Row | undefined): void {
-    const before = this.rows.get(key)
+  write(key: string, row: Row | undefined, before = this.rows.get(key)): void {
     const oldExpiry = this.#expiryOf(before)
     const newExpiry = this.#expiryOf(row)
     if (oldExpiry !== null) this.#expiries.delete(oldExpiry)
@@ -122,13 +121,16 @@ export class TableStore implements Table<unknown> {
 
   set(key: string, value: unknown): void {
     assert(typeof key === 'string', 'a table key is a string')
-    this.write(key, { table: this.name, key, value: freezeJson(value) })
+    const before = this.#data.rows.get(key)
+    // All indexes then share one string, which takes less memory and is compared by reference.
+    const shared = before?.key ?? key
+    this.#change(shared, before, { table: this.name, key: shared, value: freezeJson(value) })
   }
 
   delete(key: string): boolean {
-    if (!this.has(key)) return false
-    this.write(key, undefined)
-    return true
+    const before = this.#data.rows.get(key)
+    if (before !== undefined) this.#change(before.key, before, undefined)
+    return before !== undefined
   }
 
   clear(range?: KeyRange): void {
@@ -136,8 +138,12 @@ export class TableStore implements Table<unknown> {
   }
 
   write(key: string, after: Row | undefined): void {
-    this.#beforeWrite({ store: this, key, before: this.#data.rows.get(key), after })
-    this.#data.write(key, after)
+    this.#change(key, this.#data.rows.get(key), after)
+  }
+
+  #change(key: string, before: Row | undefined, after: Row | undefined): void {
+    this.#beforeWrite({ store: this, key, before, after })
+    this.#data.write(key, after, before)
     this.#changed.add(key)
   }
 
