@@ -54,19 +54,28 @@ export function exactNumberLimit(): () => void {
 
 /** JSON.parse for outside data. Throws JsonLimitError or SyntaxError. */
 export function parseJson(text: string, budget: JsonBudget = jsonBudget): unknown {
-  measureJson(text, budget)
+  checkJson(text, budget)
   return JSON.parse(text)
 }
 
 /** The limit that the text exceeds, or null. */
 export function exceededLimit(text: string, budget: JsonBudget = jsonBudget): JsonLimitError | null {
   try {
-    measureJson(text, budget)
+    checkJson(text, budget)
     return null
   } catch (error) {
     if (error instanceof JsonLimitError) return error
     throw error
   }
+}
+
+/** A character is at most one level, and never counts as this many bytes or values. */
+const unitsPerCharacterMax = 16
+
+/** Throws JsonLimitError. Most texts are too short to exceed any limit. */
+function checkJson(text: string, budget: JsonBudget): void {
+  const lengthMax = Math.min(budget.depth, nameLengthMax, Math.min(budget.bytes, budget.values) / unitsPerCharacterMax)
+  if (text.length > lengthMax) measureJson(text, budget)
 }
 
 /**
@@ -177,7 +186,7 @@ class Layouts {
 export function stringifyJson(value: unknown, budget: JsonBudget = jsonBudget): string {
   checkValue(value, budget)
   const text = stringifyExact(value)
-  measureJson(text, budget)
+  checkJson(text, budget)
   return text
 }
 

@@ -13,6 +13,8 @@ export type Log = {
   child(fields: LogFields): Log
   /** Also changes the level of its parent and children. */
   setLevel?(level: 'debug' | 'info' | 'warn' | 'error'): void
+  /** Lets a frequent caller skip the fields of a line that would be dropped. */
+  readonly dropsDebug?: boolean
   /** Its latest lines, shared with its parent and children. */
   readonly recent?: RecentLines
 }

@@ -55,6 +55,10 @@ class PinoLog implements Log {
     this.#fields = fields
   }
 
+  get dropsDebug(): boolean {
+    return !this.#logger.isLevelEnabled('debug')
+  }
+
   debug(event: string, fields?: LogFields): void {
     this.#write('debug', event, fields)
   }

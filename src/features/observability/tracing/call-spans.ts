@@ -92,17 +92,18 @@ async function inSpan(
   const startedMs = clock.monotonic()
   const outcome = await run(traced, traceparent)
   const durationMs = clock.monotonic() - startedMs
-  const errorType = errorTypeOf(outcome)
-  log[outcome.kind === 'unknown' ? 'info' : 'debug'](kind === 'server' ? 'call-finished' : 'call-served', {
-    traceId: traceIdOf(traced.context),
-    call: id,
-    server,
-    method,
-    tool: toolNameOf(call)?.slice(0, 256),
-    outcome: outcome.kind,
-    errorType,
-    durationMs: Math.round(durationMs),
-  })
+  const level = outcome.kind === 'unknown' ? 'info' : 'debug'
+  if (level === 'info' || !log.dropsDebug)
+    log[level](kind === 'server' ? 'call-finished' : 'call-served', {
+      traceId: traceIdOf(traced.context),
+      call: id,
+      server,
+      method,
+      tool: toolNameOf(call)?.slice(0, 256),
+      outcome: outcome.kind,
+      errorType: errorTypeOf(outcome),
+      durationMs: Math.round(durationMs),
+    })
   if (!tracer.exports(traceparent)) return outcome
   tracer.export({ ...describeCall(kind, call, outcome), kind, traceparent, parent, startedAt, durationMs })
   return outcome

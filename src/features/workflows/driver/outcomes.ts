@@ -11,6 +11,7 @@ import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 import type { CallEnd } from './item-pacer.ts'
+import { isToolError } from '../../../mcp/protocol/results.ts'
 
 const permanentCodes = new Set([
   'bad-request',
@@ -64,7 +65,7 @@ export async function toAttemptOutcome(
     case 'result': {
       const text = isSealed ? blobs.seal(outcome.result) : outcome.result
       const result = toPayload(text, tag)
-      const isError = jsonScalarAt(outcome.result, 'isError') === true
+      const isError = isToolError(outcome)
       if (sizeOf(result) > limits.valueBytes) {
         const message = `the call ${isError ? 'failed' : 'finished'}, and its result exceeds ${limits.valueBytes} bytes; return a resource link instead`
         return { kind: 'error', error: failure(isError ? 'tool-error' : 'too-large', message), ms }

@@ -1,4 +1,4 @@
-import { asJsonText, jsonKind, jsonMember, replaceJson, sliceJson } from '../../../std/json-text.ts'
+import { asJsonText, jsonKind, jsonMember, mayContain, replaceJson, sliceJson } from '../../../std/json-text.ts'
 import { withJsonMember, type JsonText } from '../../../std/json-text.ts'
 
 /**
@@ -8,7 +8,7 @@ import { withJsonMember, type JsonText } from '../../../std/json-text.ts'
 export function withProgressToken(params: JsonText, id: number, asks = false): UpstreamParams {
   const meta = jsonMember(params, '_meta')
   const range = meta === undefined ? undefined : jsonMember(params, 'progressToken', meta.start)
-  const wantsTask = jsonMember(params, 'task') !== undefined
+  const wantsTask = mayContain(params, '"task"') && jsonMember(params, 'task') !== undefined
   if (range !== undefined)
     return { params: replaceJson(params, range, String(id)), token: sliceJson(params, range), wantsTask }
   if (!asks || wantsTask || jsonKind(params) !== 'object') return { params, token: null, wantsTask }
