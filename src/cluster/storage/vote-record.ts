@@ -15,6 +15,7 @@ import {
   writeVersion,
 } from './log-record.ts'
 import type { Damage, Meta } from './log-record.ts'
+import { extended } from '../../std/extended.ts'
 
 /**
  * The vote file format: two fixed-size slots, each a checksummed record of the node's identity and promises. The higher
@@ -46,7 +47,7 @@ const whyMax = 500
 
 export function encodeSlot(record: VoteRecord, count: number): Uint8Array {
   const condemned = record.condemned?.slice(0, whyMax) ?? null
-  const json = encoder.encode(JSON.stringify({ ...record, condemned, lastHash: toHex(record.lastHash), count }))
+  const json = encoder.encode(JSON.stringify(extended(record, { condemned, lastHash: toHex(record.lastHash), count })))
   const bytes = new Uint8Array(jsonFrom + json.length)
   assert(bytes.length <= slotBytes, () => `a vote record of ${bytes.length} bytes`)
   bytes.set(json, jsonFrom)

@@ -119,31 +119,46 @@ function itemsVariable(draft: Draft, step: string): unknown[] {
   })
 }
 
+type LazyField = ResultField | 'files' | 'items'
+
+const readField = Symbol('readField')
+
+const lazyField = (field: LazyField, enumerable = true): PropertyDescriptor => ({
+  enumerable,
+  get(this: { [readField](field: LazyField): unknown }) {
+    return this[readField](field)
+  },
+})
+
+/** All steps share these getters. V8 would keep a step's own, with all that they refer to, until a full collection. */
+const lazyFields: Record<LazyField, PropertyDescriptor> = {
+  output: lazyField('output'),
+  result: lazyField('result'),
+  files: lazyField('files'),
+  items: lazyField('items'),
+  // It is not enumerable, so that `toJson(steps.NAME)` stays as it was before `text` existed.
+  text: lazyField('text', false),
+}
+
 function stepVariable(draft: Draft, name: string, item: number | null): unknown {
   const { key, step } = draft.ref(taskKey(name, item))
   const task = draft.get(key)
-  const read = (field: ResultField): unknown =>
-    task.items === undefined
-      ? valueOf(field, draft, step, key)
-      : draft.ports.cached(`${key}.${field}`, (source) => valueOf(field, { ...source, tasks: draft.tasks }, step, key))
-  const values: { output?: unknown; result?: unknown; items?: unknown; files?: unknown; text?: unknown } = {}
+  function compute(field: LazyField): unknown {
+    if (field === 'files') return filesVariable(draft.tasks, key)
+    if (field === 'items') return itemsVariable(draft, key)
+    if (task.items === undefined) return valueOf(field, draft, step, key)
+    return draft.ports.cached(`${key}.${field}`, (source) =>
+      valueOf(field, { ...source, tasks: draft.tasks }, step, key),
+    )
+  }
+  const values: Partial<Record<LazyField, unknown>> = {}
   const fields = {
     status: publicStatus(task, draft.tasks.get(taskKey(name, item, true))),
     error: task.error ?? null,
-    get output() {
-      return (values.output ??= read('output'))
-    },
-    get result() {
-      return (values.result ??= read('result'))
-    },
-    get files() {
-      draft.weight += task.items ?? 0
-      return (values.files ??= filesVariable(draft.tasks, key))
-    },
-    get items() {
-      return (values.items ??= itemsVariable(draft, key))
+    [readField](field: LazyField): unknown {
+      if (field === 'files') draft.weight += task.items ?? 0
+      return (values[field] ??= compute(field))
     },
   }
-  // It is not enumerable, so that `toJson(steps.NAME)` stays as it was before `text` existed.
-  return Object.defineProperty(fields, 'text', { get: () => (values.text ??= read('text')) })
+  return Object.defineProperties(fields, lazyFields)
 }

@@ -16,6 +16,7 @@ import { executeAttempt } from './messages.ts'
 import type { RuntimeOptions } from './options.ts'
 import { lost, notSent } from './outcomes.ts'
 import { holdsCallsBack, withdrawn } from './withdrawal.ts'
+import { extended } from '../../../std/extended.ts'
 
 export type FollowedAttempt = {
   readonly spec: RunSpec
@@ -97,7 +98,7 @@ export class Attempts {
       depth: depthOf(spec),
       ...(spec.hasOwnSession && { hasOwnSession: spec.hasOwnSession }),
     }
-    return { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
+    return extended(this.#options.contextOf?.(spec, task) ?? spec.context, { workflow })
   }
 
   /** Null: the outcome is no longer wanted. */
@@ -107,9 +108,9 @@ export class Attempts {
     const { task } = effect
     const context = this.#contextOf(spec, task)
     const { id, node, generation } = effect.attempt
-    let wantsTask =
-      (state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(`${run}/${task}`)?.toolTask) || undefined
-    for (let tries = 0; !stopped.aborted && state.tables.tasks.get(`${run}/${task}`)?.attempt?.id === id; tries++) {
+    const key = `${run}/${task}`
+    let wantsTask = (state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(key)?.toolTask) || undefined
+    for (let tries = 0; !stopped.aborted && state.tables.tasks.get(key)?.attempt?.id === id; tries++) {
       const call = tries === 0 && effect.call !== null ? { context, isSealed: spec.isSealed, ...effect.call } : null
       const request = { run, task, id, generation, index: state.appliedIndex, call, wantsTask }
       const sentAt = clock.monotonic()

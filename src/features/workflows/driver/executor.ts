@@ -12,7 +12,7 @@ import { pollTag, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { AttemptOutcome, AttemptReport } from '../core/ports.ts'
 import { Workspaces } from '../files/workspaces.ts'
 import { CallReports } from './call-reports.ts'
-import { ItemPacer, unpaced, type Slot } from './item-pacer.ts'
+import { ItemPacer, unpaced, type PacedTarget, type Slot } from './item-pacer.ts'
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import { takeModelTurn } from './model-turns.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
@@ -31,7 +31,7 @@ type Execution = {
   holdsDrainUntil: number | null
 }
 
-type Sending = AttemptRequest &
+type Sending = Pick<AttemptRequest, 'run' | 'task' | 'id' | 'index'> &
   Pick<Execution, 'cancelled' | 'reports'> & { readonly call: ToolCall; readonly argumentsText: string }
 
 /** Within this time, a run's owner has usually heard of a server's wait, and keeps to it by itself. */
@@ -148,7 +148,7 @@ export class Executor {
     cancelled: LightSignal,
     reports: CallReports,
   ): Promise<AttemptOutcome> {
-    const { run, task, index } = request
+    const { run, task, id, index } = request
     const { tools, self, isDraining, refusesSteps = isDraining } = this.#options
     if (refusesSteps(self.node)) return notSent({ code: 'draining', message: `node ${self.node} is draining` })
     const text = await this.#blobs.text(run, call.arguments, owner).catch((error: OperatingError) => notSent(error))
@@ -162,7 +162,7 @@ export class Executor {
         else this.#reservations.set(key, reservation)
       }
       const send = (argumentsText: string): Promise<AttemptOutcome> =>
-        this.#sendInTurn({ ...request, call, argumentsText, cancelled, reports })
+        this.#sendInTurn({ run, task, id, index, call, argumentsText, cancelled, reports })
       const { files, isPolled, context: caller } = call
       if (files === undefined) return await send(text)
       return await this.workspaces.execute(
@@ -174,14 +174,17 @@ export class Executor {
     }
   }
 
-  async #sendInTurn(sending: Sending): Promise<AttemptOutcome> {
+  #sendInTurn(sending: Sending): Promise<AttemptOutcome> {
+    const { call, reports } = sending
+    const target = call.isPaced ? this.#options.tools.pacedTarget(call) : null
+    if (target !== null) return this.#sendPaced(sending, target)
+    if (call.pace !== undefined && call.pace.attempts < unpaced.attempts) reports.paceRaised(unpaced)
+    return this.#send(sending, null)
+  }
+
+  async #sendPaced(sending: Sending, target: PacedTarget): Promise<AttemptOutcome> {
     const { run, task, index, call, reports } = sending
     const known = call.pace
-    const target = call.isPaced ? this.#options.tools.pacedTarget(call) : null
-    if (target === null) {
-      if (known !== undefined && known.attempts < unpaced.attempts) reports.paceRaised(unpaced)
-      return this.#send(sending, null)
-    }
     const slot = await this.#pacer.acquire(target, known)
     try {
       if (known !== undefined && slot.capacity() > known.attempts) reports.paceRaised(slot.pace())

@@ -39,6 +39,7 @@ import type { RecordView } from '../record/schema.ts'
 import { recordView } from '../record/view.ts'
 import { toleratedFailuresOf } from '../state/tolerated.ts'
 import { parseTime } from '../../../operations/times.ts'
+import { extended } from '../../../std/extended.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
@@ -160,13 +161,12 @@ export class RunService {
     const name = prepared.spec.workflow
     const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
     const inputs = await blobs.put(prepared.spec.id, text, prepared.spec.isSealed)
-    const spec = {
-      ...prepared.spec,
+    const spec = extended(prepared.spec, {
       inputs,
       context: request,
       ...(idempotency && { idempotency }),
       ...(oneOff?.quota && { quota: oneOff.quota }),
-    }
+    })
     const result = await this.#runtime.start(spec, timeoutMs, oneOff?.text)
     if ('id' in result) return result.id
     if (result.refused === 'key-reused')
@@ -356,10 +356,8 @@ export class RunService {
     const read = values ? await loadValues(blobs, id, payloadsOf(snapshot)) : undefined
     // A view without values also confirms a change, so an unavailable message must not fail it.
     const readRequest = read ?? (await loadValues(blobs, id, prefilledRequests(snapshot)).catch(() => undefined))
-    const view = {
-      ...runView({ ...snapshot, readRequest }, read),
-      toleratedFailures: this.#toleratedFailures(snapshot),
-    }
+    const toleratedFailures = this.#toleratedFailures(snapshot)
+    const view = Object.assign(runView(extended(snapshot, { readRequest }), read), { toleratedFailures })
     return mask === null ? view : maskedRun(view, snapshot.workflow.definition, mask)
   }
 
@@ -377,7 +375,7 @@ export class RunService {
       masks.of(spec, { hidesSignalUrls }),
     ])
     return {
-      snapshot: { ...snapshot, progress, open: (stored) => openOrOmit(blobs, stored) },
+      snapshot: extended(snapshot, { progress, open: (stored: string) => openOrOmit(blobs, stored) }),
       mask: this.withholdsValues(spec.id, reader) ? withholding : mask,
     }
   }

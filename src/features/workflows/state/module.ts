@@ -218,7 +218,8 @@ function updateRun(context: Context, update: RunUpdate): boolean {
   for (const [key, task] of update.tasks) saveTask(context, id, key, task)
   for (const change of update.keys ?? []) changeKey(context, id, change)
   for (const blob of blobsOf(update)) retainBlob(context, id, blob)
-  const controls = progress.phase === 'done' ? [] : run.controls.slice(update.controlsHandled)
+  const handled = progress.phase === 'done' ? run.controls.length : update.controlsHandled
+  const controls = handled === 0 ? run.controls : run.controls.slice(handled)
   saveRun(context, spec, { ...run, progress, sequence, controls, updatedAt: time }, update.wantsSlot)
   for (const action of update.children) {
     if ('spec' in action) startRun(context, action)

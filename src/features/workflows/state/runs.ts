@@ -125,8 +125,9 @@ export function retainBlob({ tables }: Context, run: string, payload: Payload): 
 
 /** Releases the result of an earlier poll that the task no longer refers to. */
 export function saveTask({ tables }: Context, run: string, key: string, task: Task): void {
-  const earlier = tables.tasks.get(`${run}/${key}`)?.result
-  tables.tasks.set(`${run}/${key}`, task)
+  const stored = `${run}/${key}`
+  const earlier = tables.tasks.get(stored)?.result
+  tables.tasks.set(stored, task)
   for (const { id, bytes } of task.files ?? []) if (!tables.files.has(id)) tables.files.set(id, bytes)
   if (typeof earlier !== 'object' || earlier.tag === undefined) return
   if (typeof task.result !== 'object' || task.result.tag !== earlier.tag) tables.blobs.delete(blobKey(run, earlier))

@@ -7,6 +7,7 @@ import { sourceOf } from '../definition/uses.ts'
 import type { PlanView, StepOutline } from '../schemas.ts'
 import type { Task } from '../state/records.ts'
 import { enclosingOf, localNameOf, pathIn } from '../state/task-key.ts'
+import { extended } from '../../../std/extended.ts'
 
 export type Observations = {
   readonly latencyOf: (tool: string) => number | null
@@ -17,12 +18,11 @@ export type Observations = {
 export function outlineOf({ edges, blocks }: CompiledWorkflow, { name, action, isFinally }: Step): StepOutline {
   const within = enclosingOf(name)
   const siblings = within === '' ? edges[isFinally ? 'finally' : 'steps'] : blocks.get(within)
-  return {
-    ...targetOf(action),
+  return extended(targetOf(action), {
     dependsOn: siblings?.get(localNameOf(name))?.map((other) => pathIn(within, other)) ?? [],
     within: within || undefined,
     finally: isFinally,
-  }
+  })
 }
 
 function targetOf(action: Action): Pick<StepOutline, 'kind' | 'tool' | 'workflow'> {

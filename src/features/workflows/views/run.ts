@@ -21,6 +21,7 @@ import { leftUndone } from './left-undone.ts'
 import { outlineOf } from './plan.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
 import { parseExact } from '../../../std/exact-json.ts'
+import { extended } from '../../../std/extended.ts'
 
 /** A run as it was at one moment. */
 export type RunSnapshot = {
@@ -142,8 +143,7 @@ export function prefilledRequests({ tasks, workflow }: RunSnapshot): Payload[] {
 export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
   const { spec, run, workflow } = snapshot
   const repeated = repeatedParts(snapshot)
-  return {
-    ...summaryOf(snapshot),
+  return extended(summaryOf(snapshot), {
     inputs: read?.(spec.inputs),
     steps: Object.fromEntries(
       Array.from(workflow.steps, ([name, step]) => [name, stepView(snapshot, step, repeated.get(name), read)]),
@@ -151,7 +151,7 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
     outputs: read?.(run.progress.outputs ?? 'null'),
     memory: memoryView(snapshot, read),
     leftUndone: leftUndone(snapshot),
-  }
+  })
 }
 
 /**

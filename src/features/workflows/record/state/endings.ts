@@ -3,6 +3,7 @@ import { isRestrictedRun } from '../../run-owner.ts'
 import type { Context, Run, RunSpec, WorkflowTables } from '../../state/records.ts'
 import { toleratedFailuresOf } from '../../state/tolerated.ts'
 import { withSettled, withUndone, type Cause, type Ending, type WorkflowRecord } from './record.ts'
+import { extended } from '../../../../std/extended.ts'
 
 /** A streak has the times of this many latest failures, and of every such failure before them. */
 const sampleStep = 32
@@ -18,12 +19,13 @@ export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run 
   const tolerated = hasSucceeded ? toleratedFailuresOf(tables, spec.id) : []
   // An author who tolerates the failure of a single step has a plan for it, unless it holds back the cursor.
   const failedItem = tolerated.find(({ isOfItem }) => isOfItem || (remembered !== undefined && 'failed' in remembered))
-  const ending = { ...endingOf(spec, run, failedItem), toleratedFailures: tolerated.length || undefined }
+  const ending = extended(endingOf(spec, run, failedItem), { toleratedFailures: tolerated.length || undefined })
   let record = withEnding(before, spec, run, ending)
 
   const isIncomplete = failedItem !== undefined && spec.scheduledAt !== undefined
   const isComplete = hasSucceeded && failedItem === undefined
-  if (isIncomplete || isComplete) record = { ...record, incomplete: isIncomplete ? ending : undefined }
+  if (isIncomplete) record = { ...record, incomplete: ending }
+  if (isComplete && record.incomplete !== undefined) record = { ...record, incomplete: undefined }
 
   const isDeclined = error?.code === 'rejected' || run.progress.stop === 'cancelled'
   const isUndone = spec.isFromWebhook ? !isComplete && !isDeclined : isIncomplete
@@ -70,7 +72,7 @@ function endingOf(spec: RunSpec, run: Run, cause: Cause | undefined = run.progre
 function withEnding(record: WorkflowRecord, spec: RunSpec, run: Run, ending: Ending): WorkflowRecord {
   const { status, stop } = run.progress
   const { streak, lastSuccess, lastFailure } = record
-  if (status === 'succeeded') return { ...record, lastSuccess: ending, streak: undefined }
+  if (status === 'succeeded') return extended(record, { lastSuccess: ending, streak: undefined })
   if (status === 'compensation-failed')
     return ending.at < (lastFailure?.at ?? 0) ? record : { ...record, lastFailure: ending }
   if (status === 'cancelled' || stop === 'cancelled') return record
