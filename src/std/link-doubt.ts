@@ -7,7 +7,8 @@
  * a ping, which a node with a slow tool answers at once. If that is overdue too, the link is in doubt until something
  * arrives. Overdue means twice the measured round trip, so a distant or busy node gets more time.
  *
- * A link has at most one timer and one ping, however many requests it carries. An idle link has neither.
+ * A link has at most one timer and one ping, however many requests it carries. An idle link has neither, once
+ * it is calibrated.
  */
 import type { Clock, Timer } from './clock.ts'
 
@@ -25,6 +26,8 @@ export type LinkDoubtOptions = {
 
 /** Until the first measurement, the link may span continents. */
 const assumedRoundTripMs = 150
+/** Enough to recover from a first measurement of any length. */
+const calibrationPingsMax = 8
 
 export class LinkDoubt {
   readonly #options: LinkDoubtOptions
@@ -32,6 +35,7 @@ export class LinkDoubt {
   /** When the next state begins, unless something arrives. */
   #dueAt = 0
   #timer: Timer | null = null
+  #calibration: Timer | null = null
   #roundTripMs: number | null = null
   #pingedAt = -Infinity
   #isPinging = false
@@ -42,6 +46,17 @@ export class LinkDoubt {
 
   get isDoubted(): boolean {
     return this.#state === 'doubted'
+  }
+
+  /**
+   * Measures a new link, whose first request may meet a freeze. A peer that has just started answers slowly, so a slow
+   * link is measured several times.
+   */
+  calibrate(pingsLeft = calibrationPingsMax): void {
+    const { clock, allowanceMinMs, remeasureMs } = this.#options
+    if (pingsLeft === 0 || this.#allowanceMs === allowanceMinMs) return
+    this.#calibration = clock.after(remeasureMs, () => this.calibrate(pingsLeft - 1))
+    this.#ping()
   }
 
   /** A request has been sent. */
@@ -69,6 +84,7 @@ export class LinkDoubt {
   stop(): void {
     this.#state = 'stopped'
     this.#timer?.cancel()
+    this.#calibration?.cancel()
   }
 
   get #allowanceMs(): number {

@@ -5,7 +5,7 @@ import { realClock } from '../../src/std/clock.ts'
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-function linkOf(roundTripMs: number) {
+function linkOf(roundTripMs: number, { isNew = false } = {}) {
   const peer = { roundTripMs, pings: 0, timers: 0 }
   const link = new LinkDoubt({
     clock: {
@@ -23,7 +23,8 @@ function linkOf(roundTripMs: number) {
     },
     cleared: () => undefined,
   })
-  link.answeredWithin(roundTripMs)
+  if (isNew) link.calibrate()
+  else link.answeredWithin(roundTripMs)
   /** Sends a request while the peer pauses, and returns how long the link took to come into doubt. */
   function msUntilDoubt(): number {
     peer.roundTripMs = 2000
@@ -55,4 +56,23 @@ it('gives a distant peer more time', () => {
 it('does not take one pause for the round trip', () => {
   const { msUntilDoubt } = linkOf(1)
   expect([msUntilDoubt(), msUntilDoubt()]).toEqual([51, 101])
+})
+
+it.each([
+  { peer: 'a near peer', firstMs: 1, laterMs: 1, pings: 1, doubtMs: 51 },
+  { peer: 'a near peer that is busy with its start', firstMs: 900, laterMs: 1, pings: 6, doubtMs: 51 },
+  { peer: 'a distant peer', firstMs: 100, laterMs: 100, pings: 8, doubtMs: 401 },
+])('measures a new link to $peer, and then rests', ({ firstMs, laterMs, pings, doubtMs }) => {
+  const { peer, msUntilDoubt } = linkOf(firstMs, { isNew: true })
+  peer.roundTripMs = laterMs
+  vi.advanceTimersByTime(60_000)
+  expect([peer.pings, vi.getTimerCount()]).toEqual([pings, 0])
+  expect(msUntilDoubt()).toBe(doubtMs)
+})
+
+it('ends the measurements of a link that is stopped', () => {
+  const { link, peer } = linkOf(100, { isNew: true })
+  link.stop()
+  vi.advanceTimersByTime(60_000)
+  expect(peer.pings).toBe(1)
 })

@@ -75,7 +75,9 @@ export class PeerDoubts implements Doubts {
       ping: (ended) => (transport.probe ? transport.probe(peer, callsLane, waitMaxMs, ended) : ended(false)),
       cleared: () => this.#release(peer),
     })
+    this.#links.get(peer)?.stop()
     this.#links.set(peer, link)
+    link.calibrate()
     this.#release(peer)
   }
 

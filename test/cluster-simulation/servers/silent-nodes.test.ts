@@ -107,6 +107,12 @@ describe('a frozen node', () => {
       }
     }))
 
+  it('costs no more on a link that has carried no call yet', () =>
+    withServer(stateless, async ({ load, pause }) => {
+      pause('n3', 6000)
+      expect(failed(await load(3000)).length).toBeLessThanOrEqual(4)
+    }))
+
   it('passes its waiting calls on once it is given up, even if they have one attempt', () =>
     withServer({ ...stateless, affinity: 'principal', retry: { maxAttempts: 1 } }, async ({ silence, load }) => {
       const { other, thaw } = await silence()
