@@ -15,7 +15,8 @@
  * a process.
  *
  * With `--busy`, that many loops compete for the CPU for 40 s, from the second period on. A `--pace` of 200 ms
- * halves the rate, for a machine that the calls alone would saturate.
+ * halves the rate, for a machine that the calls alone would saturate. Equal builds then differ widely in their
+ * latency, so compare several runs of each in turn, and the nodes' CPU time for a call.
  */
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -28,6 +29,7 @@ import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import pLimit from 'p-limit'
 import { waitFor } from '../test/wait.ts'
+import { cpuUsOf } from './bench/release/threads.ts'
 import { scriptCommand } from './lib/child-script.ts'
 import type { Effect } from './lib/effects-server.ts'
 import { startLocalCluster, type LocalNode } from './lib/local-cluster.ts'
@@ -302,6 +304,9 @@ try {
   // These calls start the users' processes, and belong to no fault.
   if (hasUsers) await pLimit(5).map(users, (user) => call(user, 'own process', `<${++sent}>`))
   const userAt = (index: number): User => users[index % users.length] as User
+  // A killed node takes its CPU time with it.
+  const pids = process.platform === 'linux' && !chosen.includes('kill') ? cluster.nodes.map(({ pid }) => pid) : []
+  const cpuUsBefore = cpuUsOf(pids)
   const beganAt = performance.now()
   pacer = setInterval(() => {
     turn += 1
@@ -323,6 +328,8 @@ try {
   }
   clearInterval(pacer)
   await waitFor('the last calls', () => results.length === sent, 120_000)
+  if (pids.length > 0)
+    console.log(`CPU of the nodes for each call: ${Math.round((cpuUsOf(pids) - cpuUsBefore) / sent)} µs`)
   if (flags.busy !== '0') printTimeline(beganAt)
   const graph = await userAt(0).client.callTool({ name: 'memory__read_graph', arguments: {} })
   if (!report(JSON.stringify(graph))) process.exitCode = 1
