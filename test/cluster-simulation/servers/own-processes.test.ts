@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { processesState } from '../../../src/features/servers/bindings/state.ts'
 import { adminKey, isolate, simulate } from '../world/cluster.ts'
 
 /** `unlock` gives the process a further tool, and says nothing. */
@@ -322,6 +323,45 @@ describe("a session's own process", () => {
           { isTold: false },
         ])
       }),
+  )
+
+  it.each(['stops', 'lasts'])('tells a client that only the other side of a late move knew, if its node %s', (fate) =>
+    scenario({ entry: { isolation: 'principal' }, nodes: 3 }, async ({ cluster, key, call: callApi }) => {
+      const { call, host, others } = await openSession(cluster, key)
+      const [cutOff] = others
+      const heal = isolate(cluster, cutOff.id)
+      await cluster.time.sleep(10_000)
+      expect((await callApi('unlock', { machine: host })).error).toBeUndefined()
+      await cluster.time.sleep(2000)
+      await call(cutOff)
+      await cluster.time.sleep(2000)
+      if (fate === 'stops') host.kill()
+      heal()
+      await cluster.time.sleep(15_000)
+      await call(cutOff)
+      expect((await callApi('unlock', { machine: cutOff })).error ?? 'no notice').toContain('lost')
+      expect((await callApi('unlock', { machine: cutOff })).error).toBeUndefined()
+    }),
+  )
+
+  it.each([0, 1])('does not tell a client whose first call came after a late move (%i)', (index) =>
+    scenario({ entry: { isolation: 'principal' }, nodes: 3 }, async ({ cluster, key, call: callApi }) => {
+      const { call, host, others } = await openSession(cluster, key)
+      const machine = others[index]
+      const heal = isolate(cluster, machine.id)
+      await cluster.time.sleep(10_000)
+      await call(machine)
+      await cluster.time.sleep(2000)
+      host.kill()
+      heal()
+      const { records } = machine.parts.cluster.module(processesState).tables
+      while (records.entries().some(([, { node }]) => node === host.id)) await cluster.time.sleep(100)
+      await cluster.time.sleep(2000)
+      await call(machine)
+      const first = await callApi('unlock', { machine })
+      await cluster.time.sleep(10_000)
+      expect([first.error, (await callApi('unlock', { machine })).error]).toEqual([undefined, undefined])
+    }),
   )
 
   it('is given up with a notice if two nodes have served the session while neither had a leader', () =>

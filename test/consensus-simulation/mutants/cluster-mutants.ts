@@ -167,6 +167,14 @@ export const clusterMutants: readonly Mutant[] = [
     within: 'test/cluster-simulation/servers/own-processes.test.ts',
   },
   {
+    name: 'late-move-relies-on-a-stopped-node',
+    what: 'writes to the former process go unreported if its node stops before a late move is committed',
+    file: 'src/features/servers/bindings/late-moves.ts',
+    search: 'const hasLasted = generation !== undefined && linkedGeneration(former) === generation',
+    replace: 'const hasLasted = true',
+    within: 'test/cluster-simulation/servers/own-processes.test.ts',
+  },
+  {
     name: 'approved-call-runs-again',
     what: 'an approved call that may have run is sent again',
     file: 'src/features/security/approvals/runner.ts',

@@ -260,8 +260,8 @@ export class StoredProcessRecords implements ProcessRecords {
   }
 
   /** A run needs a majority for each step, so it cannot have used both sides. */
-  #repeatNotice(key: string): void {
-    const clients = this.#recordOf(key)?.current.filter((client) => !isRunKey(client)) ?? []
+  #repeatNotice(key: string, served: readonly string[]): void {
+    const clients = served.filter((client) => !isRunKey(client))
     if (clients.length === 0) return
     this.#servedLate.set(key, [...(this.#servedLate.get(key) ?? []), ...clients])
     this.#replication.trigger()
@@ -286,12 +286,31 @@ export class StoredProcessRecords implements ProcessRecords {
     await state.propose('put', { server: key.slice(0, at), owner: key.slice(at + 1), record, from: process })
   }
 
+  /** The stored record, if this node's own replaces a process of another node. */
+  #replacedRecord(key: string): ProcessRecord | undefined {
+    const stored = this.#options.state.tables.records.get(key)
+    return stored?.node !== this.#options.node && stored?.process === this.#local.get(key)?.from ? stored : undefined
+  }
+
+  /** While this node was cut off, further clients may have used the former process. A `put` would forget them. */
+  async #addUnseenClients(key: string): Promise<void> {
+    await this.#options.state.barrier()
+    const local = this.#local.get(key)
+    const replaced = this.#replacedRecord(key)
+    if (local === undefined || replaced === undefined) return
+    const unseen = [...replaced.current, ...replaced.behind].filter((client) => !local.record.current.includes(client))
+    this.#local.set(key, { ...local, record: withBehind(local.record, unseen) })
+  }
+
   async #send(key: string): Promise<void> {
+    const { state, lateMoves } = this.#options
+    if (this.#replacedRecord(key) !== undefined) await this.#addUnseenClients(key)
     const sent = this.#local.get(key)
-    const result = sent && (await this.#options.state.propose('put', sent))
-    if (result === 'stored') this.#options.lateMoves?.committed(key, () => this.#repeatNotice(key))
-    else this.#options.lateMoves?.abandoned(key)
+    const result = sent && (await state.propose('put', sent))
     const latest = this.#local.get(key)
+    // A client that first calls after the commit cannot have used the former process.
+    if (result === 'stored') lateMoves?.committed(key, () => this.#repeatNotice(key, latest?.record.current ?? []))
+    else lateMoves?.abandoned(key)
     if (result === 'stored' && latest !== undefined && latest !== sent) {
       latest.from = sent?.record.process ?? null
       return
