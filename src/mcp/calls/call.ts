@@ -126,6 +126,8 @@ export type Caller = {
   readonly isProbe?: boolean
   /** The monotonic time at which the caller passed the server's first question on to a person. */
   askedAt?: number | undefined
+  /** Set while this call waits before an attempt, which `cancelled` is then certain to prevent. */
+  delayedCall?: CallId | undefined
 }
 
 /**

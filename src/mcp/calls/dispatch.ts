@@ -210,7 +210,7 @@ export class Dispatch implements Calls {
       if (pin !== undefined && pin !== awaitedPin && this.#pinWaits.mustWait(call.server, pin)) {
         if (isFirst) timedFrom = nowMs
         awaitedPin = pin
-        const outcome = await waiting.during(call, caller, async (signal) => {
+        const outcome = await waiting.beforeAttempt(call, caller, async (signal) => {
           const wait = { startedAt, limitMs: leftMs - attemptLeastMs, signal, currentAffinity }
           return this.#afterWait(pin, call, await this.#pinWaits.wait(call.server, pin, wait), signal)
         })
@@ -235,7 +235,7 @@ export class Dispatch implements Calls {
       } else if (view.isDoubted(target.node)) {
         // The call keeps the deadline that it would have had if it were sent now.
         if (isFirst) timedFrom = nowMs
-        const outcome = await waiting.during(call, caller, (signal) =>
+        const outcome = await waiting.beforeAttempt(call, caller, (signal) =>
           this.#delay(target.node, call, attempts, { signal, limitMs: leftMs - attemptLeastMs }),
         )
         if (outcome !== null) return outcome.kind !== 'cancelled' && failure?.kind === 'unknown' ? failure : outcome
@@ -265,8 +265,10 @@ export class Dispatch implements Calls {
         continue
       }
       if (this.#isStopped) return failure ?? unroutedOutcome(call, affinity, stoppedError())
-      if (await waiting.during(call, caller, (signal) => pause(delayMs, { clock, signal }).then(() => signal.aborted)))
-        break
+      const isCancelled = await waiting.beforeAttempt(call, caller, (signal) =>
+        pause(delayMs, { clock, signal }).then(() => signal.aborted),
+      )
+      if (isCancelled) break
     }
     return { kind: 'cancelled' }
   }

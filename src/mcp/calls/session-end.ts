@@ -8,3 +8,8 @@ export const sessionEndedError = new OperatingError(
   'outcome-unknown',
   'the session has ended, so its call was cancelled; the call may have run',
 )
+
+export const sessionEndedUnsentError = new OperatingError(
+  'cancelled',
+  'the session has ended, so its call was not sent',
+)

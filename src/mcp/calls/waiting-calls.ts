@@ -30,6 +30,16 @@ export class WaitingCalls implements CancellableCalls {
     }
   }
 
+  /** Like `during`, for a wait in which nothing can execute the call. */
+  async beforeAttempt<T>(call: Call, caller: Caller, wait: (signal: Signal) => Promise<T>): Promise<T> {
+    caller.delayedCall = call.id
+    try {
+      return await this.during(call, caller, wait)
+    } finally {
+      caller.delayedCall = undefined
+    }
+  }
+
   cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
     for (const [signal, { origin }] of this.#calls)
       if (origin?.session === session && origin.requestId === requestId) signal.abort(params)

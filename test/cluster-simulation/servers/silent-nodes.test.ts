@@ -57,6 +57,7 @@ function withServer(entry, scenario, seed = 1) {
           const { result, error } = JSON.parse(/\{.*\}(?=\s*$)/.exec(text)?.[0] ?? '{}')
           return { id, error: error?.data, ...result?.structuredContent }
         },
+        end: () => cluster.fetch('/mcp', { method: 'DELETE', headers }, front),
         cancelLast: (machine) => post({ method: 'notifications/cancelled', params: { requestId: lastId } }, machine),
       }
     }
@@ -176,6 +177,21 @@ describe.each(['in doubt', 'closed'])('a call that waits while the link is %s', 
       time.after(50, thaw)
       await session.call()
       expect(hasRun(await cancelled)).toBe(false)
+    }))
+
+  it('is reported as not sent if its session ends, unlike a call in flight', () =>
+    withServer(stateful, async ({ silence, connect, time, hasRun }) => {
+      const session = await connect()
+      let inFlight = Promise.resolve({ error: undefined })
+      const { thaw } = await silence(() => (inFlight = session.call()), link)
+      const delayed = session.call()
+      await time.sleep(50)
+      await session.end()
+      thaw()
+      await time.sleep(3000)
+      expect((await inFlight).error).toMatchObject({ code: 'outcome-unknown' })
+      expect((await delayed).error).toMatchObject({ code: 'cancelled' })
+      expect(hasRun(await delayed)).toBe(false)
     }))
 
   it('is refused by its own node if its key was revoked meanwhile', () =>

@@ -1,5 +1,5 @@
 import type { Call, Caller, CallOrigin, Outcome } from '../../calls/call.ts'
-import { sessionEndedError } from '../../calls/session-end.ts'
+import { sessionEndedError, sessionEndedUnsentError } from '../../calls/session-end.ts'
 import { InvariantError } from '../../../std/assert.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { Deferred } from '../../../std/deferred.ts'
@@ -270,7 +270,8 @@ export class ClientCalls {
       if (isHandedOver) left.abort()
       return isHandedOver
     }
-    const inFlight = this.#inFlight(at, route, { cancelled, askToResume })
+    const isUnsent = (): boolean => route.node === null && caller.delayedCall === route.call
+    const inFlight = this.#inFlight(at, route, { cancelled, askToResume, isUnsent })
     const caller: Caller = {
       onEvent: ({ seq, message }, flow) => {
         if (caller.askedAt === undefined && asksPerson(message)) caller.askedAt = this.#options.clock.monotonic()
@@ -298,14 +299,13 @@ export class ClientCalls {
     return this.#during(at, inFlight, route, { reply, wait })
   }
 
-  /** `askToResume` tells the client to resume on another node, and returns false if it cannot. */
   #inFlight(
     { context, id, reply }: ClientRequest,
     route: Pick<Route, 'call'>,
-    { cancelled, askToResume }: { readonly cancelled: LightSignal; readonly askToResume: () => boolean },
+    { cancelled, askToResume, isUnsent }: RequestControls,
   ): InFlightRequest {
-    const fail = (error: OperatingError): void => {
-      reply.finish(errorMessage(id, outcomeError('unknown', error, traceIdOf(context) ?? route.call)))
+    const fail = (kind: 'not-sent' | 'unknown', error: OperatingError): void => {
+      reply.finish(errorMessage(id, outcomeError(kind, error, traceIdOf(context) ?? route.call)))
       cancelled.abort()
     }
     return {
@@ -317,10 +317,11 @@ export class ClientCalls {
       },
       endWithSession: () => {
         this.counters.cancelled += 1
-        fail(sessionEndedError)
+        if (isUnsent?.() === true) fail('not-sent', sessionEndedUnsentError)
+        else fail('unknown', sessionEndedError)
       },
       abandon: () => {
-        if (!askToResume()) fail(abandonedError)
+        if (!askToResume()) fail('unknown', abandonedError)
       },
     }
   }
@@ -468,4 +469,12 @@ type CallIdentity = {
 /** Whether the scope combines several servers, so that names must be translated. */
 function hasNames({ server }: Scope): boolean {
   return server === null
+}
+
+type RequestControls = {
+  readonly cancelled: LightSignal
+  /** Tells the client to resume on another node, and returns false if it cannot. */
+  readonly askToResume: () => boolean
+  /** True only if the call has certainly reached no server. */
+  readonly isUnsent?: () => boolean
 }
