@@ -1,8 +1,10 @@
 /** A real bridge whose node freezes. The server runs on n3, and the bridge starts on n1. */
+import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { pipeline } from 'node:stream'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { expect, it, onTestFinished } from 'vitest'
@@ -23,7 +25,13 @@ it('keeps further calls from a frozen node, and sends each once to another', { t
     rmSync(folder, { recursive: true })
   })
   for (const node of cluster.nodes) await untilHealthy(node, 'effects', 1)
-  const args = [builtCli, 'stdio', '--url', cluster.nodes.map(({ url }) => url).join(',')]
+  const relayToN2 = createServer((socket) => {
+    pipeline(socket, connect(Number(new URL(cluster.node('n2').url).port), '127.0.0.1'), socket, () => undefined)
+  })
+  await once(relayToN2.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void relayToN2.close())
+  const probed = once(relayToN2, 'connection')
+  const args = [builtCli, 'stdio', '--url', `${cluster.node('n1').url},http://127.0.0.1:${relayToN2.address().port}`]
   await client.connect(new StdioClientTransport({ command: process.execPath, args, stderr: 'ignore' }))
   const act = (key: string, sleepMs = 0, options = {}) =>
     client.callTool({ name: 'effects__act', arguments: { key, sleepMs } }, undefined, options)
@@ -35,8 +43,8 @@ it('keeps further calls from a frozen node, and sends each once to another', { t
   for (let count = 0; count < 20; count += 1) await client.ping()
   await cluster.node('n1').kill('SIGSTOP')
   const first = act('first').catch(() => undefined)
-  // The bridge shows no sign of its doubt. It would leave the node only after a second.
-  await sleep(600)
+  // The bridge doubts n1 before it probes n2, and leaves n1 only when this process has relayed the answer.
+  await probed
   const cancelling = new AbortController()
   const cancelled = act('cancelled', 0, { signal: cancelling.signal }).catch(() => undefined)
   const keys = ['a', 'b', 'c', 'd']
