@@ -92,9 +92,9 @@ async function inSpan(
   const startedMs = clock.monotonic()
   const outcome = await run(traced, traceparent)
   const durationMs = clock.monotonic() - startedMs
-  const level = outcome.kind === 'unknown' ? 'info' : 'debug'
-  if (level === 'info' || !log.dropsDebug)
-    log[level](kind === 'server' ? 'call-finished' : 'call-served', {
+  const isUnknown = outcome.kind === 'unknown'
+  if (isUnknown || !log.dropsDebug)
+    log[isUnknown ? 'info' : 'debug'](kind === 'server' ? 'call-finished' : 'call-served', {
       traceId: traceIdOf(traced.context),
       call: id,
       server,
