@@ -1,7 +1,7 @@
 import { OperatingError } from './operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 8
+export const supportedFeatureLevel = 9
 
 /**
  * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
