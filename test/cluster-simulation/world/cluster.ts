@@ -15,6 +15,7 @@ import { request, type Request } from './http.ts'
 import { Machine } from './machine.ts'
 import { Network } from './network.ts'
 import type { Script } from './scripted-server.ts'
+import type { Service } from './scripted-service.ts'
 import { SeededRandom, Time } from './time.ts'
 
 export { OperatingError } from '../../../src/model/operating-error.ts'
@@ -31,6 +32,8 @@ export type ClusterOptions = {
   /** Sections of every node's file. `auth: {}` turns authentication off. */
   readonly config?: object
   readonly scripts?: Record<string, Script>
+  /** The HTTP APIs that entries with `api` reach, by the host of their URL. */
+  readonly services?: Record<string, Service>
   /** Called for each founder before its node starts, to change its `config`. */
   readonly configure?: (machine: Machine) => void
 }
@@ -59,9 +62,10 @@ export class Cluster {
   #turn = 0
   readonly #joinTokens = new Map<Machine, string>()
 
-  constructor({ seed = 1, nodes = 3, config = {}, scripts = {} }: ClusterOptions) {
+  constructor({ seed = 1, nodes = 3, config = {}, scripts = {}, services = {} }: ClusterOptions) {
     this.random = new SeededRandom(seed)
     this.network = new Network(this.time, this.random.between(1, 3))
+    this.network.services = services
     this.scripts = scripts
     this.config = {
       auth: { apiKeys: [{ name: 'admin', key: adminKey, roles: ['admin'] }] },

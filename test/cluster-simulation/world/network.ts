@@ -1,5 +1,6 @@
 /** The wires between the simulated machines. A cut is silent, as a real one is: only a timeout reveals it. */
 import type { NodeProcess } from './node-process.ts'
+import type { Service } from './scripted-service.ts'
 import type { Time } from './time.ts'
 
 export type Host = { readonly id: string; readonly isPowered: boolean; readonly process: NodeProcess | null }
@@ -10,6 +11,8 @@ export class Network {
   readonly hosts = new Map<string, Host>()
   /** Transports and HTTP servers, by `HOST:PORT`. */
   readonly listeners = new Map()
+  /** The HTTP APIs outside the cluster, by host name. */
+  services: Record<string, Service> = {}
   /** Called after each cut, repair, freeze and loss of power. */
   readonly watchers = new Set<() => void>()
   /** The rate of each connection between nodes, in each direction. */

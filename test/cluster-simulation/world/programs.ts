@@ -1,9 +1,11 @@
 /** The programs of a simulated machine. A command, or the host of a URL, names one of the cluster's scripts. */
+import { apiLinks } from '../../../src/mcp/upstream/api/api-link.ts'
 import type { Programs } from '../../../src/mcp/upstream/programs.ts'
 import { ChildRecords } from '../../../src/process/child/child-records.ts'
 import { memoryHomes } from '../../doubles/memory-homes.ts'
 import type { Machine } from './machine.ts'
 import { watchedResources } from './resources.ts'
+import { ServicePool } from './scripted-service.ts'
 import { ScriptedProcess } from './scripted-server.ts'
 
 export function programsOf(machine: Machine): Programs {
@@ -46,6 +48,8 @@ export function programsOf(machine: Machine): Programs {
       ...source(server, async (child) => child.run(scripts[new URL(server.link.url).hostname])),
       check: async () => scripts[new URL(server.link.url).hostname].check?.(machine) ?? null,
     }),
+    api: async (document) => (options) =>
+      apiLinks({ ...options, openPool: ({ origin }) => new ServicePool(machine, node, origin) }, document),
     foreseeFailure: (link) => (machine.scriptOf(link) === undefined ? `command not found: ${link.command}` : null),
     records,
     kill: (server) => [...children].forEach((child) => child.server === server && child.exit(137)),

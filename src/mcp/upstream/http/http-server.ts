@@ -24,7 +24,7 @@ import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import type { SessionCookies } from './http-cookies.ts'
-import { PoolShare } from '../../../net/http-client/pool-share.ts'
+import { PoolShare, type PoolKey } from '../../../net/http-client/pool-share.ts'
 import {
   certificateAdvice,
   handshakeFailure,
@@ -60,7 +60,11 @@ export type HttpServerOptions = {
   readonly lookup?: LookupFunction | undefined
   readonly transit?: Transit | undefined
   readonly tokens?: TokenSource | undefined
+  /** Stands in for the network. */
+  readonly openPool?: (key: PoolKey) => Pool
 }
+
+type Pool = Sender & Pick<PoolShare, 'isIdle'>
 
 export type HttpRequestHead = {
   readonly method: 'POST' | 'GET' | 'DELETE'
@@ -91,9 +95,9 @@ export class HttpServer {
   #path: string
   readonly #origin: string
   /** By origin. There is a second origin only after a redirect to HTTPS. */
-  readonly #pools = { calls: new Map<string, PoolShare>(), streams: new Map<string, PoolShare>() }
+  readonly #pools = { calls: new Map<string, Pool>(), streams: new Map<string, Pool>() }
   /** Those of earlier certificates, until their requests have ended. */
-  readonly #retired = new Set<PoolShare>()
+  readonly #retired = new Set<Pool>()
   readonly #tls: ServerTls | undefined
   /** Whether the server has responded since the certificates were read. */
   #hasResponded = false
@@ -292,13 +296,13 @@ export class HttpServer {
     if (this.#tls !== undefined && this.#tls.pem === undefined) return withoutCertificates
     let pool = this.#pools[name].get(origin)
     if (pool === undefined) {
-      const { limits, latest, lookup } = this.#options
+      const { limits, latest, lookup, openPool } = this.#options
       const calls = (): number => 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
       // Every per-session connection may overlap with one that is closing.
       const requestsMax =
         name === 'calls' ? calls : (): number => 2 * latest().isolatedMax + sparesMax + eventStreamsMax
       const key = { origin, host: this.#headers['host'], guard: lookup, connectTimeoutMs: limits.connectTimeoutMs }
-      pool = new PoolShare({ ...key, tls: this.#tls?.pem }, requestsMax)
+      pool = openPool?.(key) ?? new PoolShare({ ...key, tls: this.#tls?.pem }, requestsMax)
       this.#pools[name].set(origin, pool)
     }
     return pool

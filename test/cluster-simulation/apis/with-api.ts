@@ -1,0 +1,36 @@
+/** A simulated cluster with the HTTP API `s`, whose script a test may replace. */
+import { adminKey, simulate } from '../world/cluster.ts'
+import type { Service, ServiceRequest } from '../world/scripted-service.ts'
+
+export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {} }, scenario) {
+  const api = { requests: [] as ServiceRequest[], serve: (() => ({ body: {} })) as Service, isDown: false }
+  const service: Service = (request) => {
+    api.requests.push(request)
+    return api.serve(request)
+  }
+  service.isDown = () => api.isDown
+  return simulate({ nodes, config, scripts, services: { 'api.test': service } }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 's', url: 'http://api.test/v1', api: true, ...entry })
+    await cluster.serverWhen('s', ({ isServing }) => isServing)
+    await cluster.time.sleep(3000)
+
+    const call = async (tool: string, given = {}) =>
+      (await cluster.send(adminKey, `POST /tools/s__${tool}/call`, { arguments: given })).body
+
+    async function start(definition: object): Promise<string> {
+      await cluster.admin('PUT /workflows/w', definition)
+      return (await cluster.admin('POST /workflows/w/runs', {})).id
+    }
+
+    /** Resolves with the run once it has ended or needs a person. */
+    async function settled(id: string) {
+      let run
+      const isSettled = async () =>
+        !/^(pending|queued|running)$/.test((run = await cluster.admin(`GET /runs/${id}`)).status)
+      await cluster.waitFor(() => JSON.stringify(run), isSettled, 600_000)
+      return run
+    }
+
+    await scenario({ cluster, api, call, start, settled, run: async (definition) => settled(await start(definition)) })
+  })
+}
