@@ -1,4 +1,4 @@
-/** Finds the constants that an expression compares with its variables, so that a mistyped one can be reported. */
+/** Finds how an expression tests its variables: against which constants, and where only for their presence. */
 import type { ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { environment } from './environment.ts'
@@ -19,11 +19,7 @@ export function comparisonsIn(source: string): Comparison[] {
     for (const constant of constants)
       if (path !== null && constant.op === 'value') found.push({ kind, path, value: constant.args })
   }
-  function visit(tree: unknown): void {
-    if (Array.isArray(tree)) return tree.forEach((child) => visit(child))
-    if (!isObject(tree)) return
-    const node = tree as unknown as ASTNode
-    if (node.op === 'value') return
+  for (const node of nodesOf(environment.parse(source).ast)) {
     if (node.op === '==' || node.op === '!=') {
       note('equals', node.args[0], [node.args[1]])
       note('equals', node.args[1], [node.args[0]])
@@ -32,10 +28,39 @@ export function comparisonsIn(source: string): Comparison[] {
       if (collection.op === 'list') note('equals', item, collection.args)
       else note('contains', collection, [item])
     } else if (node.op === 'rcall' && node.args[0] === 'startsWith') note('starts', node.args[1], node.args[2])
-    visit(node.args)
   }
-  visit(environment.parse(source).ast)
   return found
+}
+
+/** The path of each reference that is only asked whether it is there or empty. The source must compile. */
+export function presenceTestsIn(source: string): string[][] {
+  const tested = [...nodesOf(environment.parse(source).ast)].map(testedForPresence)
+  return tested.map((node) => (node === undefined ? null : pathOf(node))).filter((path) => path !== null)
+}
+
+function testedForPresence(node: ASTNode): ASTNode | undefined {
+  if (node.op === 'call' && node.args[0] === 'has') return node.args[1][0]
+  if (node.op === 'rcall' && node.args[0] === 'hasValue') return node.args[1]
+  if (node.op === 'in') return node.args[1].op === 'id' ? node.args[1] : undefined
+  if (node.op !== '==' && node.op !== '!=' && node.op !== '>') return undefined
+  const [left, right] = node.args
+  const subject = isEmpty(right) ? left : isEmpty(left) ? right : undefined
+  if (subject?.op === 'call' && subject.args[0] === 'size') return subject.args[1][0]
+  return subject?.op === 'rcall' && subject.args[0] === 'size' ? subject.args[1] : subject
+}
+
+function isEmpty(node: ASTNode): boolean {
+  if (node.op === 'map') return node.args.length === 0
+  return node.op === 'value' && (node.args === null || node.args === '' || node.args === 0n)
+}
+
+function* nodesOf(tree: unknown): Generator<ASTNode> {
+  if (Array.isArray(tree)) for (const child of tree) yield* nodesOf(child)
+  if (!isObject(tree)) return
+  const node = tree as unknown as ASTNode
+  if (node.op === 'value') return
+  yield node
+  yield* nodesOf(node.args)
 }
 
 function pathOf(node: ASTNode): string[] | null {

@@ -33,6 +33,7 @@ import { toJsonText } from '../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../std/signal.ts'
 import type { Parts } from '../parts.ts'
 import { accessTo, contextOf, whyUnknown } from '../../features/security/policies/visibility.ts'
+import { apiFactsOf, type ApiFacts } from '../../features/security/policies/core/request-body.ts'
 
 export type PolicyEngineParts = Parts<
   | 'access'
@@ -77,11 +78,18 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
   const guards = new Guards({ calls, catalog, nextCallId, clock, log })
   const held = startApprovals(parts, ports)
   const { resumableCalls } = servers
+  const apiOf = (server: string): ApiFacts | undefined => {
+    const entry = servers.registry.entries.get(server)
+    if (!entry?.policy.api) return undefined
+    const resolved = entry.resolve()
+    return apiFactsOf(entry.policy.api, 'server' in resolved ? resolved.server.link : undefined)
+  }
   return {
     enforcer: new Enforcer({
       node,
       policies,
       catalog,
+      apiOf,
       listingLoader,
       guards,
       held,
@@ -110,6 +118,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
         {
           catalog: catalog(request),
           workflows: workflows.keys(),
+          apiOf,
           routes: openRoutesOf(parts.operations.list()),
           visibility: access.allows(request, 'admin') ? visibility : undefined,
         },

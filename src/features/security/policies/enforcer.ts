@@ -20,6 +20,7 @@ import type { PolicySet, ToolRules } from './core/policy-set.ts'
 import type { Checked, Guards, GuardVerdict } from './guards.ts'
 import { checkOutcome } from './result-checks.ts'
 import { withWholeParams } from '../../../mcp/calls/large-params.ts'
+import type { ApiFacts } from './core/request-body.ts'
 
 export type PolicyDecision = {
   readonly call: Call
@@ -33,6 +34,8 @@ export type EnforcerOptions = {
   readonly policies: () => PolicySet
   /** The caller's own, because a personal server lists its tools and annotations only there. */
   readonly catalog: (context: Call['context']) => Catalog
+  /** Undefined for an MCP server. */
+  readonly apiOf: (server: string) => ApiFacts | undefined
   readonly listingLoader: Pick<ListingLoader, 'lacks' | 'require'>
   readonly guards: Pick<Guards, 'ask'>
   readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask' | 'withdrawEarlier'>
@@ -119,7 +122,8 @@ export class Enforcer {
         : policies().forTool(server, name, listing)
       if (rules.rules.some(({ policy }) => policy.mode === 'enforce')) break
     }
-    return rules ?? nameError
+    if (rules === undefined) return nameError
+    return rules.rules.some(({ bodyUse }) => bodyUse !== null) ? { ...rules, api: this.#options.apiOf(server) } : rules
   }
 
   async #proceed(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {

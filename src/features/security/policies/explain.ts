@@ -16,6 +16,7 @@ import { openRoutesWarning } from './core/open-routes.ts'
 import type { PolicySet } from './core/policy-set.ts'
 import type { Obstacle, policyTest, ToolAccess } from './operations.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
+import type { ApiFacts } from './core/request-body.ts'
 
 type TestInput = z.output<typeof policyTest.input>
 
@@ -60,10 +61,12 @@ export function explain(
     workflows,
     routes,
     visibility,
+    apiOf,
   }: {
     readonly catalog: Catalog
     readonly workflows: readonly string[]
     readonly routes?: ReadonlyMap<string, string>
+    readonly apiOf?: (server: string) => ApiFacts | undefined
     readonly visibility?: Visibility | undefined
   },
   input: Pick<TestInput, 'tool' | 'arguments'>,
@@ -86,7 +89,8 @@ export function explain(
       hiddenBy && { details: { hiddenBy } },
     )
   }
-  const findings = judge(rules, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
+  const api = entry && apiOf?.(entry.server)
+  const findings = judge({ ...rules, api }, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>
     findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce'),
   )

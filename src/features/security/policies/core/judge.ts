@@ -11,6 +11,9 @@ import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/j
 import type { JsonText } from '../../../../std/json-text.ts'
 import { caseAmbiguity, numberReadings, ReadAmbiguities, textAmbiguity } from './ambiguity.ts'
 import type { Rule, ToolRules } from './policy-set.ts'
+import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
+import { bodyReadings, type BodyReading } from './body-readings.ts'
+import { RequestBody } from './request-body.ts'
 
 /** What one policy makes of a call. `none`: its condition is false. */
 export type Finding = { readonly policy: PolicyConfig } & (
@@ -35,9 +38,16 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
     budget: new CostBudget(),
     ambiguities: new ReadAmbiguities(readings[0], rules.inputSchema),
   })
+  const { api } = rules
+  const given = readings[0] as Arguments
+  const body = api && RequestBody.of(given, api)
   return rules.rules.map((rule): Finding => {
     const { policy } = rule
-    const holds = conditionHolds(rule, variables, rules, (works[policy.mode] ??= newWork()))
+    const work = (works[policy.mode] ??= newWork())
+    let holds = conditionHolds(rule, variables, rules, work)
+    if (holds === false && body && rule.bodyUse !== null)
+      for (const reading of bodyReadings(rule.bodyUse, { given, body, api, caller: known.principal }))
+        holds ||= holdsOnBody(rule, reading, { known, rules, work })
     if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }
     if (!holds) return { policy, effect: 'none' }
     if (policy.deny !== null) return { policy, effect: 'deny', reason: policy.deny }
@@ -110,4 +120,23 @@ function conditionHolds(
     if (error instanceof ValueError) return error.message
     throw error
   }
+}
+
+type Setting = { readonly known: Variables; readonly rules: ToolRules; readonly work: Work }
+
+/** Judges the call with its body in the form that the condition reads. */
+function holdsOnBody(rule: Rule, reading: BodyReading, { known, rules, work }: Setting): boolean | string {
+  const { candidates, isOptional, unknown } = reading
+  let problem = ''
+  for (const given of candidates) {
+    const isKnown = unknown === undefined
+    const variables = [given, ...(isKnown ? numberReadings(given) : [])].map((each) => ({ ...known, arguments: each }))
+    const ambiguities = new ReadAmbiguities(isKnown ? given : {}, undefined)
+    const holds = conditionHolds(rule, variables, rules, { ...work, ambiguities })
+    if (typeof holds === 'boolean') return holds
+    problem ||= holds
+  }
+  if (isOptional === true && !work.budget.isExhausted) return false
+  if (unknown === undefined) return problem
+  return `its condition reads fields of the body, which cannot be decoded: ${unknown}; send JSON in body, or fields in form`
 }

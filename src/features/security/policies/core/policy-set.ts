@@ -14,6 +14,8 @@ import { matchesWildcard, wildcardMatcher } from '../../../../std/wildcard.ts'
 import { namesServer } from '../../access/core/patterns.ts'
 import { foldCase } from './ambiguity.ts'
 import { startingToolOf } from '../../../../model/result-tool.ts'
+import { bodyUseOf, type BodyUse } from './body-readings.ts'
+import type { ApiFacts } from './request-body.ts'
 
 export type Rule = {
   readonly policy: PolicyConfig
@@ -21,6 +23,7 @@ export type Rule = {
   readonly condition: Expression | ValueError | null
   /** The paths within `arguments` that the condition reads. */
   readonly reads: readonly (readonly string[])[]
+  readonly bodyUse: BodyUse | null
   readonly matches: (name: string) => boolean
 }
 
@@ -34,6 +37,8 @@ export type ToolRules = {
   readonly inputSchema: unknown
   /** Set if the name is not listed, but resembles this listed one. */
   readonly resembles?: string
+  /** Set if the tool belongs to an HTTP API. */
+  readonly api?: ApiFacts | undefined
 }
 
 /**
@@ -197,9 +202,9 @@ function looseName(name: string): string {
 
 function compile(policy: PolicyConfig): Rule {
   const matchers = policy.tools.map((pattern) => wildcardMatcher(pattern))
-  const reads = new Map<string, readonly string[]>()
+  const references: (readonly string[])[] = []
   const noteRead = (variable: string, keys: readonly string[]): void => {
-    if (variable === 'arguments') reads.set(JSON.stringify(keys), keys)
+    if (variable === 'arguments') references.push(keys)
   }
   let condition: Rule['condition']
   try {
@@ -208,5 +213,7 @@ function compile(policy: PolicyConfig): Rule {
     if (!(error instanceof ValueError)) throw error
     condition = error
   }
-  return { policy, condition, reads: [...reads.values()], matches: (name) => matchers.some((each) => each(name)) }
+  const reads = [...new Map(references.map((keys) => [JSON.stringify(keys), keys])).values()]
+  const bodyUse = policy.when === null || condition instanceof ValueError ? null : bodyUseOf(policy.when, references)
+  return { policy, condition, reads, bodyUse, matches: (name) => matchers.some((each) => each(name)) }
 }

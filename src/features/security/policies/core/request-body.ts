@@ -1,0 +1,153 @@
+/** Decodes the body that a call will send to an HTTP API, in each way in which the API could read it. */
+import { ArgumentError, type Arguments } from '../../../../mcp/upstream/api/tool.ts'
+import { fieldsOf, isMap, joinPairs } from '../../../../mcp/upstream/api/values.ts'
+import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import { hasDocument, type ApiSettings } from '../../../../model/http-api.ts'
+import { parseExact, stringifyExact } from '../../../../std/exact-json.ts'
+import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json-budget.ts'
+import { isJson } from '../../../../std/json-syntax.ts'
+import { textAmbiguity } from './ambiguity.ts'
+import { decodeForm } from './form-fields.ts'
+
+/** The arguments that can carry a body. */
+export const bodyForms = ['body', 'form', 'text'] as const
+export type BodyForm = (typeof bodyForms)[number]
+
+/** What policies know about the entry of an API. */
+export type ApiFacts = {
+  readonly forms: readonly BodyForm[]
+  /** Null if the entry sets none. Undefined if only other nodes' files have the entry. */
+  readonly contentType: string | null | undefined
+}
+
+export function apiFactsOf(api: ApiSettings, link: ConfiguredServer['link'] | undefined): ApiFacts {
+  return {
+    // In a document, `form` and `text` are ordinary names of parameters.
+    forms: hasDocument(api) ? ['body'] : bodyForms,
+    contentType: link?.kind === 'http' ? contentTypeIn(link.headers) : undefined,
+  }
+}
+
+export type Decoding =
+  | { readonly kind: 'json'; readonly value: unknown }
+  /** All values are strings. `isVariant`: it keeps only one value of a repeated name, as many servers do. */
+  | { readonly kind: 'form'; readonly value: Arguments; readonly isVariant: boolean }
+  | { readonly kind: 'unknown'; readonly reason: string }
+
+export class RequestBody {
+  readonly form: BodyForm
+  readonly given: unknown
+  /** In lower case. Null if neither the entry nor the caller names one. */
+  readonly #contentType: string | null
+  readonly #api: ApiFacts
+  #text: string | undefined
+  #asJson: Decoding[] | undefined
+  #asForm: Decoding[] | undefined
+
+  private constructor(form: BodyForm, given: Arguments, api: ApiFacts) {
+    this.form = form
+    this.given = given[form]
+    this.#contentType = api.contentType ?? contentTypeIn(given['headers'])
+    this.#api = api
+  }
+
+  /** Null without a body. The API's link refuses a call that has several. */
+  static of(given: Arguments, api: ApiFacts): RequestBody | null {
+    const form = api.forms.find((each) => (given[each] ?? null) !== null)
+    return form === undefined ? null : new RequestBody(form, given, api)
+  }
+
+  /** What is sent. */
+  get text(): string {
+    const { form, given } = this
+    this.#text ??= form === 'form' ? encodeForm(given) : form === 'text' ? textOf(given) : stringifyExact(given)
+    return this.#text
+  }
+
+  /** The decodings other than the JSON in `body` itself. `isRead` tells whether a condition may read a field. */
+  decodings(isRead: (field: string) => boolean): Decoding[] {
+    const type = this.#contentType ?? ''
+    if (this.form === 'form') return this.#formDecodings()
+    if (hidesFields.test(type)) return [unknown(`its content type is ${JSON.stringify(type.slice(0, 100))}`)]
+    const isForm = type.includes('x-www-form-urlencoded')
+    const json = this.form === 'body' ? this.#bracketedFields() : this.#jsonDecodings()
+    if (this.form === 'body' || json.length > 0) {
+      // A string within JSON can hold `&amount=5&`, which is a field to a server that expects a form.
+      const asForm = isForm || this.#api.contentType === undefined ? this.#formDecodings() : []
+      return [
+        ...json,
+        ...asForm.filter((each) => (each.kind === 'form' ? Object.keys(each.value).some(isRead) : isForm)),
+      ]
+    }
+    // Some servers read the JSON at the start of a body, whatever its type is, and ignore the rest.
+    if (/^\s*(?:\{|\[\s*["{[\d])/.test(this.text)) return [unknown('it is not valid JSON')]
+    if (isForm) return this.#formDecodings()
+    if (/^(?:text\/(?:plain|markdown)|$)/.test(type) && !namesField(this.text, isRead)) return []
+    return [unknown('it is neither JSON nor a form')]
+  }
+
+  #formDecodings(): Decoding[] {
+    return (this.#asForm ??= formDecodings(this.text))
+  }
+
+  /** Many servers parse JSON whatever the content type says. */
+  #jsonDecodings(): Decoding[] {
+    return (this.#asJson ??= isJson(this.text) ? [decodeJson(this.text)] : [])
+  }
+
+  /** An operation may send its `body` as a form, where the name `a[b]` is the member `b` of `a`. */
+  #bracketedFields(): Decoding[] {
+    const mayBeForm = !this.#api.forms.includes('form') && hasBracketedName(this.given)
+    return mayBeForm ? formDecodings(encodeForm(this.given)) : []
+  }
+}
+
+/** Under these types, a server would find other fields than a reader of the UTF-8 text. */
+const hidesFields = /multipart\/|charset\s*=\s*"?(?!utf-?8|us-ascii|iso-8859|windows-125)\w/
+
+const unknown = (reason: string): Decoding => ({ kind: 'unknown', reason })
+const textOf = (value: unknown): string => (typeof value === 'string' ? value : '')
+
+function contentTypeIn(headers: unknown): string | null {
+  const header = Object.entries(isMap(headers) ? headers : {}).find(([name]) => name.toLowerCase() === 'content-type')
+  return textOf(header?.[1]).toLowerCase() || null
+}
+
+/** Plain text could be a form, XML, YAML or CSV. It has no field that it neither names nor escapes. */
+function namesField(text: string, isRead: (field: string) => boolean): boolean {
+  if (/%[\da-f]{2}|\\[ux]/i.test(text)) return true
+  for (const [word] of text.matchAll(/[\p{L}\p{N}_]+/gu)) if (isRead(word)) return true
+  return false
+}
+
+export function hasBracketedName(value: unknown): boolean {
+  if (Array.isArray(value)) return value.some(hasBracketedName)
+  return isMap(value) && Object.entries(value).some(([name, member]) => name.includes('[') || hasBracketedName(member))
+}
+
+function encodeForm(fields: unknown): string {
+  try {
+    return isMap(fields) ? joinPairs(fieldsOf(fields)) : ''
+  } catch (error) {
+    // The API's link refuses such a form, so nothing is sent.
+    if (error instanceof ArgumentError) return ''
+    throw error
+  }
+}
+
+function formDecodings(text: string): Decoding[] {
+  const decoded = decodeForm(text)
+  if (typeof decoded === 'string') return [unknown(decoded)]
+  return decoded.map((value, index) => ({ kind: 'form', value, isVariant: index > 0 }))
+}
+
+function decodeJson(text: string): Decoding {
+  try {
+    measureJson(text)
+    const ambiguity = textAmbiguity(text)
+    return ambiguity === null ? { kind: 'json', value: parseExact(text, exactNumberLimit()) } : unknown(ambiguity)
+  } catch (error) {
+    if (error instanceof JsonLimitError) return unknown(`it ${error.message}`)
+    throw error
+  }
+}

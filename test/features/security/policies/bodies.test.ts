@@ -1,0 +1,112 @@
+import fc from 'fast-check'
+import { describe, expect, it } from 'vitest'
+import { judge } from '../../../../src/features/security/policies/core/judge.ts'
+import { PolicySet } from '../../../../src/features/security/policies/core/policy-set.ts'
+import { apiFactsOf } from '../../../../src/features/security/policies/core/request-body.ts'
+
+const urlEncoded = 'application/x-www-form-urlencoded'
+const typed = (type, text) => ({ headers: { 'Content-Type': type }, text })
+const entry = (headers = {}, api = {}) => apiFactsOf(api, { kind: 'http', headers })
+
+function verdict(when, given, api = entry()) {
+  const policy = { name: 'p', tools: ['*'], when, deny: 'denied', approval: null, check: null, mode: 'enforce' }
+  const rules = { ...new PolicySet([policy]).forTool('pay', 'post', undefined), api }
+  const [finding] = judge(rules, JSON.stringify({ arguments: { path: '/pay', ...given } }), null)
+  return finding.reason ?? 'allowed'
+}
+
+const large = 'arguments.?body.amount.orValue(0) > 100'
+
+it('gives a payment the same verdict in every form, whichever form the condition reads', () => {
+  const conditions = [
+    ['arguments.?FORM.amount.orValue(0) > 100', ({ amount }) => amount > 100],
+    ['has(arguments.FORM) && arguments.FORM.to.account != "42"', ({ to }) => to.account !== '42'],
+    ['arguments.?FORM.to.account.orValue("").startsWith("4")', ({ to }) => to.account.startsWith('4')],
+    ['cel.bind(a, arguments, a.?FORM.urgent.orValue(false) == true)', ({ urgent }) => urgent],
+    ['arguments.?FORM.orValue({}).?amount.orValue(0) == 100', ({ amount }) => amount === 100],
+  ]
+  const payments = fc.record({
+    amount: fc.integer({ min: 98, max: 102 }),
+    urgent: fc.boolean(),
+    to: fc.record({ account: fc.constantFrom('42', '43', '7', 'a&b') }),
+  })
+  const forms = fc.constantFrom('body', 'form')
+  fc.assert(
+    fc.property(payments, fc.constantFrom(...conditions), forms, (payment, [when, applies], form) => {
+      const flat = { amount: `${payment.amount}`, urgent: `${payment.urgent}`, 'to[account]': payment.to.account }
+      const spellings = [
+        { body: payment },
+        { form: payment },
+        { text: JSON.stringify(payment) },
+        typed('application/vnd.api+json; charset=UTF-8', JSON.stringify(payment, null, 2)),
+        typed(urlEncoded, new URLSearchParams(flat).toString()),
+        ...(form === 'body' ? [{ form: flat }] : []),
+      ]
+      const verdicts = spellings.map((given) => verdict(when.replaceAll('FORM', form), given))
+      expect(verdicts).toEqual(spellings.map(() => (applies(payment) ? 'denied' : 'allowed')))
+    }),
+  )
+})
+
+describe('a body that servers read in several ways', () => {
+  it.each([
+    [{ form: { amount: [500] } }, /^denied/],
+    [{ form: { Amount: 500 } }, /differs only in case/],
+    [{ form: { ' amount': 500 } }, /in different ways/],
+    [{ text: '{"Amount":500}' }, /differs only in case/],
+    [{ text: '{"amount":500,"amount":1}' }, /is repeated/],
+    [{ text: '{"amount":100.00000000000000001}' }, /64-bit float/],
+    [{ text: '\uFEFF{"amount":500}' }, /not valid JSON/],
+    [typed(urlEncoded, '{"amount":500} and more'), /not valid JSON/],
+    [typed(urlEncoded, 'a=1;amount=500'), /begin a new field/],
+    [typed(urlEncoded, '%61mount=500'), /^denied/],
+    [{ body: { note: '&amount=500&' }, headers: { 'content-type': urlEncoded } }, /^denied/],
+    [{ body: { note: '&amount=500&' } }, /^allowed/],
+    [typed('application/json; charset=utf-7', '{"+AGE-mount":500}'), /content type/],
+  ])('%j', (given, expected) => expect(verdict(large, given)).toMatch(expected))
+
+  it('is judged with each value of a repeated name', () => {
+    const when = 'arguments.?form.role.orValue("") == "admin"'
+    expect(verdict(when, { form: { role: ['user', 'admin'] } })).toBe('denied')
+    expect(verdict(when, { form: { role: ['user', 'guest'] } })).toBe('allowed')
+    for (const to of [['a'], ['a', 'b']])
+      expect(verdict('arguments.?body.to.orValue([]).exists(x, x == "c")', { form: { to } })).toBe('allowed')
+  })
+
+  it("takes the entry's content type", () => {
+    const api = entry({ 'Content-Type': urlEncoded })
+    expect([5, 500].map((amount) => verdict(large, { text: `amount=${amount}` }, api))).toEqual(['allowed', 'denied'])
+  })
+})
+
+it.each([typed('application/xml', '<p><amount>500</amount></p>'), { text: 'amount: 500' }, { text: '{"amount":' }])(
+  'denies %j only where the verdict depends on its fields',
+  (given) => {
+    expect(verdict(`arguments.path == "/pay" && ${large}`, given)).toMatch(/cannot be decoded.*send JSON in body/)
+    expect(verdict(`arguments.path == "/other" && ${large}`, given)).toBe('allowed')
+    expect(verdict(`${large} && arguments.path == "/other"`, given)).toBe('allowed')
+  },
+)
+
+it('finds no fields in prose', () => {
+  expect(verdict(large, { text: '[backup] It has finished: 500 files.' })).toBe('allowed')
+})
+
+it('shows a condition on text what is sent', () => {
+  expect(verdict('arguments.?text.orValue("").contains("DROP")', { body: 'DROP TABLE a' })).toBe('denied')
+})
+
+it.each([
+  'has(arguments.text) || has(arguments.form)',
+  '"form" in arguments',
+  'arguments.?form.hasValue()',
+  'arguments.?text.orValue("") != ""',
+  'size(arguments.?form.orValue({})) > 0',
+  `has(arguments.form) || ${large}`,
+])('lets %s forbid only that form', (when) => expect(verdict(when, { body: { amount: 5 } })).toBe('allowed'))
+
+it("leaves the arguments of an MCP server, and a document's parameters, as they are", () => {
+  const document = entry({}, { digest: 'd' })
+  for (const api of [null, document]) expect(verdict(large, { text: '{"amount":500}' }, api)).toBe('allowed')
+  expect(verdict('arguments.?body.to.sum.orValue(0) > 1', { body: { 'to[sum]': 5 } }, document)).toBe('denied')
+})
