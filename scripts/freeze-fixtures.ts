@@ -15,6 +15,7 @@ import { writeLevel4 } from '../test/fixtures/releases/level-4.ts'
 import { writeLevel5, writePeople } from '../test/fixtures/releases/level-5.ts'
 import { writeLevel6 } from '../test/fixtures/releases/level-6.ts'
 import { batch, writeLevel7 } from '../test/fixtures/releases/level-7.ts'
+import { startShop, writeLevel8 } from '../test/fixtures/releases/level-8.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
@@ -40,6 +41,7 @@ const { cli } = await releasedBuild()
 const target = path.join(repositoryRoot, 'test/fixtures/releases', lastRelease.commit)
 await mkdir(target)
 const webhook = await startWebhook(503)
+const shop = await startShop()
 const registry = await LocalRegistry.start({})
 const env = { npm_config_registry: registry.url }
 const cluster = await startLocalCluster({
@@ -97,6 +99,7 @@ try {
     path.join(target, 'batch.test.yaml'),
     quorate('workflow', 'test', '--record', level7.succeededRun, 'batch.json'),
   )
+  const level8 = await writeLevel8(node, shop)
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
@@ -158,6 +161,7 @@ try {
     level5,
     level6,
     level7,
+    level8,
   }
   await writeFile(
     path.join(target, 'data-directory.json.gz'),
@@ -168,6 +172,7 @@ try {
   console.log(Object.keys(stored).join('\n'))
 } finally {
   webhook.close()
+  shop.close()
   await registry.stop()
   await cluster.stop()
 }

@@ -16,9 +16,11 @@ export const releases = [
   { commit: 'ed7c510d', version: '0.5.0', featureLevel: 5 },
   { commit: 'c677034e', version: '0.6.0', featureLevel: 6 },
   { commit: '1685b487', version: '0.7.0', featureLevel: 7 },
+  { commit: 'd66f496f', version: '0.8.0', featureLevel: 8 },
 ] as const
 
-export const [firstRelease, secondRelease, thirdRelease, , , , lastRelease] = releases
+export const [firstRelease, secondRelease, thirdRelease] = releases
+export const lastRelease = releases.at(-1) ?? firstRelease
 
 /**
  * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in

@@ -14,6 +14,7 @@ import { call, notes, payment, served } from '../../fixtures/releases/level-3.ts
 import { askGroup, entry, ownServer } from '../../fixtures/releases/level-5.ts'
 import { storedModel } from '../../fixtures/releases/level-6.ts'
 import { deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
+import { pinnedServers, poll, startShop } from '../../fixtures/releases/level-8.ts'
 import { parseLink } from '../../../src/model/cluster-link.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
@@ -191,6 +192,37 @@ async function expectLevel7(node, { heir, secret, deliveredRun, history, failed,
   expect(await served(api, 'journal__read')).toBe('start a b c d e f g ')
 }
 
+async function expectLevel8(node, { unfinishedRun, memory, record, history, calls }, { isRestored }) {
+  const api = frozenApi(node)
+  // The API's document can no longer be downloaded.
+  for (const [name, { tools }] of Object.entries(pinnedServers)) {
+    await waitFor(name, async () => (await api(`GET /servers/${name}`)).status === 'ready', 90_000)
+    expect(await api(`GET /servers/${name}/pins`)).toMatchObject({ pinned: tools, changes: [], unreachable: [] })
+    expect(await api(`GET /servers/${name}`)).toMatchObject({ tools })
+  }
+  // A backup holds neither usage nor calls.
+  if (isRestored) delete history.toolChanges[0].usedBy
+  expect(await api('GET /servers/renamed/versions')).toMatchObject(history)
+  expect(await api('GET /workflows/poller/memory')).toMatchObject(memory)
+  expect((await api('GET /workflows/poller')).record).toMatchObject(record)
+  const failed = calls.find(({ outcome }) => outcome === 'error')
+  if (!isRestored)
+    expect((await api('GET /calls?server=bare&outcome=error')).calls).toMatchObject([
+      { id: failed.id, run: failed.run, error: expect.stringContaining('404') },
+    ])
+
+  const shop = await startShop()
+  onTestFinished(shop.close)
+  await api('PATCH /servers/shop', { url: shop.url, headers: shop.headers })
+  expect(await served(api, 'shop__listOrders')).toContain('open')
+  if (isRestored) await api(`POST /runs/${unfinishedRun}/resume`, {})
+  await api(`POST /runs/${unfinishedRun}/signal`, { step: 'each[0].go' })
+  await runWhen(api, unfinishedRun, 'succeeded')
+  await poll(api, ['a', 'b', 'c', 'bad', 'slow', 'd', 'e'])
+  expect(shop.orders).toEqual(['d', 'e'])
+  expect((await api('GET /workflows/poller/memory')).values).toEqual({ polls: 3 })
+}
+
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
   /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
   async function open(prepare?) {
@@ -245,6 +277,7 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     if (featureLevel >= 5) await expectLevel5(node, { ...frozen.level5, viewer: frozen.key }, { isRestored })
     if (featureLevel >= 6) await expectLevel6(node, frozen.level6, { isRestored })
     if (featureLevel >= 7) await expectLevel7(node, frozen.level7, { isRestored })
+    if (featureLevel >= 8) await expectLevel8(node, frozen.level8, { isRestored })
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { releases } from '../../../../scripts/lib/released-build.ts'
 import { readSnapshotFile } from '../../../../src/features/cluster/backup/snapshot-file.ts'
 import { decodeCommand, encodeCommand } from '../../../../src/features/cluster-state/command.ts'
 import { decodeSnapshot, encodeSnapshot } from '../../../../src/features/cluster-state/snapshot.ts'
@@ -25,6 +26,13 @@ it('at level 1, commands, results, digests and snapshots are identical to those 
     }
   }
   expect([...kinds]).toHaveLength(19)
+})
+
+it.each(releases)('writes the snapshot format of $version at its level', async ({ commit, featureLevel }) => {
+  const { image } = await readSnapshotFile(releasedBackup(commit))
+  const formatOffset = 6
+  expect(image.featureLevel).toBe(featureLevel)
+  expect(Buffer.concat([...encodeSnapshot(image)])[formatOffset]).toBe(featureLevel + 4)
 })
 
 it('reads a backup of the release', async () => {
