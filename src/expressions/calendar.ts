@@ -10,13 +10,23 @@ export const weekdays = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturda
 
 const year1 = -62_135_596_800_000
 const year10000 = 253_402_300_800_000
+/** Within the range of a Date, with room for a zone's offset. */
+const computedMsMax = 8e15
 const zoneLengthMax = 64
 
 export const isInRange = (time: number): boolean => time >= year1 && time < year10000
 
+/** A calculation may leave the years 1 to 9999, because systems write "never" as 9999-12-31 or 0001-01-01. */
 export function timestampAt(time: number): Date {
-  if (isInRange(time)) return new Date(time)
-  throw new ValueError('the timestamp is outside the years 1 to 9999')
+  if (Math.abs(time) <= computedMsMax) return new Date(time)
+  throw new ValueError('the timestamp is far outside the years 1 to 9999')
+}
+
+/** RFC 3339 has years of four digits. JavaScript's "+010000-01-01" would sort before every other date. */
+export function timestampText(time: Date): string {
+  const year = time.getUTCFullYear()
+  if (year >= 0 && year <= 9999) return time.toISOString()
+  throw new ValueError('a timestamp outside the years 1 to 9999 has no text; compare it, or convert it with int()')
 }
 
 /** In UTC. The month counts from 1, and a day beyond its end falls in a later month. */

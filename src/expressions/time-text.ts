@@ -1,6 +1,6 @@
 /**
  * Reads the text of `timestamp()`. The clock, the zone and the weekday are taken out of it, and what remains must be a
- * date in a known form. A text with two readings, or with parts that contradict each other, is refused.
+ * date in a known form. A text with two readings, or with zones that contradict each other, is refused.
  */
 import { ValueError, type CostBudget } from './budget.ts'
 import { dayMs, fractionMs, isInRange, midnightOf, offsetMs, weekdays } from './calendar.ts'
@@ -85,12 +85,24 @@ function readWritten(budget: CostBudget, text: string): number {
   // Without a clock, a signed number may be part of the date.
   if (text.includes('#') || (offset !== undefined && clock === undefined && !/GMT|UT/.test(text))) return NaN
 
-  const hasClock = clock !== undefined
-  const [usual = NaN, other = NaN] = readings(rest.replaceAll(/[\s,./@[\]-]+/g, ' ').trim(), hasClock, hasZone).map(
-    (each) => (weekday === undefined || isOnWeekday(each, weekday) ? each : NaN),
-  )
-  if (!Number.isNaN(other) && other !== usual) return NaN
-  return usual + clockMs(clockFields) - zoneMs(offset, zone)
+  const found = readings(rest.replaceAll(/[\s,./@[\]-]+/g, ' ').trim(), clock !== undefined, hasZone)
+  if (found === null) return NaN
+  const isConventional = found.isConventional || usForm.test(text)
+  return chosenDate({ ...found, isConventional }, weekday) + clockMs(clockFields) - zoneMs(offset, zone)
+}
+
+/** As .NET, PowerShell and JavaScript write a time for the United States. Most other regions write "pm" or "p.m.". */
+const usForm = /\b\d\d?\/\d\d?\/\d{4},?\s+(?:at )?[\d:.]+\s*[AP]M/
+
+/** Midnights. `isConventional`: a standard or a custom says that the text means `usual`. */
+type Readings = { readonly usual: number; readonly others: readonly number[]; readonly isConventional: boolean }
+
+/** A weekday only decides between readings. Feeds and mailers often get it wrong, and their readers ignore it. */
+function chosenDate({ usual, others, isConventional }: Readings, weekday: string | undefined): number {
+  const existing = [usual, ...others].filter((date) => !Number.isNaN(date))
+  const onWeekday = existing.filter((date) => weekday !== undefined && isOnWeekday(date, weekday))
+  const possible = new Set(onWeekday.length > 0 ? onWeekday : existing)
+  return possible.has(usual) && (isConventional || possible.size === 1) ? usual : NaN
 }
 
 const isOnWeekday = (date: number, name: string): boolean =>
@@ -128,14 +140,18 @@ const dateForms = [
 ]
 const monthFirst = /^(?<month>\d\d?) (?<day>\d\d?) (?<year>\d{4}|\d\d)$/
 
-/** The midnight that the date usually means, and then that of its other reading, if it has one. */
-function readings(date: string, hasClock: boolean, hasZone: boolean): number[] {
+function readings(date: string, hasClock: boolean, hasZone: boolean): Readings | null {
   const form = dateForms.find((each) => each.test(date)) ?? (hasClock ? monthFirst : undefined)
   const { year: digits, month, day } = form?.exec(date)?.groups ?? {}
   // A year of two digits is recognizable only in a full date of email or HTTP.
-  if (digits === undefined || (digits.length === 2 && !(hasClock && hasZone))) return []
-  let year = Number(digits)
-  if (digits.length === 2) year += year < 50 ? 2000 : 1900
+  if (digits === undefined || (digits.length === 2 && !(hasClock && hasZone))) return null
+  const year = digits.length === 2 ? fullYear(Number(digits)) : Number(digits)
   const usual = dateMs(year, Number(month), Number(day))
-  return form === monthFirst ? [usual, dateMs(year, Number(day), Number(month))] : [usual]
+  if (form === monthFirst) return { usual, others: [dateMs(year, Number(day), Number(month))], isConventional: false }
+  // In "26-Jul-15", the year may come first.
+  const others = digits.length === 2 ? [dateMs(fullYear(Number(day)), Number(month), Number(digits))] : []
+  return { usual, others, isConventional: true }
 }
+
+/** As RFC 5322 reads a year of two digits. */
+const fullYear = (year: number): number => year + (year < 50 ? 2000 : 1900)

@@ -4,6 +4,7 @@ import { Duration, UnsignedInt } from '@marcbachmann/cel-js/evaluator'
 import { jsonBudget, JsonLimitError, nameLengthMax, stringifyJson } from '../std/json-budget.ts'
 import { ExactNumber } from '../std/exact-json.ts'
 import { costPerCharacter, costPerElement, ValueError, type CostBudget } from './budget.ts'
+import { timestampText } from './calendar.ts'
 import { durationText, nanosOf } from './duration.ts'
 
 export type CelMap = ReadonlyMap<unknown, unknown> | Readonly<Record<string, unknown>>
@@ -62,7 +63,7 @@ export function checkKey(key: unknown, budget: CostBudget): void {
 }
 
 /** The keys of a map are strings, as in JSON. */
-export const keyText = (key: unknown): string => (key instanceof Date ? key.toISOString() : String(key))
+export const keyText = (key: unknown): string => (key instanceof Date ? timestampText(key) : String(key))
 
 /** A Map, because each new sequence of keys in an object makes V8 build a layout, which is slow and large. */
 export function newMap(
@@ -168,7 +169,7 @@ export function toJson(value: unknown, budget: CostBudget, depth = 0): unknown {
     return Buffer.from(value).toString('base64')
   }
   budget.charge(6)
-  if (value instanceof Date) return value.toISOString()
+  if (value instanceof Date) return timestampText(value)
   return value instanceof Duration ? durationText(value) : (value as { toString(): string }).toString()
 }
 

@@ -27,10 +27,46 @@ it.each([
 })
 
 it.each([
+  '04/03/2026 12:00:00 PM',
+  '4/3/2026, 12:00:00\u202fPM',
+  '4/3/2026 8:00 AM EDT',
+  '04/03/2026 2:00:00.000 PM +02:00',
+  'Fri 04/03/2026 12:00:00',
+  'Mon 04/03/2026 12:00:00 PM',
+  'Mon, 03 Apr 2026 12:00:00 GMT',
+  'Mon, 03 Apr 26 14:00:00 +0200',
+  'Sunday, April 3, 2026 12:00 PM',
+  'Tue Apr 3 12:00:00 2026',
+])('timestamp() reads %j as 3 April', (text) => {
+  expect(evaluate('timestamp(x)', text)).toBe(utc('2026-04-03T12:00'))
+})
+
+it.each([
+  'timestamp(x) + duration("48h") > timestamp("2026-04-03")',
+  'timestamp("0001-01-01") - duration("48h") < timestamp("2026-04-03")',
+  'addDays(x, 2, "Europe/Oslo") > timestamp(x)',
+  'string(timestamp(x) + duration("48h") - duration("48h")) == "9999-12-31T00:00:00.000Z"',
+  '(timestamp(x) + duration("48h")).getFullYear() == 10000',
+  'int(timestamp(x) + duration("24h")) == 253402300800',
+])('calculates beyond the years 1 to 9999: %s', (source) => {
+  expect(evaluate(source, '9999-12-31')).toBe(true)
+})
+
+it.each(['T', 'string(T)', 'toJson([T])', '{T: 1}'])('has no text for the year 10000 in %s', (source) => {
+  expect(() => evaluate(source.replace('T', 'addDays("9999-12-31", 2)'))).toThrow('has no text')
+})
+
+it.each([
   '04.03.2026 12:00:00 +0100',
-  '04/03/2026, 12:00:00 PM',
+  '04/03/2026, 12:00:00 pm',
+  '04/03/2026 12:00:00 p.m.',
+  '04/03/2026 12:00:00',
+  '04-03-2026 12:00:00 PM',
+  '13/03/2026 12:00:00 PM',
+  'Wed 04/03/2026 12:00:00 PM',
+  'Mon 04/03/2026 12:00:00',
   'February 30, 2026 12:00:00',
-  'Mon, 15 Jul 2026 12:00:00 GMT',
+  'Wed, 26-Jul-15 12:00:00 GMT',
   'Wed Jul 15 12:00:00 CEST 2026',
   'CEST 15 Jul 2026 12:00:00',
   '15 Jul 2026 12:00:00 (CEST)',

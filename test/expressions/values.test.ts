@@ -38,7 +38,7 @@ it.each([
   ['{"a": 1, "a": 2}', 'two values'],
   ['urlEncode(x.?other)', 'takes a text'],
   ['timestamp("9999-12-31") + duration("24h")', 'years 1 to 9999'],
-  ['duration("-1s") + timestamp("0001-01-01")', 'years 1 to 9999'],
+  ['duration("-9000h") + timestamp("0001-01-01")', 'years 1 to 9999'],
   ['base64.decode("aGVsb")', 'not base64'],
   ['string(base64.decode("Y2Fm6Q=="))', 'decodeText'],
   ['base64.decode("Y2Fm6Q==").string()', 'decodeText'],

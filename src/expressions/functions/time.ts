@@ -1,7 +1,7 @@
 /** Timestamps and durations. */
 import type { Duration } from '@marcbachmann/cel-js/evaluator'
 import { ValueError, type CostBudget } from '../budget.ts'
-import { dayMs, dayOfYear, instantOf, isInRange, timestampAt, wallClock } from '../calendar.ts'
+import { dayMs, dayOfYear, instantOf, isInRange, timestampAt, timestampText, wallClock } from '../calendar.ts'
 import { durationText, parseDuration } from '../duration.ts'
 import { timestampOfText } from '../time-text.ts'
 import { define, type Numeric } from './definition.ts'
@@ -46,7 +46,7 @@ export const timeFunctions = [
   define(2, 'timestamp(string): timestamp', 15, timestampOfText),
   define(2, ['timestamp(int): timestamp', 'timestamp(double): timestamp'], 1, timestampOfSeconds),
   define(3, 'timestamp(timestamp): timestamp', 0, (_, time: Date) => time),
-  define(2, 'string(timestamp): string', 6, (_, time: Date) => time.toISOString()),
+  define(2, 'string(timestamp): string', 6, (_, time: Date) => timestampText(time)),
   define(3, 'int(timestamp): int', 1, (_, time: Date) => BigInt(Math.floor(time.getTime() / 1000))),
   define(
     2,
