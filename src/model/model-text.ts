@@ -82,6 +82,10 @@ function hasSpan(text: string, open: string, close: string): boolean {
 export const callAsText = 'it is a tool call, not an answer, and a call that is written as text does not run'
 export const callAsTextAdvice = "turn on the endpoint's tool call parser, or choose a model that supports tools"
 
+export function workflowNotOffered(tool: string): string {
+  return `a model cannot call the workflow "${tool}", so the step runs without it; use a "workflow" step`
+}
+
 export function correctionFor(problem: string): string {
   return `That answer is invalid: ${problem}. Answer again.`
 }

@@ -1,5 +1,6 @@
 import { credentialsState } from '../../features/security/credentials/state.ts'
 import { makeInspector, type Inspector } from '../../features/workflows/service/inspector.ts'
+import { isWorkflowServer } from '../../model/builtin-server.ts'
 import { toJsonText } from '../../std/json-text.ts'
 import type { Parts } from '../parts.ts'
 
@@ -21,6 +22,7 @@ export function wireInspector(
     replicasOf: (server) => [...(servers.replicas().get(server)?.values() ?? [])],
     isUnlisted: (server, caller) => parts.listingLoader.isUnlisted(server, caller),
     hasSessions: (server) => servers.policyOf(server)?.isolation === 'session',
+    isWorkflowServer: (server) => isWorkflowServer(server, servers.policyOf(server)),
     hasModel: () => parts.model !== undefined || parts.settings.local.get('llm').value.baseUrl !== null,
     needsLogin(server) {
       const logins = grants.values({ prefix: `${server}/` })

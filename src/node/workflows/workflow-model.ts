@@ -5,7 +5,7 @@ import type { RuntimeOptions } from '../../features/workflows/driver/options.ts'
 import { unknownTool } from '../../features/workflows/driver/unknown-tool.ts'
 import type { ListingEntry } from '../../mcp/routing/listing.ts'
 import { findTool } from '../../mcp/routing/name-lookup.ts'
-import { builtinServerName, workflowServerName } from '../../model/builtin-server.ts'
+import { builtinServerName } from '../../model/builtin-server.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import { toJsonText } from '../../std/json-text.ts'
@@ -27,11 +27,6 @@ export function wireStepModel(
     const { server, own } = entry
     if (server === builtinServerName)
       throw new OperatingError('denied', `a model cannot call the built-in tool "${tool}"`)
-    if (server === workflowServerName && servers.policyOf(server)?.transport === 'in-process')
-      throw new OperatingError(
-        'bad-request',
-        `a model cannot call the workflow "${tool}"; run it with a "workflow" step`,
-      )
     if (!access.mayCall({ server, method: 'tools/call', params: toJsonText({ name: own }), context }))
       throw denial(context, `call the tool "${tool}"`)
     return entry

@@ -68,11 +68,21 @@ describe('a model step', () => {
     expect((await cluster.run(asking({ tools: ['pay'] }))).error.message).toContain('its guard s__check')
   })
 
-  it('refuses a workflow as a tool before it asks the model', async () => {
-    const { cluster, requests } = await withReplies(['done'])
+  it('runs without a workflow in its list of tools, and warns of it', async () => {
+    const { cluster, requests } = await withReplies([calling('tell', 't'), 'done'])
     await cluster.apply({ name: 'tell', expose: true, steps: { a: { value: 1 } } })
-    const { error } = await cluster.run(asking({ tools: ['tell'] }))
-    expect([error?.message, requests]).toEqual([expect.stringContaining('a "workflow" step'), []])
+    const definition = asking({ tools: ['tell', 't'] })
+    const { id, outputs } = await cluster.run(definition)
+    expect([outputs, cluster.effects.map(({ tool }) => tool)]).toEqual(['done', ['t']])
+    expect(requests[0].tools.map(({ name }) => name)).toEqual(['t'])
+    const warning = expect.stringContaining('cannot call the workflow "tell"')
+    expect(await cluster.call('run.step', { id, step: 'ask.turn[0]' })).toMatchObject({ output: { warning } })
+    expect((await cluster.apply(definition)).warnings).toContainEqual(warning)
+  })
+
+  it('takes JSON within a sentence once the model has repeated it', async () => {
+    const { cluster } = await withReplies(['I rate it {"a":1,"b":2} today.', 'As I said, {"b": 2, "a": 1} fits.'])
+    expect((await cluster.run(asking({ schema: { type: 'object' }, turnsMax: 1 }))).outputs).toEqual({ a: 1, b: 2 })
   })
 
   it('delays its retry for as long as the provider asks', async () => {

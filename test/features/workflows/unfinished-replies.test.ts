@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { ValueError } from '../../../src/expressions/budget.ts'
 import { replyOf } from '../../../src/features/clients/query/chat-completions.ts'
 import { answerIn } from '../../../src/features/workflows/core/model-answer.ts'
 import { whyUnfinished, withoutThoughts } from '../../../src/model/model-text.ts'
@@ -29,6 +30,44 @@ it('takes no example that a model gives in place of an answer', () => {
     'problem',
   )
   expect(answerTo('Here is an example: {"level":"low"}')).toEqual({ value: { level: 'low' } })
+})
+
+const takingNoText = {
+  schema: { anyOf: [{ type: 'object' }, { type: 'array' }] },
+  tools: [],
+  checkAnswer(value) {
+    if (typeof value === 'string') throw new ValueError('answer must be an object or an array')
+    return value
+  },
+}
+
+it.each([
+  ['The result is {"a":1} because nothing is wrong.', { a: 1 }],
+  ['It is not urgent, so I rate it `{"a":1}`, but keep an eye on it.', { a: 1 }],
+  ['{"a":1} is my answer', { a: 1 }],
+  ['Die Antwort lautet {"a":1}, wie gewünscht.', { a: 1 }],
+  ['I chose ["x", "y"] for you.', ['x', 'y']],
+  ['The ids are [7] in this case.', [7]],
+])('takes the value of %j only if it is repeated', (text, value) => {
+  expect(answerIn(text, text, takingNoText)).toEqual({ value })
+  for (const previous of ['', 'It is {"a":2} here.'])
+    expect(answerIn(text, previous, takingNoText)).toHaveProperty('problem')
+})
+
+it.each([
+  'At first I thought {"a":1} would fit.',
+  'Maybe {"a":1} fits.',
+  'It is {"a":1}, but wait, that ignores the date.',
+  'It is not {"a":1} at all.',
+  '{"a":1} would be wrong.',
+  'Is {"a":1} what you want?',
+  'Use a format like {"a":1} for it.',
+  'Either {"a":1} or {"a":2} fits.',
+  'It was {"a":1} and is now {"a":',
+  'The report [1] names none.',
+  'Well. <think>It is {"a":1} here</think> I do not know.',
+])('never takes the value of %j', (text) => {
+  expect(answerIn(text, text, takingNoText)).toHaveProperty('problem')
 })
 
 it('refuses text beside a call in the legacy field', () => {

@@ -4,7 +4,8 @@
  */
 import type { Config } from '../../../config/schema.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import { correctionFor } from '../../../model/model-text.ts'
+import { isWorkflowServer } from '../../../model/builtin-server.ts'
+import { correctionFor, workflowNotOffered } from '../../../model/model-text.ts'
 import type { ChosenCall, TurnReply, TurnRequest } from '../../../model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { quoted } from '../../../operations/validation.ts'
@@ -37,7 +38,21 @@ export type TurnPorts = Pick<QueryPorts, 'model' | 'llm' | 'policyOf' | 'clock' 
   readonly cancelled: Signal
 }
 
+/** Only a `workflow` step can wait for a run and undo it, so the model gets none of the workflows in its list. */
 export async function askForTurn(request: TurnRequest, ports: TurnPorts): Promise<TurnReply> {
+  const isWorkflow = ports.entries.map(({ server }) => isWorkflowServer(server, ports.policyOf(server)))
+  const reply = await askWithTools(
+    { ...request, tools: request.tools.filter((_, at) => !isWorkflow[at]) },
+    { ...ports, entries: ports.entries.filter((_, at) => !isWorkflow[at]) },
+  )
+  const workflow = request.tools.find((_, at) => isWorkflow[at])
+  if (workflow === undefined || request.earlier.length > 0) return reply
+  const warning = workflowNotOffered(workflow)
+  ports.log.warn('model-warning', { warning })
+  return { ...reply, warning: reply.warning ?? warning }
+}
+
+async function askWithTools(request: TurnRequest, ports: TurnPorts): Promise<TurnReply> {
   const offered = ports.entries.map((entry) => offeredTool(entry, ports))
   const tools = offered.map(({ definition }) => definition)
   const system = instructionsOf(request)

@@ -1,6 +1,7 @@
 /** Reads the output of a `model` step from the model's text. A problem goes back to the model as a correction. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { argumentsMember, whyUnfinished } from '../../../model/model-text.ts'
+import { normalizedJson } from '../../../std/json-normalize.ts'
 import { isJson } from '../../../std/json-syntax.ts'
 import type { ModelAction } from '../definition/step.ts'
 import { ValueReader } from './value-reader.ts'
@@ -11,10 +12,12 @@ export type Answer = { readonly value: unknown } | { readonly problem: string }
 export const unconfirmed = 'there is text around the JSON; give only the final JSON'
 
 /** `previous` is the text of the turn before. */
-export function answerIn(text: string, previous: string, { checkAnswer, schema = {}, tools }: ModelAction): Answer {
+export function answerIn(text: string, previous: string, action: ModelAction): Answer {
+  const { checkAnswer, schema = {}, tools } = action
   const candidate = checkAnswer === null ? undefined : jsonIn(text)
   // Where the schema allows text, a sentence that mentions JSON is itself the answer.
-  const found = candidate?.standing === 'mentioned' && !needsJson(schema) ? undefined : candidate
+  const isMention = candidate?.standing === 'mentioned' || candidate?.standing === 'draft'
+  const found = isMention && allowsText(action, text) ? undefined : candidate
   // A schema may ask for the description of a call.
   const mayDescribeCall = found !== undefined && argumentsMember.test(JSON.stringify(schema))
   const unfinished = whyUnfinished(mayDescribeCall ? text.replace(found.json, '{}') : text, tools)
@@ -25,12 +28,27 @@ export function answerIn(text: string, previous: string, { checkAnswer, schema =
   try {
     if (found === undefined) return { value: checkAnswer(text.trim()) }
     const value = checkAnswer(new ValueReader().parse(found.json))
-    const isFinal =
-      found.standing === 'final' || (found.standing === 'remarked' && jsonIn(previous)?.json === found.json)
+    const isFinal = found.standing === 'final' || (found.standing !== 'draft' && isRepeated(found.json, previous))
     return isFinal ? { value } : { problem: unconfirmed }
   } catch (error) {
     if (!(error instanceof ValueError)) throw error
     return { problem: found === undefined ? `${notJson}, and as text: ${error.message}` : error.message }
+  }
+}
+
+function isRepeated(json: string, previous: string): boolean {
+  const earlier = jsonIn(previous)
+  return earlier !== undefined && normalizedJson(earlier.json) === normalizedJson(json)
+}
+
+function allowsText({ checkAnswer, schema = {} }: ModelAction, text: string): boolean {
+  if (needsJson(schema)) return false
+  try {
+    checkAnswer?.(text.trim())
+    return true
+  } catch (error) {
+    if (error instanceof ValueError) return false
+    throw error
   }
 }
 
@@ -52,9 +70,10 @@ const closing =
 /**
  * - `final`: it stands alone, or follows an introduction.
  * - `remarked`: other text may take it back, so it counts once the model has repeated it.
- * - `mentioned`: its sentence goes on, or another value follows. It never counts.
+ * - `mentioned`: it is part of a sentence. It counts like `remarked`, unless the schema allows the sentence itself.
+ * - `draft`: its sentence doubts it or takes it back, it is a citation, or another value follows. It never counts.
  */
-type Standing = 'final' | 'remarked' | 'mentioned'
+type Standing = 'final' | 'remarked' | 'mentioned' | 'draft'
 
 function jsonIn(text: string): { readonly json: string; readonly standing: Standing } | undefined {
   if (isJson(text.trim())) return { json: text.trim(), standing: 'final' }
@@ -75,7 +94,23 @@ function jsonIn(text: string): { readonly json: string; readonly standing: Stand
     // A list at the end of a sentence may be a citation.
     const endsText = json.startsWith('{') && !/\s/.test(after)
     const hasOtherValue = after.includes(json.startsWith('[') ? '[' : '{')
-    return { json, standing: (isApart || endsText) && !hasOtherValue ? 'remarked' : 'mentioned' }
+    if (hasOtherValue) return { json, standing: 'draft' }
+    if (isApart || endsText) return { json, standing: 'remarked' }
+    return { json, standing: isAsserted(before.slice(-200), json, after.slice(0, 200)) ? 'mentioned' : 'draft' }
   }
   return undefined
+}
+
+const doubt =
+  /\b(?:maybe|perhaps|whether|at first|initially|thought|considered|(?:my|a|first) (?:draft|guess)|(?:could|might|may) be)\b/i
+const dismissal = /(?:\bnot|n['’]t|\bcannot|\bexample|\be\.g\.|\bsuch as|\blike|\bformat)(?: be| say| answer| is)?\W*$/i
+const retraction =
+  /^\W*(?:(?:but|however)\W+)?(?:wait\b|no[,.]|actually\b|or\b|on (?:second thought|reflection)|let me (?!know)|I(?: am|['’]m) not sure|(?:\w+ )?(?:is|was|would be) (?:wrong|incorrect|not (?:right|correct)))/i
+
+/** Whether a sentence gives the JSON in its middle as the answer. */
+function isAsserted(before: string, json: string, after: string): boolean {
+  const sentence = before.split(/[.!?]\s|\n/).at(-1) ?? ''
+  const isCitation = /^\[\d\d?\]$/.test(json) && !introductionEnd.test(before)
+  const isQuestion = /^[^.!\n]*\?/.test(after)
+  return !(isCitation || isQuestion || doubt.test(sentence) || dismissal.test(before) || retraction.test(after))
 }

@@ -27,6 +27,9 @@ export function* converse(draft: Draft, ref: TaskRef<ModelAction>): Parts {
     const turn = yield* runPart(draft, partKey(ref.key, 'turn', turns), input)
     if (turn.status !== 'succeeded') return endWith(draft, ref, turn)
     const reply = draft.output(turn.result ?? 'null') as TurnReply
+    // 0.8.0 accepted fewer confirmations. A conversation that it has continued must not end at an earlier turn.
+    const wasAskedAgain = draft.get(partKey(ref.key, 'turn', turns + 1)).status !== 'pending'
+    if (wasAskedAgain) previous = ''
     const answer = reply.calls.length === 0 ? answerIn(reply.text, previous, ref.action) : undefined
     if (answer !== undefined && 'value' in answer)
       return draft.finish(ref, 'succeeded', { result: draft.ports.store(answer.value) })

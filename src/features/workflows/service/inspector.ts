@@ -26,6 +26,7 @@ export type Inspector = {
   resourcesOf(tool: string): Amounts
   /** Whether the tool's server has `isolation: session`. */
   hasSessions(tool: string): boolean
+  isWorkflow(tool: string): boolean
   hasModel(): boolean
   /** The names of the cluster's roles. Null while authentication is off. */
   roles(): ReadonlySet<string> | null
@@ -33,6 +34,7 @@ export type Inspector = {
 
 export type InspectorParts = Pick<Inspector, 'mayInvoke' | 'hasModel' | 'roles'> & {
   readonly hasSessions: (server: ServerName) => boolean
+  readonly isWorkflowServer: (server: ServerName) => boolean
   readonly catalog: () => Catalog
   readonly visibleCatalog: (caller: RequestContext) => Catalog
   readonly mayCall: (caller: RequestContext, server: ServerName, tool: string) => boolean
@@ -73,6 +75,10 @@ export function makeInspector(parts: InspectorParts): Inspector {
     hasSessions(tool) {
       const owner = ownerOf(tool)
       return owner !== undefined && parts.hasSessions(owner.server)
+    },
+    isWorkflow(tool) {
+      const owner = find(tool)
+      return owner !== undefined && parts.isWorkflowServer(owner.server)
     },
     mayCall(caller, tool) {
       const entry = parts.visibleCatalog(caller).all.tools.find(tool)

@@ -285,6 +285,7 @@ export class WorkflowService {
       ...visible,
       hasSessions: (tool) => isShown(tool) && inspector.hasSessions(tool),
       isReadOnly: (tool) => isShown(tool) && tools.isReadOnly(tool, caller),
+      isWorkflow: (tool) => isShown(tool) && inspector.isWorkflow(tool),
       hasModel: inspector.hasModel(),
       roles: mayRead ? inspector.roles() : undefined,
       requires: (tool) => (isShown(tool) ? tools.requires(tool).filter(isShown) : []),

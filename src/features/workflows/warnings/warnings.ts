@@ -4,6 +4,7 @@
  */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { keyText } from '../../../config/document/tree.ts'
+import { workflowNotOffered } from '../../../model/model-text.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { lineOf } from '../definition/parse.ts'
@@ -31,6 +32,8 @@ export type Surroundings = {
   /** Whether the tool's server has `isolation: session`. */
   readonly hasSessions?: (tool: string) => boolean
   readonly isReadOnly?: (tool: string) => boolean
+  /** Whether the tool is an exposed workflow. */
+  readonly isWorkflow?: (tool: string) => boolean
   readonly hasModel?: boolean
   /** Null while authentication is off. */
   readonly roles?: ReadonlySet<string> | null | undefined
@@ -161,6 +164,7 @@ function* checkUse(
     schema = child?.inputs
   } else if (call.tool !== undefined) {
     const { tool } = call
+    if (use.isOfModel && surroundings.isWorkflow?.(tool)) yield { path, message: workflowNotOffered(tool) }
     const offered = surroundings.tool(tool)
     const hidden = surroundings.mayHideTools === true ? ', or your roles do not allow it' : ''
     if (offered === undefined)
