@@ -1,4 +1,4 @@
-import { connectionPasswords, inputPrefix, isSecretName, redacted, redactText } from '../model/secrets.ts'
+import { isSecretName, mayBeSecretVariable, redactArguments, redacted, redactSetting } from '../model/secrets.ts'
 import { isObject } from '../std/is-object.ts'
 import { keyText, type Path } from './document/tree.ts'
 
@@ -27,9 +27,9 @@ export function isSecretPath(path: Path): boolean {
 /** Masks a value for display. `variables` lists the variables that each key refers to, by key text. */
 export function masked(value: unknown, path: Path, variables: ReadonlyMap<string, readonly string[]>): unknown {
   const names = variables.get(keyText(path)) ?? []
-  if (value !== null && names.some((name) => isSecretName(name) || name.startsWith(inputPrefix))) return redacted
+  if (value !== null && names.some(mayBeSecretVariable)) return redacted
   if (Array.isArray(value)) {
-    const items: unknown[] = path.at(-1) === 'args' ? maskArguments(value) : value
+    const items: unknown[] = path.at(-1) === 'args' ? redactArguments(value) : value
     return items.map((item, index) => masked(item, [...path, index], variables))
   }
   if (isObject(value))
@@ -37,26 +37,7 @@ export function masked(value: unknown, path: Path, variables: ReadonlyMap<string
       Object.entries(value).map(([name, child]) => [name, masked(child, [...path, name], variables)]),
     )
   if (typeof value !== 'string') return value
-  return isSecretPath(path) ? redacted : withoutPasswords(redactText(value))
-}
-
-function withoutPasswords(text: string): string {
-  return connectionPasswords(text).reduce((rest, password) => rest.replaceAll(`${password}@`, `${redacted}@`), text)
-}
-
-/** Arguments with the values of `--api-key X`, `--api-key=X`, `TOKEN=X`, `X-Api-Key: X` and `--user NAME:X` hidden. */
-function maskArguments(args: readonly unknown[]): unknown[] {
-  return args.map((arg, index) => {
-    if (typeof arg !== 'string') return arg
-    const before = args[index - 1]
-    if (typeof before === 'string' && /^--?[^=]+$/.test(before) && isSecretName(before.replace(/^-+/, '')))
-      return redacted
-    if (/^(?:-u|--user|--login)$/.test(String(before)) && !/^\d+:\d+$/.test(arg))
-      return arg.replace(/^([\w.@-]+:)(?!\/\/).+/, `$1${redacted}`)
-    const match = /^(-{0,2}([\w.-]+)(?:=|:\s*))/.exec(arg)
-    if (match !== null && isSecretName(match[2] ?? '')) return `${match[1]}${redacted}`
-    return arg
-  })
+  return isSecretPath(path) ? redacted : redactSetting(value)
 }
 
 /** A server's name does not mark its values as secret: a server may be called `secrets`. */

@@ -8,12 +8,17 @@ export type ApiSettings = {
   /** In lower case. */
   readonly requestHeaders: readonly string[]
   readonly responseHeaders: readonly string[]
+  /** Values of the URL or the headers that are no secrets. A policy holds only their hashes. */
+  readonly public?: readonly string[] | null
   /** The tools for which the entry writes `readOnly: false`. Any other GET is read-only. */
   readonly writingTools: readonly string[]
 }
 
 export const apiMethods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 export type ApiMethod = (typeof apiMethods)[number]
+
+/** In a result's `_meta`: a configured value was masked that may be no secret, so the result's data may be damaged. */
+export const maskedSettingKey = 'quorate/maskedSetting'
 
 export const documentBytesMax = 32 * 1024 * 1024
 
@@ -34,14 +39,6 @@ const protectedHeaders =
   /^(?:authorization|cookie|host|connection|content-(?:length|encoding)|expect|keep-alive|te|trailer|transfer-encoding|upgrade|forwarded|proxy-.*|x-(?:forwarded|original|rewrite)-.*|x-(?:http-)?method(?:-override)?)$/i
 
 export const headerNamePattern = /^[\w!#$%&'*+.^`|~-]{1,128}$/
-
-/** Whether a configured header's value may appear in results. Masking a media type or a date would damage data. */
-export function isPublicHeader(name: string, { responseHeaders }: ApiSettings): boolean {
-  return (
-    /^(?:accept(?:-.*)?|content-type|user-agent|host|prefer|cache-control|.*-version)$/i.test(name) ||
-    responseHeaders.includes(name.toLowerCase())
-  )
-}
 
 /** The stored form of a document. It holds nothing of an entry, so servers can share it. */
 export type OperationTable = {

@@ -1,6 +1,6 @@
 /** Reads an `npx` or `uvx` command line: what it installs, from where, and what it then runs. */
 import { hostAndPortOf } from './hosts.ts'
-import { isSecretName } from './secrets.ts'
+import { isRegistryToken, isSecretName } from './secrets.ts'
 
 export type LauncherCommand = {
   readonly installer: 'npm' | 'uv'
@@ -145,13 +145,6 @@ function splitRequirements(text: string): string[] {
 function requirementOf(spec: string): string {
   const [, name, version] = /^([\w.-]+(?:\[[^\]]*\])?)@(latest|v?\d[\w.!+-]*)$/.exec(spec) ?? []
   return name === undefined ? spec : version === 'latest' ? name : `${name}==${version}`
-}
-
-/** The variables of an entry that hold a registry's credentials. Only the download gets them. */
-export function isRegistryToken(name: string): boolean {
-  return /^(?:NPM_TOKEN|npm_config_(?:\/\/.+:)?(?:_auth|_authToken|_password|username)|UV_INDEX_\w+_(?:USERNAME|PASSWORD))$/i.test(
-    name,
-  )
 }
 
 /**

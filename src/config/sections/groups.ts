@@ -11,7 +11,7 @@ import {
   searchToolName,
   type GroupDefinition,
 } from '../../model/group.ts'
-import { inputPrefix, isSecretName } from '../../model/secrets.ts'
+import { mayBeSecretVariable } from '../../model/secrets.ts'
 import { isObject } from '../../std/is-object.ts'
 import { keyText, type Path } from '../document/tree.ts'
 import { filled, oneOf, optionalText, requiredText, structure, text, textList } from '../keys.ts'
@@ -78,7 +78,7 @@ export function checkGroups(groups: Readonly<Record<string, GroupDefinition>>, s
 }
 
 function checkValues(value: unknown, path: Path, source: Source): void {
-  const secret = source.variables.get(keyText(path))?.find((name) => isSecretName(name) || name.startsWith(inputPrefix))
+  const secret = source.variables.get(keyText(path))?.find(mayBeSecretVariable)
   if (secret !== undefined)
     source.reject(
       path,

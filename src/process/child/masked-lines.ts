@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../std/clock.ts'
-import { redactSpans, secretLengthMin, type KnownSecrets } from '../../std/log/known-secrets.ts'
+import { redactSpans, type KnownSecrets } from '../../std/log/known-secrets.ts'
+import { secretLengthMin } from '../../model/secrets.ts'
 import type { Span } from '../../std/text-search.ts'
 
 /**

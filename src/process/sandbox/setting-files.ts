@@ -7,7 +7,7 @@ import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { isWithin } from '../../model/sandbox.ts'
 import { settingsBytesMax } from '../site/ask.ts'
-import { withoutUrlSecrets } from '../site/secrets.ts'
+import { withoutUrlSecrets } from '../../model/secrets.ts'
 import { isWithinAny, type GeneratedFile } from './mount-plan.ts'
 import { readHead, realPath } from './real-path.ts'
 

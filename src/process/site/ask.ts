@@ -1,12 +1,11 @@
 /** Runs npm or uv on the node, to hear where its settings come from. */
 import { text } from 'node:stream/consumers'
-import { redactText } from '../../model/secrets.ts'
+import { redactText, urlTokensIn, withoutUrlSecrets } from '../../model/secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import type { Clock } from '../../std/clock.ts'
 import { lastWordsOf } from '../child/last-words.ts'
 import { signalGroup } from '../child/process-group.ts'
 import { spawnIsolated } from '../child/spawn-isolated.ts'
-import { urlTokensIn, withoutUrlSecrets } from './secrets.ts'
 
 export type Answer = { readonly stdout: string; readonly stderr: string }
 

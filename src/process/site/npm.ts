@@ -7,7 +7,7 @@ import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import { readHead } from '../sandbox/real-path.ts'
 import { settingsBytesMax, type Site } from './ask.ts'
 import { expanded, listSeparator, npmVariables, only, parseIni, type NpmSettings } from './npmrc.ts'
-import { holdsSecret, urlTokensIn } from './secrets.ts'
+import { holdsSecret, urlTokensIn } from '../../model/secrets.ts'
 
 export type NpmSite = {
   readonly tool: 'npm'

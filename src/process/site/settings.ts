@@ -20,7 +20,7 @@ import { findOnPath } from '../sandbox/support.ts'
 import { ask, type Site } from './ask.ts'
 import { isProxyKey, npmSiteOf, type NpmSite } from './npm.ts'
 import { asVariables, npmVariables, only } from './npmrc.ts'
-import { hasUrlToken, withoutUrlSecrets } from './secrets.ts'
+import { hasUrlToken, withoutUrlSecrets } from '../../model/secrets.ts'
 import type { Tool } from './tools.ts'
 import { configHomeOf, isSourceName, uvSiteOf, type UvSite } from './uv.ts'
 

@@ -2,11 +2,10 @@
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { parse as parseToml } from 'smol-toml'
-import { isRegistryToken } from '../../model/launcher-command.ts'
+import { isRegistryToken, holdsSecret, quotesSecret, urlTokensIn } from '../../model/secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import { readHead } from '../sandbox/real-path.ts'
 import { settingsBytesMax, type Site } from './ask.ts'
-import { holdsSecret, quotesSecret, urlTokensIn } from './secrets.ts'
 
 export type UvTable = Readonly<Record<string, unknown>>
 type Variables = Readonly<Record<string, string>>

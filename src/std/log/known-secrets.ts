@@ -1,4 +1,4 @@
-import { redacted } from '../../model/secrets.ts'
+import { redacted, secretLengthMin } from '../../model/secrets.ts'
 import { TextSearch, type Span } from '../text-search.ts'
 
 /**
@@ -134,7 +134,6 @@ export function redactSpans(text: string, spans: readonly Span[]): string {
   return result + text.slice(at)
 }
 
-export const secretLengthMin = 8
 const decodedLengthMin = 6
 /** With more values, every text counts as secret. */
 const valuesMax = 4096

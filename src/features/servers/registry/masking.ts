@@ -1,5 +1,5 @@
 import { masked } from '../../../config/secret-keys.ts'
-import { isSecretName, redacted, withoutQueryValues } from '../../../model/secrets.ts'
+import { isSecretName, redacted, withoutQueryValues, withoutTokens } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 /**
@@ -39,10 +39,4 @@ function mapTexts(value: unknown, change: (text: string) => string): unknown {
   if (Array.isArray(value)) return value.map((item) => mapTexts(item, change))
   if (isObject(value)) return mapValues(value, (member) => mapTexts(member, change))
   return typeof value === 'string' ? change(value) : value
-}
-
-function withoutTokens(text: string): string {
-  return withoutQueryValues(text).replaceAll(/[\w+-]{20,}/g, (word) =>
-    /\d/.test(word) && /[a-z]/i.test(word) ? redacted : word,
-  )
 }

@@ -1,5 +1,5 @@
 /** What adding, updating, restarting and rolling back a server do about its package. */
-import { passwordsInCommand, secretsInCommand } from '../../../mcp/upstream/mask.ts'
+import { passwordsInCommand, secretsInCommand } from '../../../model/secrets.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { hasExactVersions, readLauncherCommand } from '../../../model/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

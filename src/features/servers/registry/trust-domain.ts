@@ -1,5 +1,5 @@
 /** Which registered definitions may share a sandbox home: those that can see the same secrets. */
-import { passwordsInCommand, secretsInCommand } from '../../../mcp/upstream/mask.ts'
+import { passwordsInCommand, secretLengthMin, secretsInCommand } from '../../../model/secrets.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -60,5 +60,3 @@ export function linkSecrets({ url, endpoints, headers, oauth }: Entry): WrittenS
     ...within('oauth', { env: { clientSecret: (isObject(oauth) && oauth['clientSecret']) || '' } }),
   ]
 }
-
-const secretLengthMin = 8

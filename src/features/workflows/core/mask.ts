@@ -1,8 +1,8 @@
 /** Hides the secret inputs of a run in its texts and values. */
-import { redacted } from '../../../model/secrets.ts'
+import { redacted, secretLengthMin } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
-import { KnownSecrets, redactSpans, secretLengthMin } from '../../../std/log/known-secrets.ts'
+import { KnownSecrets, redactSpans } from '../../../std/log/known-secrets.ts'
 import { TextSearch } from '../../../std/text-search.ts'
 import type { Failure, RunUpdate } from '../state/records.ts'
 

@@ -10,9 +10,8 @@ import { evaluateKey, keyExpectation, keyText } from '../definition/key.ts'
 import type { Template } from '../definition/template.ts'
 import type { CompiledWebhook } from '../definition/webhook.ts'
 import type { Scheme } from './schemes.ts'
+import { isCredentialHeader } from '../../../model/secrets.ts'
 
-/** It also covers what a proxy in front of the node adds, which the workflow's author has no right to. */
-const credentialHeader = /authorization|cookie|signature|token|secret|password|credential|api-?key|jwt|assertion|oidc/
 const formFieldsMax = 10_000
 
 type Fields = Iterable<[name: string, value: unknown]>
@@ -36,7 +35,7 @@ export async function payloadOf(scheme: Scheme, request: RawRequest): Promise<Pa
 export function eventOf(webhook: CompiledWebhook, payload: Payload, now: number): WantedEvent | undefined {
   const { scheme, request } = payload
   const shown = Object.entries(request.headers).filter(
-    ([name, value]) => !credentialHeader.test(name) && scheme.isSecretHeader?.(name, value) !== true,
+    ([name, value]) => !isCredentialHeader(name) && scheme.isSecretHeader?.(name, value) !== true,
   )
   const body = reading('the body', () => bodyOf(payload))
   if (scheme.secretField !== undefined && isObject(body)) Reflect.deleteProperty(body, scheme.secretField)

@@ -10,7 +10,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { isProxyKey, isRegistryKey, type NpmSite } from '../../../../process/site/npm.ts'
 import { asVariables, expanded, npmVariables, only, type NpmSettings } from '../../../../process/site/npmrc.ts'
-import { hasUrlToken, withoutUrlCredentials } from '../../../../process/site/secrets.ts'
+import { hasUrlToken, withoutUrlCredentials } from '../../../../model/secrets.ts'
 import { withheldSecret } from '../../../../process/site/settings.ts'
 import type { InstallSubject } from './workspace.ts'
 

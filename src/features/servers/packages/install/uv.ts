@@ -5,9 +5,8 @@
  */
 import { lstatSync, readdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { isRegistryToken } from '../../../../model/launcher-command.ts'
+import { isRegistryToken, withoutUrlCredentials } from '../../../../model/secrets.ts'
 import { findOnPath } from '../../../../process/sandbox/support.ts'
-import { withoutUrlCredentials } from '../../../../process/site/secrets.ts'
 import { withheldSecret, yieldsTo } from '../../../../process/site/settings.ts'
 import type { UvSite } from '../../../../process/site/uv.ts'
 import { pythonKind } from '../runtime.ts'

@@ -1,14 +1,13 @@
-/** Tells secrets from settings. A setting that nothing here recognizes is passed on. */
-import { isSecretName } from '../../model/secrets.ts'
-import type { Environment } from '../../net/http-client/proxy-settings.ts'
+/** Tells secrets from settings in what npm and uv read. A setting that nothing here recognizes is passed on. */
+import { isSecretName } from './names.ts'
+import { looksRandom, secretLengthMin } from './shapes.ts'
+import type { Environment } from './settings.ts'
 
 /** `git@` in an SSH URL is no secret, and has to stay. */
 export const withoutUrlCredentials = (text: string): string => text.replaceAll(/(https?:\/\/)[^/\s"]+@/g, '$1')
 
 export const hasUrlCredentials = (text: string): boolean => withoutUrlCredentials(text) !== text
 
-/** Shorter values occur in any setting by chance. */
-const secretLengthMin = 8
 const guessLengthMin = 16
 
 /** Whether a setting holds or names a secret, apart from a password in a URL, which can be left out. */
@@ -54,14 +53,6 @@ export function urlTokensIn(text: string, env: Environment): string[] {
       return [...variables, ...secretParametersIn(rest), ...words.filter(isGuessed)]
     },
   )
-}
-
-/** A name seldom changes the kind of character, even in camel case. UUIDs and short hashes name feeds, as at Azure. */
-function looksRandom(word: string): boolean {
-  if (/^[\da-f-]+$/i.test(word)) return /\w{32}/.test(word)
-  const changes = word.match(/[a-z](?=[A-Z\d])|[A-Z](?=\d)|\d(?=[A-Za-z])/g)?.length ?? 0
-  // An index of wheels may be named after versions, as in cu124torch2.5cxx11.
-  return !/\d\.\d/.test(word) && changes > word.length / 4
 }
 
 /** A URL keeps its host, so that a launcher fails there instead of asking a public registry. */

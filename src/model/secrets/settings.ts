@@ -1,0 +1,108 @@
+/** Finds the secret values within single settings: a URL, a header, a variable or a command's arguments. */
+import { basicAuthorization } from '../url-credentials.ts'
+import { isSecretName, mayBeSecretVariable } from './names.ts'
+import { generatedTokens } from './shapes.ts'
+import { connectionPasswords } from './text.ts'
+
+export type Environment = Readonly<Record<string, string | undefined>>
+
+/** The secrets among the headers that a call forwards. */
+export function secretsInHeaders(headers: Readonly<Record<string, string>>): string[] {
+  return Object.entries(headers).flatMap(([name, value]) => (isSecretName(name) ? withParts(value) : []))
+}
+
+/** The values of a command that are secret by their name or form. `place` names where each is, as in `env.TOKEN`. */
+export function secretsInCommand(
+  args: readonly string[],
+  env: readonly (readonly [name: string, value: string])[],
+): { place: string; value: string }[] {
+  const inVariable = (name: string, value: string): string[] =>
+    isSecretName(name) ? [value] : value.includes('://') ? urlSecrets(value) : assignedSecrets(value)
+  const inArguments = [...secretArguments(args), ...args.filter((arg) => arg.includes('://')).flatMap(urlSecrets)]
+  return [
+    ...inArguments.map((value) => ({ place: 'args', value })),
+    ...env.flatMap(([name, text]) => inVariable(name, text).map((value) => ({ place: `env.${name}`, value }))),
+  ]
+}
+
+/** The passwords in a command's connection strings that are no URLs, which `secretsInCommand` leaves out. */
+export const passwordsInCommand: typeof secretsInCommand = (args, env) => {
+  const within = (place: string, text: string): { place: string; value: string }[] =>
+    connectionPasswords(text).map((value) => ({ place, value }))
+  return [...args.flatMap((arg) => within('args', arg)), ...env.flatMap(([name, text]) => within(`env.${name}`, text))]
+}
+
+/** Servers also print one line of a PEM key, a token without its scheme, and a password without its URL or user. */
+export function withParts(value: string): string[] {
+  const lines = value.split('\n').map((line) => line.trim().replace(/^(?:Bearer|Basic|Token) +/i, ''))
+  const basic = Buffer.from(/^Basic +(\S+)$/i.exec(value)?.[1] ?? '', 'base64').toString()
+  const password = basic.slice(basic.indexOf(':') + 1)
+  return [value, ...lines, ...loginSecrets(basic.split(':', 1)[0] ?? '', password), ...embeddedSecrets(value)]
+}
+
+/** Many APIs take their key as the user, with no password or a placeholder such as `X` or `x-oauth-basic`. */
+function loginSecrets(user: string, password: string): string[] {
+  return /^[a-z_-]{0,15}$/i.test(password) ? [password, ...generatedTokens(user)] : [password]
+}
+
+export function embeddedSecrets(value: string): string[] {
+  return [...embeddedCredentials(value), ...(value.includes('://') ? urlSecrets(value) : [])]
+}
+
+export function embeddedCredentials(value: string): string[] {
+  const inUrl = value.includes('://') ? urlCredentials(value) : []
+  return [...inUrl, ...assignedSecrets(value), ...connectionPasswords(value)]
+}
+
+export function urlSecrets(url: string): string[] {
+  return [...urlCredentials(url), ...generatedTokens(url.replace(/^.*?:\/\/[^/?]*/, ''))]
+}
+
+/** What a URL declares as secret: its login, and the parameters with secret names. */
+export function urlCredentials(url: string): string[] {
+  const [, password = ''] = /:\/\/[^:/@\s]*:([^/\s]+)@/.exec(url) ?? []
+  const [, user = ''] = /:\/\/([^:/@\s]+)(?::[^/\s]*)?@/.exec(url) ?? []
+  const encoded = basicAuthorization(url)?.slice('Basic '.length) ?? ''
+  return [...loginSecrets(user, password), encoded, ...assignedSecrets(url)].flatMap((value) => [
+    value,
+    unescaped(value),
+  ])
+}
+
+/** Equals `unescape` of `node:querystring`, also for invalid escapes, because the result names sandbox homes. */
+function unescaped(text: string): string {
+  try {
+    return decodeURIComponent(text)
+  } catch {
+    const byteOf = (escape: string, hex: string | undefined): string =>
+      hex === undefined ? escape : String.fromCharCode(Number.parseInt(hex, 16))
+    return Buffer.from(text.replaceAll(/%([\da-f]{2})|%%/gi, byteOf), 'latin1').toString()
+  }
+}
+
+/** The secrets inside a query, a connection string or a JSON document. */
+function assignedSecrets(text: string): string[] {
+  const pairs = text.matchAll(/(?<![\w.-])([\w.-]{1,64})(?:=([^&;#\s]+)|"\s*:\s*"((?:[^"\\]|\\.)*)")/g)
+  return [...pairs].flatMap(([, name = '', plain, quoted]) => (isSecretName(name) ? [plain ?? quoted ?? ''] : []))
+}
+
+/** The values of `--token VALUE`, `--token=VALUE`, `TOKEN=VALUE` and `X-Api-Key: VALUE`. */
+export function secretArguments(args: readonly string[]): string[] {
+  return args.flatMap((arg, at) => {
+    const [, name, value = args[at + 1]] =
+      /^--?([\w.-]+)(?:=(.*))?$/s.exec(arg) ?? /^([\w.-]+)[=:]\s*(.*)$/s.exec(arg) ?? []
+    return name !== undefined && value !== undefined && isSecretName(name) ? [value] : []
+  })
+}
+
+/** Secrets without a flag to name them: values of the node's secret variables, and passwords. */
+export function unnamedSecrets(args: readonly string[], nodeEnv: Environment): string[] {
+  const variables = Object.entries(nodeEnv).flatMap(([name, value = '']) =>
+    name !== 'PWD' && mayBeSecretVariable(name) ? [value] : [],
+  )
+  return args.flatMap((arg) => [
+    ...variables.filter((value) => arg.includes(value)),
+    ...(arg.includes('://') ? urlSecrets(arg) : []),
+    ...connectionPasswords(arg),
+  ])
+}
