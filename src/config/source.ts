@@ -10,6 +10,7 @@ import { namesUnder, schemaAt } from './schema.ts'
 import { mayReferToVolume } from './sections/volume.ts'
 import { valueAt } from './values.ts'
 import { expand, type VariableScope } from './variables.ts'
+import { isSecretName } from '../model/secrets.ts'
 
 /** Where a value came from, or where a problem is. */
 export type Place =
@@ -91,6 +92,12 @@ export class Source {
   /** An API caller may refer to a variable, but may not read it. */
   isHiddenFromAuthor(path: Path): boolean {
     return this.#scope.allowed !== undefined && this.variables.has(keyText(path))
+  }
+
+  /** The values of the variables with secret names that the configuration refers to. */
+  get secretValues(): string[] {
+    const names = [...this.variables.values()].flat().filter(isSecretName)
+    return names.flatMap((name) => this.#scope.env[name] ?? [])
   }
 
   hasProblemIn(section: Path): boolean {

@@ -218,6 +218,9 @@ export const levelOf = {
   httpApis: 8,
   /** Nodes relay pushed events, and the cluster records who owns a subscription at an HTTP server. */
   events: 8,
+
+  /** A task records that its result had a value masked that may be no secret. */
+  maskedSettings: 9,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -81,7 +81,11 @@ export const serverKeys = {
     },
   },
   tls: { ...code, level: 6, members: alike('certFile', 'keyFile', 'caFile', 'cert', 'key', 'ca') },
-  api: { ...code, level: 8, members: alike('openapi', 'digest', 'requestHeaders', 'responseHeaders') },
+  api: {
+    ...code,
+    level: 8,
+    members: { ...alike('openapi', 'digest', 'requestHeaders', 'responseHeaders'), public: { level: 9 } },
+  },
   fallback: { ...code, ...live, level: 4 },
 
   // With `isolation: auto`, the transport and the era decide which sessions share a connection.

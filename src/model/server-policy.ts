@@ -3,6 +3,7 @@ import type { ServerName } from './ids.ts'
 import { withoutUnsetNewKeys } from './key-levels.ts'
 import { isSecretName, redacted, redactText } from './secrets.ts'
 import { sha256Hex } from '../std/hash.ts'
+import type { ApiSettings } from './http-api.ts'
 
 /** A server's definition without its command, URLs and credentials. It is plain JSON that every node may know. */
 export type ServerPolicy = Omit<
@@ -30,14 +31,19 @@ export function toPolicy(server: ConfiguredServer): ServerPolicy {
     ...settings
   } = server
   return {
-    ...withoutUnsetNewKeys(settings),
-    ...(settings.api?.openapi && { api: { ...settings.api, openapi: sha256Hex(settings.api.openapi) } }),
+    ...withoutUnsetNewKeys({ ...settings, ...(settings.api && { api: withHashes(settings.api) }) }),
     transport: link.kind,
     endpoints: endpoints.map(({ weight, tier }) => ({ weight, tier })),
     metadata: withoutSecrets(settings.metadata),
     capabilities: withoutSecrets(settings.capabilities),
     healthCheck: withoutSecrets(settings.healthCheck),
   }
+}
+
+/** These settings may come from variables, whose values only the node may know. */
+function withHashes(api: ApiSettings): ApiSettings {
+  const listed = api.public?.map((value) => sha256Hex(value)) ?? null
+  return { ...api, openapi: api.openapi && sha256Hex(api.openapi), public: listed }
 }
 
 function withoutSecrets<Value>(value: Value): Value {

@@ -39,3 +39,23 @@ describe('redactText', () => {
     expect(redacted.includes('token=token=')).toBe(false)
   })
 })
+
+it.each([
+  'app:PASSWORD@tcp(db)/shop',
+  '{"dsn":"app:PASSWORD@unix(/run/db)/shop","to":"ada@example.org"}',
+  'cannot connect (app:PASSWORD@db.example.org:3306)',
+  '--dsn=app:PASSWORD@db',
+  'app:PASSWORD@/shop',
+  'sqlplus scott/PASSWORD@db:1521/shop',
+])('redacts the password in %s', (text) => {
+  for (const password of ['hunter2pw', 'swordfish', 'p@ss,(w)'])
+    expect(redactText(text.replace('PASSWORD', password))).toBe(text.replace('PASSWORD', '[redacted]'))
+})
+
+it.each([
+  'from:ada@example.org.',
+  'jwt:a1b2@corp has no role',
+  'at 12:30@home',
+  'node:20@sha256:0123',
+  '{"a":"x:y","b":"c@d"}',
+])('finds no login in %s', (text) => expect(redactText(text)).toBe(text))

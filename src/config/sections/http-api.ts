@@ -5,8 +5,12 @@ import { optionalText, structure, textList } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'
 import { valueAt } from '../values.ts'
+import { declaredSecrets, secretLengthMin } from '../../model/secrets.ts'
 
 const headerNames = { expected: 'a list of header names', test: (name: string) => headerNamePattern.test(name) }
+
+/** YAML reads an id that is not in quotes as a number. */
+const publicValue = z.union([z.string().min(1).max(8192), z.int().transform(String)])
 
 const settings = z.strictObject({
   openapi: optionalText({
@@ -21,6 +25,10 @@ const settings = z.strictObject({
   }),
   requestHeaders: textList({ about: 'further headers that a caller may set', ...headerNames }),
   responseHeaders: textList({ about: 'further headers that a caller may see', ...headerNames }),
+  public: structure(z.array(publicValue).max(100).nullable().default(null), {
+    about: 'values of url or headers that are no secrets, and stay unmasked',
+    expected: 'a list of up to 100 texts; put a long number in quotes',
+  }),
 })
 
 const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)
@@ -48,9 +56,23 @@ export function checkApi(path: readonly string[], server: ServerConfig, source: 
   for (const [index, name] of api.responseHeaders.entries())
     if (/^(?:(?:set-)?cookie|authorization)$/i.test(name))
       source.reject([...path, 'api', 'responseHeaders', index], `${name} holds a credential; remove it`)
+  checkPublicValues(path, server, source)
   server[writingTools] = Object.keys(tools).filter(
     (name) => !tools[name]?.readOnly && valueAt(source.values, [...path, 'tools', name, 'readOnly']) !== undefined,
   )
+}
+
+function checkPublicValues(path: readonly string[], server: ServerConfig, source: Source): void {
+  const { api, url, headers, oauth, endpoints } = server
+  if (!api?.public) return
+  const link = { kind: 'http', url: url ?? '', headers, transport: 'inferred', ...(oauth && { oauth }) } as const
+  const declared = declaredSecrets({ link, endpoints, api, nodeEnv: {}, credentials: source.secretValues })
+  for (const [index, value] of api.public.entries())
+    if (declared.some((secret) => secret.length >= secretLengthMin && value.includes(secret)))
+      source.reject(
+        [...path, 'api', 'public', index],
+        "is a password, stands under a secret's name or comes from such a variable, so it is always masked; remove it",
+      )
 }
 
 export function apiSettingsOf({ api, [writingTools]: writing = [] }: ServerConfig): ApiSettings | null {

@@ -3,7 +3,11 @@ import { z } from 'zod'
 import { structure } from '../keys.ts'
 
 const rateLimit = z.strictObject({
-  requests: z.int().min(1).max(1_000_000_000).describe('requests that are allowed in any period'),
+  requests: z
+    .int()
+    .min(1)
+    .max(1_000_000_000)
+    .describe('calls that are allowed in any period; a retry by the node does not count'),
   perMs: z.int().min(100).max(86_400_000).default(60_000).describe('length of the period'),
 })
 const about = 'cluster-wide rate limit'

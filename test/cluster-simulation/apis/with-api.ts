@@ -26,7 +26,7 @@ export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {} }, sc
     async function settled(id: string) {
       let run
       const isSettled = async () =>
-        !/^(pending|queued|running)$/.test((run = await cluster.admin(`GET /runs/${id}`)).status)
+        !/^(pending|queued|running|waiting)$/.test((run = await cluster.admin(`GET /runs/${id}`)).status)
       await cluster.waitFor(() => JSON.stringify(run), isSettled, 600_000)
       return run
     }

@@ -6,6 +6,7 @@ import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import type { ChildOutcome } from './ports.ts'
 import { delay, retryOrFail } from './tool-task.ts'
+import { maskingOfChild } from './masked-data.ts'
 
 export function advanceChild(draft: Draft, ref: TaskRef<ChildWorkflowAction>): void {
   const { key } = ref
@@ -59,7 +60,11 @@ export function recordChildOutcome(draft: Draft, ref: TaskRef, outcome: ChildOut
   if (outcome.isInDoubt && !ref.isCompensation) draft.update(ref, { isInDoubt: true })
   if (status === 'compensation-failed') draft.fail(ref, error)
   else if (ref.isCompensation) draft.finish(ref, status === 'failed' ? 'skipped' : 'succeeded')
-  else if (status === 'succeeded') draft.finish(ref, 'succeeded', { result: draft.ports.store(draft.read(outputs)) })
+  else if (status === 'succeeded')
+    draft.finish(ref, 'succeeded', {
+      result: draft.ports.store(draft.read(outputs)),
+      ...maskingOfChild(draft, child ?? ''),
+    })
   else if (draft.isStopping) draft.finish(ref, 'cancelled', { error })
   else if (!isUnrepeatable) retryChild(draft, ref, error)
   else if (isChildStopped)

@@ -58,6 +58,8 @@ export class Draft {
   readonly claiming = new Set<string>()
   /** The keys of a one-off run, which no other run sees. */
   readonly unsharedKeys = new Map<string, OnceKey>()
+  /** The `maskedBy` of all tasks. */
+  readonly maskedBy = new Set<string>()
   readonly counts = {
     running: 0,
     delayed: 0,
@@ -224,9 +226,14 @@ export class Draft {
     this.watched.add(effect.task)
   }
 
-  #count({ key, action, isCompensation }: TaskRef, { status, items, hasParts, onceKey }: Task, change: 1 | -1): void {
+  #count(
+    { key, action, isCompensation }: TaskRef,
+    { status, items, hasParts, onceKey, maskedBy }: Task,
+    change: 1 | -1,
+  ): void {
     if (onceKey !== undefined && this.spec.memory === undefined)
       this.unsharedKeys.set(onceKey, { run: this.spec.id, task: key, keepMs: 0 })
+    if (maskedBy !== undefined) this.maskedBy.add(maskedBy)
     if (hasParts) return
     const { counts } = this
     if (items !== undefined) counts.items += isCompensation ? 0 : items * change

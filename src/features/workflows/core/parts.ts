@@ -7,7 +7,7 @@
  */
 import type { Task } from '../state/records.ts'
 import type { Draft, TaskRef } from './draft.ts'
-import { queueRequest } from './task.ts'
+import { failOnBadValue, queueRequest } from './task.ts'
 
 /** It finishes its task before it returns, or throws ValueError. */
 export type Parts<Result = void> = Generator<string, Result, void>
@@ -15,9 +15,11 @@ export type Parts<Result = void> = Generator<string, Result, void>
 /** Starts the part unless it is recorded already, and returns its record once it has ended. */
 export function* runPart(draft: Draft, key: string, input: unknown, fields?: Partial<Task>): Parts<Task> {
   if (draft.get(key).status === 'pending' && !draft.isStopping) {
+    const stored = draft.ports.store(input)
+    // The fields come first, because they name the tool of a model's call.
+    if (fields !== undefined) draft.update(draft.ref(key), fields)
     const ref = draft.ref(key)
-    queueRequest(draft, ref, draft.ports.store(input))
-    if (fields !== undefined) draft.update(ref, fields)
+    failOnBadValue(draft, ref, () => queueRequest(draft, ref, stored))
   }
   draft.weight += draft.ports.takeWork()
   yield key

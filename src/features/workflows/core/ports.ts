@@ -41,6 +41,7 @@ export type EnginePorts = StoredValues & {
    */
   route(action: ToolAction, preferred: NodeId | undefined, mayStay: boolean): Route
   isIdempotent(tool: string): boolean
+  isReadOnly?(tool: string): boolean
   serverOf?(tool: string): string | undefined
   /** Whether the server that has lost the state of this task, or of its child run, has `lostState: notify`. */
   toleratesLostState?(task: Task): boolean
@@ -116,7 +117,14 @@ export type Timing = {
 export type AttemptOutcome = AttemptEnd & Timing
 
 type AttemptEnd =
-  | { readonly kind: 'result'; readonly result: Payload; readonly ms: number; readonly stored?: StoredFiles }
+  | {
+      readonly kind: 'result'
+      readonly result: Payload
+      readonly ms: number
+      readonly stored?: StoredFiles
+      /** Level 9. See core/masked-data.ts. */
+      readonly hasMaskedSetting?: true
+    }
   | {
       readonly kind: 'error'
       readonly error: Failure

@@ -16,6 +16,7 @@ import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
 import { advanceTool, judgeAgain, type ToolRef } from './tool-task.ts'
 import { durationOfText } from '../../../std/duration.ts'
+import { refuseMaskedRequest } from './masked-data.ts'
 
 /** `succeeded` includes tasks that were skipped or had nothing to do. */
 export type Verdict = 'succeeded' | 'failed' | 'cancelled'
@@ -205,6 +206,7 @@ export function queueRequest(draft: Draft, ref: TaskRef, input: Payload, fileReq
     failOnBadValue(draft, ref, () => judgeAgain(draft, { ...ref, action }, result))
     if (verdictOf(draft, ref.key) !== null) return
   }
+  refuseMaskedRequest(draft, ref, input)
   // After a retry of the run the arguments may differ. That is another request, with its own idempotency key or child.
   const isOtherRequest =
     earlier !== undefined && (identityOf(earlier) !== identityOf(input) || hasOtherInputs(earlierFiles, fileRequest))

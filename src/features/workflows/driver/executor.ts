@@ -16,7 +16,7 @@ import { ItemPacer, unpaced, type PacedTarget, type Slot } from './item-pacer.ts
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import { takeModelTurn } from './model-turns.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
-import { callEndOf, failure, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
+import { callEndOf, failure, hasMaskedSetting, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
 import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
 import { holdsCallsBack, withdrawn } from './withdrawal.ts'
@@ -216,6 +216,8 @@ export class Executor {
     slot?.release(callEndOf(outcome))
     const tag = call.isPolled ? pollTag(task, id) : undefined
     const end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
+    if (end.kind === 'result' && state.featureLevel >= levelOf.maskedSettings && hasMaskedSetting(outcome))
+      return { ...end, hasMaskedSetting: true }
     if (timing === null) return end
     return { ...end, ...timing, ...(end.kind === 'not-sent' && waitMs !== undefined && { cause: 'busy' as const }) }
   }

@@ -11,7 +11,8 @@ import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 import type { CallEnd } from './item-pacer.ts'
-import { isToolError } from '../../../mcp/protocol/results.ts'
+import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
+import { maskedSettingKey } from '../../../model/http-api.ts'
 
 const permanentCodes = new Set([
   'bad-request',
@@ -47,6 +48,11 @@ export function timingOf(outcome: Outcome): Timing | null {
     ...(outcome.kind !== 'unknown' && { isRefused: true }),
     ...(asksToWait(response) && { requestedWaitMs: retryAfterMs }),
   }
+}
+
+export function hasMaskedSetting(outcome: Outcome): boolean {
+  const outline = outcome.kind === 'result' ? resultOutline(outcome) : ''
+  return outline.includes(maskedSettingKey) && jsonScalarAt(outline, '_meta', maskedSettingKey) === true
 }
 
 export function callEndOf(outcome: Outcome): CallEnd {

@@ -108,6 +108,8 @@ function reset(task: Task): Task {
     bytesReceived,
     ...files,
     ...mark,
+    // A retry may keep a step that holds the masked value.
+    ...(task.maskedBy !== undefined && { maskedBy: task.maskedBy }),
     ...writes,
   }
 }

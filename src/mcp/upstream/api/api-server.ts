@@ -29,6 +29,7 @@ export type ApiOptions = Omit<HttpServerOptions, 'latest'> & {
   readonly mask: Mask
 }
 
+const noSecrets = new KnownSecrets([])
 const ignore = (): void => undefined
 
 export class ApiServer {
@@ -105,7 +106,10 @@ export class ApiServer {
               requested,
               response,
               responseHeaders: settings.responseHeaders,
-              secrets: this.#secrets(call),
+              isRead:
+                method === 'GET' && !settings.writingTools.includes(String(jsonScalarAt(message, 'params', 'name'))),
+              secrets: this.#secrets(response, call),
+              guesses: this.options.mask.guesses?.() ?? noSecrets,
               argumentsFor: (next) => tool.argumentsFor(next, given),
               now: clock.now(),
             }),
@@ -125,9 +129,10 @@ export class ApiServer {
     }
   }
 
-  #secrets(call?: OutgoingCall): KnownSecrets {
+  #secrets(response: ApiResponse | null, call?: OutgoingCall): KnownSecrets {
     const { mask, server } = this.options
-    const own = mask.inMessages?.() ?? new KnownSecrets([])
+    const isSuccess = response !== null && (response.status < 300 || response.status === 304)
+    const own = (isSuccess ? mask.inResults : mask.inMessages)?.() ?? noSecrets
     if (call?.forwardedHeaders === undefined) return own
     const forwarded = secretsInHeaders(callerHeaders(server, null, call.forwardedHeaders) ?? {})
     return forwarded.length === 0 ? own : own.with(forwarded)

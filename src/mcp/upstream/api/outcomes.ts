@@ -1,5 +1,5 @@
 /** Decides what the end of an HTTP exchange means for its call. A failure is certain only if the API has said so. */
-import type { ApiMethod } from '../../../model/http-api.ts'
+import { maskedSettingKey, type ApiMethod } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { describeStatus, requestedWaitMs, withErrorStatus } from '../../../model/requested-wait.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
@@ -10,18 +10,22 @@ import type { LinkFailure } from '../connection/link.ts'
 import { cutShort, notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'
 import type { ExchangeEnd } from '../http/http-exchange.ts'
 import { nextArguments, type Page } from './next-page.ts'
-import { ApiResponse, maskedJson, type BodyValue } from './response-body.ts'
+import { maskedJson, unmaskableReason, type BodyValue, type Masking } from './masked-values.ts'
+import { ApiResponse } from './response-body.ts'
 import { quoted } from './tool.ts'
 
-export type Exchanged = Page & {
-  readonly server: string
-  readonly method: ApiMethod
-  readonly responseHeaders: readonly string[]
-  /** Null if no head has arrived. */
-  readonly response: ApiResponse | null
-  /** Wall time. */
-  readonly now: number
-}
+export type Exchanged = Page &
+  Masking & {
+    readonly server: string
+    readonly method: ApiMethod
+    /** The tool is a GET without effects. */
+    readonly isRead: boolean
+    readonly responseHeaders: readonly string[]
+    /** Null if no head has arrived. */
+    readonly response: ApiResponse | null
+    /** Wall time. */
+    readonly now: number
+  }
 
 /** A tool's result, or a failure. */
 export function outcomeOf(end: ExchangeEnd, exchanged: Exchanged): JsonText | LinkFailure {
@@ -36,8 +40,16 @@ export function outcomeOf(end: ExchangeEnd, exchanged: Exchanged): JsonText | Li
   const answered = `answered with HTTP status ${response.status}, but its body`
   if (!response.isWhole) return unknownOutcome(server, `${answered} broke off${cause}`)
   try {
-    const value = valueOf(response, response.takeBody(exchanged.secrets), exchanged)
-    return asJsonText(`{"content":[{"type":"text","text":${JSON.stringify(value)}}],"structuredContent":${value}}`)
+    const body = response.takeBody(exchanged)
+    if (body.isBase64 && body.isMasked) {
+      const clause = `${answered} ${unmaskableReason(body)}`
+      // A tool error would say that a write has had no effect.
+      return exchanged.isRead ? toolError(`server ${server} ${clause}`) : unknownOutcome(server, clause)
+    }
+    const { value, meta } = valueOf(response, body, exchanged)
+    return asJsonText(
+      `{"content":[{"type":"text","text":${JSON.stringify(value)}}],"structuredContent":${value}${meta}}`,
+    )
   } catch (error) {
     if (error instanceof JsonLimitError) return oversized(server, `${answered} ${error.message}`)
     throw error
@@ -49,9 +61,9 @@ export function toolError(text: string): JsonText {
 }
 
 function failureOf(response: ApiResponse, exchanged: Exchanged): JsonText | LinkFailure {
-  const { server, method, secrets, now } = exchanged
+  const { server, method, now } = exchanged
   const { status, headers } = response
-  const body = response.takeBody(secrets)
+  const body = response.takeBody(exchanged)
   const said = body.json === 'null' || body.isBase64 ? '' : `: ${body.json}`
   const refusal = { status, retryAfterMs: requestedWaitMs({ headers, json: parseObject(body.json) }, now) }
   const message = `server ${server} answered with ${describeStatus(refusal)}${said.slice(0, quotedLengthMax)}`
@@ -66,7 +78,7 @@ function failureOf(response: ApiResponse, exchanged: Exchanged): JsonText | Link
   if (method !== 'GET' && status < 307)
     return unknownOutcome(server, `answered the ${method} with HTTP status ${status}, so it may have been executed`)
   const text = `HTTP status ${status}${status < 400 ? unfollowed(response, exchanged) : said}`
-  const value = valueOf(response, body, exchanged)
+  const { value } = valueOf(response, body, exchanged)
   return asJsonText(`${toolError(text).slice(0, -1)},"structuredContent":${value}}`)
 }
 
@@ -82,17 +94,22 @@ function unfollowed({ headers: { location } }: ApiResponse, { secrets }: Exchang
 const defaultHeaders =
   /^(?:content-(?:type|range|disposition|language)|etag|last-modified|location|retry-after|(?:x-)?rate-?limit(?:-.*)?|x-total(?:-count|-pages)?|x-next-page|x-request-id)$/
 
-/** `{status, headers, body, next}` as JSON text. */
-function valueOf({ status, headers, isWhole }: ApiResponse, body: BodyValue, exchanged: Exchanged): string {
+/** `value` is `{status, headers, body, next}` as JSON text. `meta` is a further member of the result, or empty. */
+function valueOf(
+  { status, headers, isWhole }: ApiResponse,
+  body: BodyValue,
+  exchanged: Exchanged,
+): { value: string; meta: string } {
   const shown: Record<string, string> = {}
   for (const name in headers)
     if (defaultHeaders.test(name) || exchanged.responseHeaders.includes(name))
       shown[name] = [headers[name]].flat().join(', ')
-  const head = maskedJson(JSON.stringify(shown), exchanged.secrets)
+  const head = maskedJson(JSON.stringify(shown), exchanged)
   const next = status < 300 ? nextArguments(headers['link'], exchanged) : null
   let notes = ''
   if (body.isBase64) notes += ',"encoding":"base64"'
   if (!isWhole) notes += ',"truncated":true'
   if (body.isMasked || head.isMasked) notes += ',"masked":true'
-  return `{"status":${status},"headers":${head.json},"body":${body.json},"next":${stringifyExact(next)}${notes}}`
+  const value = `{"status":${status},"headers":${head.json},"body":${body.json},"next":${stringifyExact(next)}${notes}}`
+  return { value, meta: body.hidesGuess || head.hidesGuess ? `,"_meta":{"${maskedSettingKey}":true}` : '' }
 }

@@ -3,13 +3,8 @@ import { isUtf8 } from 'node:buffer'
 import type { IncomingHttpHeaders } from 'node:http'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { parseJson } from '../../../std/json-budget.ts'
-import { asJsonText } from '../../../std/json-text.ts'
-import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
-import { maskJson } from '../connection/mask-message.ts'
 import { firstValue, mediaType, textOf, type Body } from '../http/http-body.ts'
-
-/** `json` is JSON text. */
-export type BodyValue = { readonly json: string; readonly isMasked: boolean; readonly isBase64?: true }
+import { maskedBytes, maskedJson, maskedText, type BodyValue, type Masking } from './masked-values.ts'
 
 export class ApiResponse implements Body {
   readonly status: number
@@ -39,16 +34,16 @@ export class ApiResponse implements Body {
   }
 
   /** JSON keeps its text, and so its digits. Throws JsonLimitError for a success. */
-  takeBody(secrets: KnownSecrets): BodyValue {
+  takeBody(masking: Masking): BodyValue {
     const bytes = this.#buffer.take()
     if (bytes.length === 0) return { json: 'null', isMasked: false }
     if (!this.isWhole) {
       const start = textOf(bytes)
-      return maskedText(start.slice(0, secrets.findUnfinished(start) ?? undefined), secrets)
+      return maskedText(start.slice(0, masking.secrets.findUnfinished(start) ?? undefined), masking)
     }
     const text = decodeBody(bytes, firstValue(this.headers['content-type']) ?? '')
-    if (text === null) return maskedBytes(bytes, secrets)
-    return this.#isJson(text) ? maskedJson(text.trim(), secrets) : maskedText(text, secrets)
+    if (text === null) return maskedBytes(bytes, masking)
+    return this.#isJson(text) ? maskedJson(text.trim(), masking) : maskedText(text, masking)
   }
 
   #isJson(text: string): boolean {
@@ -62,24 +57,6 @@ export class ApiResponse implements Body {
       throw error
     }
   }
-}
-
-/** Masks within strings, and keeps every other byte. If that leaves a secret, the whole value becomes text. */
-export function maskedJson(json: string, secrets: KnownSecrets): BodyValue {
-  if (!secrets.mayBeIn(json) || secrets.find(json).length === 0) return { json, isMasked: false }
-  const masked = maskJson(asJsonText(json), secrets, Infinity) ?? json
-  return secrets.find(masked).length === 0 ? { json: masked, isMasked: true } : maskedText(masked, secrets)
-}
-
-function maskedText(text: string, secrets: KnownSecrets): BodyValue {
-  const masked = secrets.mayBeIn(text) ? secrets.mask(text) : text
-  return { json: JSON.stringify(masked), isMasked: masked !== text }
-}
-
-function maskedBytes(bytes: Buffer, secrets: KnownSecrets): BodyValue {
-  const text = bytes.toString('latin1')
-  const masked = secrets.mask(text)
-  return { json: `"${Buffer.from(masked, 'latin1').toString('base64')}"`, isMasked: masked !== text, isBase64: true }
 }
 
 /** Null if the bytes are no text in the charset of their byte order mark, header or XML declaration. */

@@ -10,6 +10,7 @@ import { lineageWithSteps, parseTaskKey } from '../../state/task-key.ts'
 import { withKnownItem } from '../state/known-items.ts'
 import type { OnceKey } from '../state/tables.ts'
 import { failedTasksOf } from './remember.ts'
+import { refuseMaskedValue } from '../../core/masked-data.ts'
 
 /** Whether the task holds its key, and may start. If not, it has been skipped, or waits for the verdict on its claim. */
 export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
@@ -38,6 +39,7 @@ const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run 
 export function keyOf(draft: Draft, ref: TaskRef, once: Once): unknown {
   const { value, isValid } = evaluateKey(once, (template) => evaluate(draft, template, ref))
   if (!isValid) throw unexpected(draft, 'the key of "once"', keyExpectation, value)
+  if (draft.progress.phase === 'steps') refuseMaskedValue(draft, 'the key of "once"', value)
   return value
 }
 

@@ -7,6 +7,7 @@ import { limits } from '../../limits.ts'
 import { isGroup, sizeOf, type Progress } from '../../state/records.ts'
 import { parseTaskKey } from '../../state/task-key.ts'
 import { isFailedWork } from '../../state/tolerated.ts'
+import { refuseMaskedValue } from '../../core/masked-data.ts'
 
 /** What the run stores if it succeeds. Throws ValueError. */
 export function evaluateRemembered(draft: Draft): Progress['remembered'] {
@@ -15,6 +16,7 @@ export function evaluateRemembered(draft: Draft): Progress['remembered'] {
   const [failed] = failedTasksOf(draft).filter((key) => !draft.ref(key).step.isFinally)
   if (failed !== undefined) return { failed }
   const values = evaluate(draft, remember, null) as Record<string, unknown>
+  refuseMaskedValue(draft, 'the memory', values)
   const bytes = sizeOf(stringifyExact(values))
   if (bytes > limits.memoryBytes)
     throw new ValueError(

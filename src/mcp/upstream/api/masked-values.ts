@@ -1,0 +1,64 @@
+/** Hides the server's secrets in a response, and says whether that may have damaged data. */
+import { redacted } from '../../../model/secrets.ts'
+import { asJsonText, editJson, jsonStrings, type JsonEdit } from '../../../std/json-text.ts'
+import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { maskJson } from '../connection/mask-message.ts'
+
+/** `guesses` are those of the `secrets` that nothing declares as such. */
+export type Masking = { readonly secrets: KnownSecrets; readonly guesses: KnownSecrets }
+
+export type BodyValue = {
+  /** JSON text. */
+  readonly json: string
+  readonly isMasked: boolean
+  readonly hidesGuess?: boolean
+  readonly isBase64?: true
+}
+
+/** Masks within strings and numbers, and keeps every other byte. If that leaves a secret, the whole value becomes text. */
+export function maskedJson(json: string, { secrets, guesses }: Masking): BodyValue {
+  if (!holds(json, secrets)) return { json, isMasked: false }
+  let masked: string = maskJson(asJsonText(json), secrets, Infinity) ?? json
+  if (holds(masked, secrets)) masked = maskNumbers(masked, secrets)
+  if (holds(masked, secrets)) masked = JSON.stringify(secrets.mask(masked))
+  return { json: masked, isMasked: true, hidesGuess: holds(json, guesses) }
+}
+
+export function maskedText(text: string, { secrets, guesses }: Masking): BodyValue {
+  const masked = secrets.mayBeIn(text) ? secrets.mask(text) : text
+  const isMasked = masked !== text
+  return { json: JSON.stringify(masked), isMasked, hidesGuess: isMasked && holds(text, guesses) }
+}
+
+/** Masked bytes serve only as the body of an error, because nobody could see the damage in a file. */
+export function maskedBytes(bytes: Buffer, { secrets, guesses }: Masking): BodyValue {
+  const text = bytes.toString('latin1')
+  const masked = secrets.mask(text)
+  const isMasked = masked !== text
+  const json = `"${(isMasked ? Buffer.from(masked, 'latin1') : bytes).toString('base64')}"`
+  return { json, isMasked, hidesGuess: isMasked && holds(text, guesses), isBase64: true }
+}
+
+/** Continues "its body". */
+export function unmaskableReason({ hidesGuess }: Pick<BodyValue, 'hidesGuess'>): string {
+  return hidesGuess
+    ? "holds a value of the server's url or headers, and masking would damage its bytes; if that value is no secret, list it in api.public"
+    : "holds one of the server's secrets, and masking would damage its bytes; read it with a credential that it does not contain"
+}
+
+function holds(text: string, secrets: KnownSecrets): boolean {
+  return secrets.mayBeIn(text) && secrets.find(text).length > 0
+}
+
+/** A number that holds a secret becomes the marker, as a string. */
+function maskNumbers(json: string, secrets: KnownSecrets): string {
+  const edits: JsonEdit[] = []
+  let from = 0
+  for (const string of [...jsonStrings(json), { start: json.length, end: json.length }]) {
+    for (const { 0: number, index } of json.slice(from, string.start).matchAll(/-?\d[\d.eE+-]{6,}/g))
+      if (secrets.find(number).length > 0)
+        edits.push({ start: from + index, end: from + index + number.length, text: `"${redacted}"` })
+    from = string.end
+  }
+  return editJson(json, edits)
+}
