@@ -50,7 +50,7 @@ const hidesType = (value: unknown): value is Record<string, unknown> =>
 /**
  * The functions that pass a value on. A number keeps its digits until an operator or another function computes with it.
  */
-const keepsDigits = new Set(['dyn', 'of', 'toJson', 'sqlQuote', 'urlEncode'])
+const keepsDigits = new Set(['dyn', 'of', 'toJson', 'sqlQuote', 'urlEncode', 'pathEncode'])
 
 const toOperand = (value: unknown): unknown => (value instanceof ExactNumber ? value.computable : value)
 

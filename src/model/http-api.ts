@@ -50,7 +50,10 @@ export type OperationTable = {
   readonly definitions: Readonly<Record<string, string>>
 }
 
-export type SkippedOperation = Readonly<Record<'name' | 'method' | 'path' | 'reason', string>>
+export type SkippedOperation = Readonly<Record<'name' | 'method' | 'path' | 'reason', string>> & {
+  /** Its `operationId` could not be read, so a filter says nothing about it. */
+  readonly isUnnamed?: true
+}
 
 export type ApiOperation = {
   readonly name: string
@@ -63,6 +66,8 @@ export type ApiOperation = {
   readonly body: ApiBody | null
   /** The definitions that its schemas reach. */
   readonly definitions: readonly string[]
+  /** The optional inputs that its tool cannot send, such as "cookies". */
+  readonly lacks?: readonly string[]
 }
 
 export type ApiParameter = {
@@ -77,7 +82,12 @@ export type ApiParameter = {
 } & ValueStyle
 
 /** OpenAPI's `style` and `explode`. The style `json` stands for a parameter with JSON `content`. */
-export type ValueStyle = { readonly style: string; readonly explode: boolean }
+export type ValueStyle = {
+  readonly style: string
+  readonly explode: boolean
+  /** Swagger 2's default for a form's list. It applies only to a list of scalars. */
+  readonly isImplied?: true
+}
 
 export type ApiBody = {
   readonly kind: 'json' | 'form' | 'text'

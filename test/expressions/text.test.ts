@@ -52,6 +52,7 @@ it.each([
   ['toCsv([], ["b", "a"])', null, 'b,a\r\n'],
   ['x.map(v, sqlQuote(v))', ["Can't", 1.5, -1, null, true], ["'Can''t'", '1.5', ' -1', 'NULL', 'TRUE']],
   ['sqlQuote(x, "mysql")', "a\\'b", "'a\\\\''b'"],
+  ['pathEncode(x)', 'R&D #1; 5% é?', 'R&D %231%3B 5%25 é%3F'],
   ['urlEncode(x)', "R&D #1 é'", 'R%26D%20%231%20%C3%A9%27'],
   [
     'formatTime(x, "%a %-d %b %F %T%:z %G-W%V", "Europe/Oslo")',

@@ -36,6 +36,8 @@ it.each([
   ['int("1.5")', 'double()'],
   ['int(1e99)', 'too large'],
   ['{"a": 1, "a": 2}', 'two values'],
+  ['pathEncode("a/b")', 'another path'],
+  ['pathEncode("")', 'another path'],
   ['urlEncode(x.?other)', 'takes a text'],
   ['timestamp("9999-12-31") + duration("24h")', 'years 1 to 9999'],
   ['duration("-9000h") + timestamp("0001-01-01")', 'years 1 to 9999'],

@@ -6,6 +6,7 @@ import { plainValue, walk, type Diagnostic } from '../../config/document/tree.ts
 import { OperatingError } from '../../model/operating-error.ts'
 import { readDefinitionText } from '../commands/workflows/workflow-file.ts'
 import type { Terminal } from '../printers/terminal.ts'
+import { isApiDocument } from './api-documents.ts'
 
 export type InputFile = { readonly file: string; readonly text: string }
 
@@ -19,7 +20,7 @@ export type Document = InputFile & {
 export const filesMax = 2000
 const extensions = /\.(?:ya?ml|json[c5]?|toml)$/i
 
-/** A directory stands for the files in and below it, apart from hidden ones. */
+/** A directory stands for the files in and below it, apart from hidden ones. OpenAPI documents are left out. */
 export async function readFiles(terminal: Terminal, given: readonly string[]): Promise<InputFile[]> {
   const seen = new Set<string>()
   const files: InputFile[] = []
@@ -29,6 +30,7 @@ export async function readFiles(terminal: Terminal, given: readonly string[]): P
     const identity = await realpath(file).catch(() => file)
     if (seen.has(identity)) return 1
     seen.add(identity)
+    if (file !== '-' && (await isApiDocument(file))) return 1
     if (files.length === filesMax) throw new OperatingError('too-large', `apply reads at most ${filesMax} files`)
     if (!isDirectory)
       return files.push({ file: file === '-' ? 'stdin' : file, text: await readDefinitionText(terminal, file) })
@@ -43,6 +45,12 @@ export async function readFiles(terminal: Terminal, given: readonly string[]): P
   for (const file of given)
     if ((await visit(file, true)) === 0)
       throw new OperatingError('bad-request', `${file} has no YAML, JSON or TOML file`)
+  // With nothing declared, pruning would remove everything.
+  if (files.length === 0)
+    throw new OperatingError(
+      'bad-request',
+      'the files hold only OpenAPI documents; name one in the api.openapi of a server',
+    )
   return files
 }
 

@@ -48,7 +48,9 @@ export async function exportDocuments(client: Client, owner?: string): Promise<E
     if (isObject(entry['package']) && entry['package']['upload'] !== undefined)
       notes.push(`server ${name} names an upload, which another cluster needs to receive first`)
     if (isObject(entry['api']) && entry['api']['digest'] !== undefined)
-      notes.push(`server ${name} names an uploaded OpenAPI file; to send the file again, remove api.digest`)
+      notes.push(
+        `server ${name} names an uploaded OpenAPI file; apply reads it again if api.openapi is its path from the applied file`,
+      )
   }
   for (const { name, source } of await allGroups(client)) {
     if (source === 'file') inFiles.push(`groups.${name}`)

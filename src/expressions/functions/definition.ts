@@ -5,7 +5,7 @@
 import type { CostBudget } from '../budget.ts'
 
 /** The feature levels that added to the syntax of expressions and workflows. New syntax takes the newest. */
-export type SyntaxLevel = 2 | 3 | 7 | 8
+export type SyntaxLevel = 2 | 3 | 7 | 8 | 9
 
 export type CelFunction = {
   /** The feature level of the first release that had this overload. */

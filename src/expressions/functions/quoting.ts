@@ -40,7 +40,18 @@ function urlEncode(budget: CostBudget, value: unknown): string {
   return encoded
 }
 
+/** For the `path` of an HTTP API's tool, which has one spelling for each path. */
+function pathEncode(budget: CostBudget, value: unknown): string {
+  const text = scalarText(budget, 'pathEncode', contentOf(value))
+  if (text === '' || text.includes('/'))
+    throw new ValueError('pathEncode(): an empty value, or one with a slash, would give another path')
+  const encoded = text.replaceAll(/[%?#;]/g, encodeURIComponent)
+  checkLength(encoded.length)
+  return encoded
+}
+
 export const quotingFunctions = [
   define(7, ['sqlQuote(dyn): string', 'sqlQuote(dyn, string): string'], 2, sqlQuote),
   define(7, 'urlEncode(dyn): string', 4, urlEncode),
+  define(9, 'pathEncode(dyn): string', 4, pathEncode),
 ].flat()

@@ -9,14 +9,21 @@ import type { Parts } from '../parts.ts'
 const cleanupIntervalMs = 600_000
 
 export function wireApiDocuments(
-  parts: Parts<'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'operations' | 'servers'>,
+  parts: Parts<'blobs' | 'cluster' | 'consensus' | 'isLeader' | 'operations' | 'servers' | 'storedCredentials'>,
 ): ServerFeatures['documents'] {
   const { blobs, consensus, servers } = parts
   const state = parts.cluster.module(apisState)
   let loading: Promise<ApiDocuments> | undefined
   const load = (): Promise<ApiDocuments> =>
     (loading ??= import('../../features/servers/apis/documents.ts').then(
-      (loaded) => new loaded.ApiDocuments({ state, blobs, registry: servers.registry, sealer: consensus.sealer }),
+      (loaded) =>
+        new loaded.ApiDocuments({
+          state,
+          blobs,
+          registry: servers.registry,
+          sealer: consensus.sealer,
+          withSecrets: (server) => parts.storedCredentials.named.resolve(server),
+        }),
     ))
   const changed = blobs.register({
     referenced: { get: (key) => state.tables.blobs.get(key)?.bytes, keys: () => state.tables.blobs.keys() },
@@ -39,7 +46,8 @@ export function wireApiDocuments(
   cleanLater()
   parts.operations.register(serverUploadDocument, async ({ document }) => (await load()).upload(document))
   return {
-    prepare: async (server) => (await load()).prepare(server),
+    prepare: async (...entry) => (await load()).prepare(...entry),
+    changedPins: async (...change) => (await load()).changedPins(...change),
     open: async (server, restartedAt) => (await load()).open(server, restartedAt),
     warningsOf: async (policy) => (await load()).warningsOf(policy),
   }

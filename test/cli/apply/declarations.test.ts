@@ -92,3 +92,17 @@ it('reads the files below a directory once, in any encoding, and no hidden ones'
   ])
   await expect(readFiles(null, [path.join(folder, 'empty')])).rejects.toThrow('has no YAML, JSON or TOML file')
 })
+
+it('leaves out the OpenAPI documents in a folder, and nothing that only mentions one', async () => {
+  const folder = mkdtempSync(path.join(tmpdir(), 'q-apply-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const files = {
+    'a.yaml': '# API\n---\ninfo: {}\nopenapi: "3.1.0"\n',
+    'b.json': JSON.stringify({ info: 'x'.repeat(9_000_000), swagger: '2.0' }),
+    'c.json': '{"name":"w","steps":{"a":{"value":{\n"openapi": "3.1.0"}}}}',
+    'd.yaml': 'openapi: 3.1.0\n---\nmcpServers: {}\n',
+  }
+  for (const [name, content] of Object.entries(files)) writeFileSync(path.join(folder, name), content)
+  expect((await readFiles({}, [folder])).map(({ file }) => path.basename(file))).toEqual(['c.json', 'd.yaml'])
+  await expect(readFiles({}, [path.join(folder, 'a.yaml')])).rejects.toThrow('only OpenAPI documents')
+})

@@ -2,7 +2,7 @@
 import { adminKey, simulate } from '../world/cluster.ts'
 import type { Service, ServiceRequest } from '../world/scripted-service.ts'
 
-export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {} }, scenario) {
+export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, document = null }, scenario) {
   const api = { requests: [] as ServiceRequest[], serve: (() => ({ body: {} })) as Service, isDown: false }
   const service: Service = (request) => {
     api.requests.push(request)
@@ -10,7 +10,12 @@ export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {} }, sc
   }
   service.isDown = () => api.isDown
   return simulate({ nodes, config, scripts, services: { 'api.test': service } }, async (cluster) => {
-    await cluster.admin('POST /servers', { name: 's', url: 'http://api.test/v1', api: true, ...entry })
+    async function upload(given: object) {
+      const headers = { 'content-type': 'application/octet-stream' }
+      return { digest: (await cluster.admin('POST /api-documents', given, { headers })).digest }
+    }
+    const settings = { ...entry.api, ...(document && (await upload(document))) }
+    await cluster.admin('POST /servers', { name: 's', url: 'http://api.test/v1', ...entry, api: settings })
     await cluster.serverWhen('s', ({ isServing }) => isServing)
     await cluster.time.sleep(3000)
 
@@ -31,6 +36,14 @@ export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {} }, sc
       return run
     }
 
-    await scenario({ cluster, api, call, start, settled, run: async (definition) => settled(await start(definition)) })
+    await scenario({
+      cluster,
+      api,
+      call,
+      upload,
+      start,
+      settled,
+      run: async (definition) => settled(await start(definition)),
+    })
   })
 }

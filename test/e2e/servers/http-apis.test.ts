@@ -1,7 +1,10 @@
 /** HTTP APIs on two real nodes. The servers run on n1, and clients use n2. */
-import { writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:https'
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { createAuthority } from '../../../src/features/security/tls/authority.ts'
 import { reply, startApi } from '../../mcp/upstream/api/api-under-test.ts'
 import { modernRequest } from '../modern-client.ts'
 import { answers, apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
@@ -20,6 +23,12 @@ const documentWith = (...names) => ({
 let published = documentWith('list')
 const api = await startApi()
 const docs = await startApi((response) => reply(200, published)(response))
+const authority = await createAuthority('corp', Date.now())
+const secure = createServer(await authority.issue('docs', ['127.0.0.1']), (_, response) =>
+  reply(200, documentWith('list'))(response),
+)
+await once(secure.listen(0, '127.0.0.1'), 'listening')
+const secureUrl = `https://127.0.0.1:${secure.address().port}`
 const url = `${api.url}/v1`
 const token = 'token-of-the-team'
 const common = {
@@ -35,7 +44,7 @@ const config = {
     apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', ada: 'reader' }),
     roles: { reader: { tools: ['*__get'] } },
   },
-  registry: { allowHosts: [api.url, docs.url].map((each) => new URL(each).host) },
+  registry: { allowHosts: [api.url, docs.url, secureUrl].map((each) => new URL(each).host) },
   policies: [
     { name: 'p', tools: ['plain__*'], when: 'has(arguments.path) && arguments.path == "/admin"', deny: 'No' },
     { name: 'held', tools: ['pay__post'], approval: {} },
@@ -77,7 +86,7 @@ beforeAll(async () => {
   if (api.requests.length > 0) throw new Error('a start has sent a request')
 })
 beforeEach(() => api.answer())
-afterAll(() => Promise.all([cluster?.stop(), api.stop(), docs.stop()]))
+afterAll(() => Promise.all([cluster?.stop(), api.stop(), docs.stop(), once(secure.close(), 'close')]))
 
 it('applies roles and policies, and hides the credential', async () => {
   api.answer(reply(200, `{\n"token": "${token}"\n}`))
@@ -176,6 +185,36 @@ it('refuses too many tools with advice, and follows a change of allow', async ()
   expect((await admin('PATCH /servers/large', { allow: null })).status).toBe(400)
   await admin('PATCH /servers/large', { allow: ['repo*'] })
   await offers('large', 'repoA')
+})
+
+it('applies an export whose OpenAPI file lies beside it and has been edited', async () => {
+  const folder = `${cluster.dir}/repository`
+  mkdirSync(folder)
+  const write = (name, value) => writeFileSync(`${folder}/${name}`, JSON.stringify(value))
+  write('api.json', documentWith('list'))
+  write('team.json', { mcpServers: { edited: { ...common, api: { openapi: 'api.json' } } } })
+  await cli('apply', folder, '--yes')
+  await offers('edited', 'list')
+  const { stdout } = await cli('export', '--owner', 'repository', '--json')
+  expect(stdout).toContain('digest')
+  writeFileSync(`${folder}/team.json`, stdout)
+  write('api.json', documentWith('list', 'more'))
+  await cli('apply', folder, '--yes')
+  await offers('edited', 'list more')
+  writeFileSync(`${cluster.dir}/repository.json`, stdout)
+  expect((await cli('apply', `${cluster.dir}/repository.json`, '--dry-run', '--take-over')).all).toContain(
+    'there is no file',
+  )
+})
+
+it("downloads a document under the server's CA, and says if it meets a login", async () => {
+  const add = (...flags) => cli('server', 'add', 'private', secureUrl, '--openapi', ...flags)
+  docs.answer(reply(302, {}, { location: '/login' }), reply(200, '<!DOCTYPE html><style>a: b: c'))
+  await expect(add(docs.url)).rejects.toThrow('was redirected to a web page, such as a login')
+  await expect(add(secureUrl)).rejects.toThrow('--tls-ca')
+  await admin('PUT /credentials/ca', { value: authority.cert })
+  await add(secureUrl, '--tls-ca', 'ca')
+  await offers('private', 'list')
 })
 
 it("guards a document's download, and reads no file of the node", async () => {

@@ -86,7 +86,7 @@ async function apply(
     const isOwnerGiven = options.owner !== undefined
     plan = await makePlan(
       client,
-      await withDocuments(client, declared),
+      await withDocuments(client, declared, (text) => findings.warn(text)),
       { owner, isOwnerGiven, repository, prune, takeOver, onlyCompares },
       findings,
     )
@@ -170,12 +170,17 @@ async function printExport({ terminal, client, options, report }: Invocation<Opt
 }
 
 /** A plan needs the operations of each OpenAPI file. Its path starts at the file that declares the server. */
-async function withDocuments(client: Client, declared: readonly Declaration[]): Promise<Declaration[]> {
+async function withDocuments(
+  client: Client,
+  declared: readonly Declaration[],
+  report: (warning: string) => void,
+): Promise<Declaration[]> {
   const completed: Declaration[] = []
   for (const declaration of declared) {
     const { kind, value, place, locate } = declaration
     try {
-      const entry = kind === 'server' ? await withUploadedDocument(client, value, path.dirname(place)) : value
+      const source = { folder: path.dirname(place), warn: (text: string) => report(locate(text)) }
+      const entry = kind === 'server' ? await withUploadedDocument(client, value, source) : value
       completed.push({ ...declaration, value: entry })
     } catch (error) {
       throw error instanceof OperatingError ? new OperatingError(error.code, locate(error.message)) : error

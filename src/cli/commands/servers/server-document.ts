@@ -12,14 +12,26 @@ import { transfer } from '../../transfer.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 
-/** Adds `api.digest`. A relative path starts at `folder`. */
-export async function withUploadedDocument(client: Pick<ApiClient, 'call'>, entry: Entry, folder = ''): Promise<Entry> {
+/** Where an entry is declared. A relative path starts at `folder`. */
+type Declared = { readonly folder: string; readonly warn: (text: string) => void }
+
+/** Sets `api.digest`. An export has both a path and a digest, and then the file decides if it is there. */
+export async function withUploadedDocument(
+  client: Pick<ApiClient, 'call'>,
+  entry: Entry,
+  declared?: Declared,
+): Promise<Entry> {
   const api = isObject(entry['api']) ? entry['api'] : {}
   const { openapi } = api
   const isFile = typeof openapi === 'string' && openapi !== keptSecret && !/:\/\/|\$\{/.test(openapi)
-  if (!isFile || api['digest'] !== undefined) return entry
-  const file = path.resolve(folder, openapi)
+  const hasDigest = api['digest'] !== undefined
+  if (!isFile || (hasDigest && declared === undefined)) return entry
+  const file = path.resolve(declared?.folder ?? '', openapi)
   const stats = await stat(file).catch(() => null)
+  if (stats === null && hasDigest) {
+    declared?.warn(`api.openapi: there is no file ${file}, so the server gets the stored operations of api.digest`)
+    return entry
+  }
   if (stats?.isFile() !== true)
     throw new OperatingError('bad-request', `api.openapi: there is no file ${file}; give a file, or an http(s) URL`)
   if (stats.size > documentBytesMax)

@@ -12,16 +12,19 @@ import type { BlobStore } from '../../../blobs/store.ts'
 import { inDocumentThread } from '../../../config/document/thread.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelOf } from '../../../model/feature-level.ts'
+import { referencesIn } from '../../../model/credential-references.ts'
 import { isDocumentUrl, type ApiDocument, type OperationTable } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
+import { readPemFile } from '../../../std/pem-files.ts'
 import type { PreparedDocument } from '../registry/api-document.ts'
 import { guardsOf } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Compiled } from './openapi/compile.ts'
-import { review, skippedOperations } from './review.ts'
+import { impliesCommas, withRepeatedListsOf } from './form-lists.ts'
+import { changedPins, review, skippedOperations } from './review.ts'
 import { badDocument, collect, download, readLocalFile } from './sources.ts'
 import { blobKeyOf, digestOf, sourceKeyOf, tablesGroup, tablesMax, type apisState } from './state.ts'
 
@@ -30,6 +33,8 @@ export type DocumentPorts = {
   readonly registry: Registry
   readonly blobs: Pick<BlobStore, 'write' | 'replicate' | 'read'>
   readonly sealer: Pick<Sealer, 'prepare' | 'sign'>
+  /** The server with the values of its named credentials in `secrets`. Throws OperatingError. */
+  readonly withSecrets: (server: ConfiguredServer) => ConfiguredServer
 }
 
 /** `text` is set for a table that has just been compiled. */
@@ -59,14 +64,25 @@ export class ApiDocuments {
   }
 
   /** For an entry from the API, whose author must not read the node's files. */
-  async prepare(server: ConfiguredServer): Promise<PreparedDocument> {
+  async prepare(server: ConfiguredServer, earlier?: string | null): Promise<PreparedDocument> {
     const digest = server.api?.digest ?? null
     const address = server.api?.openapi ?? ''
     if (digest === null && !isDocumentUrl(address))
       throw badDocument('expected a URL; to send a file, use --openapi FILE, or POST /v1/api-documents')
     const guards = guardsOf(this.#ports.registry.config)
-    const found = await (digest === null ? this.#compile(() => download(address, guards)) : this.#load(digest))
-    return { digest: found.digest, warnings: review(server, found.table), store: () => this.#store(found) }
+    const read = (): Promise<Uint8Array> => download(address, guards, () => this.#authorityOf(server))
+    const found = await this.#succeeding(earlier, await (digest === null ? this.#compile(read) : this.#load(digest)))
+    const { table } = found
+    return { digest: found.digest, table, warnings: review(server, table), store: () => this.#store(found) }
+  }
+
+  async changedPins(
+    before: ConfiguredServer,
+    server: ConfiguredServer,
+    document?: PreparedDocument,
+  ): Promise<string[]> {
+    const table = await this.#earlierTable(before.api?.digest)
+    return changedPins({ server: before, table }, { server, table: document?.table ?? null })
   }
 
   /** For a replica that starts. `restartedAt` is the log index of the latest requested restart. */
@@ -121,8 +137,38 @@ export class ApiDocuments {
     }
     if (recorded() === undefined) await state.barrier()
     const address = server.api?.openapi ?? ''
-    const read = (): Promise<Uint8Array> => (isDocumentUrl(address) ? download(address, null) : readLocalFile(address))
-    return recorded() ?? this.#store(await this.#compile(read), { key, restartedAt })
+    const read = (): Promise<Uint8Array> =>
+      isDocumentUrl(address) ? download(address, null, () => this.#authorityOf(server)) : readLocalFile(address)
+    const earlier = state.tables.sources.get(key)?.digest
+    return recorded() ?? this.#store(await this.#succeeding(earlier, await this.#compile(read)), { key, restartedAt })
+  }
+
+  /** The certificates of the entry's `tls.ca` or `tls.caFile`. */
+  #authorityOf(server: ConfiguredServer): string | undefined {
+    const { ca, caFile } = (server.link.kind === 'http' && server.link.tls) || {}
+    if (caFile) return readPemFile(caFile)
+    const [reference] = referencesIn(ca ?? '')
+    if (reference === undefined) return ca ?? undefined
+    return reference.kind === 'credential' ? this.#ports.withSecrets(server).secrets?.[reference.name] : undefined
+  }
+
+  /** The table for a server that has had the one with the digest `earlier`. */
+  async #succeeding(earlier: string | null | undefined, found: Found): Promise<Found> {
+    const before = earlier !== found.digest && impliesCommas(found.table) ? await this.#earlierTable(earlier) : null
+    if (before === null) return found
+    const table = withRepeatedListsOf(before, found.table)
+    const text = JSON.stringify(table)
+    return { digest: hashOf(text), bytes: Buffer.byteLength(text), table, text }
+  }
+
+  /** A table that is lost must not prevent its replacement. */
+  async #earlierTable(digest: string | null | undefined): Promise<OperationTable | null> {
+    try {
+      return digest ? (await this.#load(digest)).table : null
+    } catch (error) {
+      if (error instanceof OperatingError) return null
+      throw error
+    }
   }
 
   async #compile(read: () => Promise<Uint8Array>): Promise<Found> {

@@ -1,15 +1,17 @@
 /** Compares an entry with the operations of its document. */
 import { howToChoose, listTools } from '../../../mcp/upstream/api/listing.ts'
+import { methodTools } from '../../../mcp/upstream/api/method-tools.ts'
 import { operationTools } from '../../../mcp/upstream/api/operation-tools.ts'
 import { RequestRules } from '../../../mcp/upstream/api/request-rules.ts'
+import type { ApiTools } from '../../../mcp/upstream/api/tool.ts'
 import { ListingFilter } from '../../../mcp/upstream/listings/listing-filter.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { OperationTable } from '../../../model/http-api.ts'
+import type { ApiOperation, OperationTable } from '../../../model/http-api.ts'
 import { shortList } from '../../../std/short-list.ts'
 
 /** Throws `bad-request` if the allowed tools do not fit a listing. Returns warnings. */
 export function review(server: ConfiguredServer, table: OperationTable): string[] {
-  const tools = operationTools({ table, sign: () => '' }, new RequestRules(server))
+  const tools = toolsOf({ server, table })
   const warnings = skippedOperations(server, table)
   if (listTools(tools, server).length === 0)
     warnings.push(`allow and deny leave no operation; ${howToChoose([...tools.keys()])}`)
@@ -22,7 +24,9 @@ export function review(server: ConfiguredServer, table: OperationTable): string[
 /** One warning for each reason. An operation that the filters hide is not missed. */
 export function skippedOperations(filters: Pick<ConfiguredServer, 'allow' | 'deny'>, table: OperationTable): string[] {
   const filter = new ListingFilter(filters)
-  const missed = table.skipped.filter(({ name, method }) => method === '' || filter.allows('tools', name))
+  const missed = table.skipped.filter(
+    ({ name, method, isUnnamed }) => method === '' || isUnnamed === true || filter.allows('tools', name),
+  )
   const reasons = [...new Set(missed.map(({ reason }) => reason))]
   const namesFor = (some: readonly string[]): string => {
     const wanted = new Set(some)
@@ -33,7 +37,42 @@ export function skippedOperations(filters: Pick<ConfiguredServer, 'allow' | 'den
   return [
     ...reasons.map((reason) => `has no tool for ${namesFor([reason])}, because ${reason}`),
     ...(others.length === 0 ? [] : [`has no tool for ${namesFor(others)}, for other reasons`]),
+    ...lackedInputs(table.operations.filter(({ name }) => filter.allows('tools', name))),
   ]
+}
+
+function lackedInputs(operations: readonly ApiOperation[]): string[] {
+  return [...new Set(operations.flatMap(({ lacks = [] }) => lacks))].map((what) => {
+    const names = operations.filter(({ lacks }) => lacks?.includes(what)).map(({ name }) => name)
+    return `cannot send ${what}, which the document allows for ${shortList(names, namesShownMax)}`
+  })
+}
+
+/** One version of a server. Without a document, it has no table. */
+export type Served = { readonly server: ConfiguredServer; readonly table: OperationTable | null }
+
+/** Warns of the tools whose pinned definitions a change would alter. */
+export function changedPins(before: Served, after: Served): string[] {
+  const { name: server, pinning } = after.server
+  const earlier = allowedTools(before)
+  const changed = [...allowedTools(after)]
+    .filter(([name, tool]) => earlier.has(name) && earlier.get(name)?.definition() !== tool.definition())
+    .map(([name]) => name)
+  if (changed.length === 0) return []
+  const effect = pinning === 'withhold' ? 'withheld' : 'reported'
+  return [
+    `this changes the pinned tools ${shortList(changed, namesShownMax)}, which are ${effect} until "quorate server approve ${server} --all"`,
+  ]
+}
+
+function allowedTools(served: Served): ApiTools {
+  const filter = new ListingFilter(served.server)
+  return new Map([...toolsOf(served)].filter(([name]) => filter.allows('tools', name)))
+}
+
+function toolsOf({ server, table }: Served): ApiTools {
+  const rules = new RequestRules(server)
+  return table === null ? methodTools(rules) : operationTools({ table, sign: () => '' }, rules)
 }
 
 const namesShownMax = 100

@@ -4,6 +4,7 @@ import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
 import { documentBytesMax } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
+import { isUntrusted } from '../../../net/http-client/trust.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { guardViolation, hostOf, type Guards } from '../registry/core/guards.ts'
 import { guardedLookup } from '../registry/guarded-lookup.ts'
@@ -17,29 +18,55 @@ export function badDocument(text: string): OperatingError {
 }
 
 /** Sends none of the server's credentials. `guards` apply to every redirect; a node's own file has none. */
-export async function download(address: string, guards: Guards | null): Promise<Uint8Array> {
+export async function download(address: string, guards: Guards | null, authority: Authority): Promise<Uint8Array> {
   let url = new URL(address)
   for (let redirects = 0; ; redirects += 1) {
     const hosts = [hostOf('api.openapi', url.href)]
     const violation = guardViolation({ command: false, variables: [], hosts }, guards ?? noGuards)
     if (violation !== null) throw new OperatingError('denied', `this node refuses the download: ${violation}`)
-    const response = await fetchOnce(url, {
-      purpose: 'download',
-      headers: { accept: 'application/json, application/yaml, */*' },
-      timeoutMs: 30_000,
-      bytesMax: documentBytesMax,
-      lookup: guardedLookup(sharedLookup),
-      explain: ({ name }) => (name === 'ResponseExceededMaxSizeError' ? tooLarge : undefined),
-    }).catch((error: Error) => {
+    const response = await get(url, authority).catch((error: Error) => {
       throw badDocument(`${error.message}; ${useFile}`)
     })
-    if (response.ok) return new Uint8Array(await response.arrayBuffer())
+    if (response.ok) return documentIn(Buffer.from(await response.arrayBuffer()), redirects > 0)
     const location = response.status < 400 && redirects < redirectsMax ? response.headers.get('location') : null
     const next = location !== null && URL.canParse(location, url.href) ? new URL(location, url) : null
     if (next === null || ![url.protocol, 'https:'].includes(next.protocol))
       throw badDocument(`its download, which sends no credential, got HTTP status ${response.status}; ${useFile}`)
     url = next
   }
+}
+
+/** Returns the certificates of the server's own CA, if it has one. */
+type Authority = () => string | undefined
+
+/** The document may be on a public host, so the server's CA is used only if the default ones do not know the host. */
+async function get(url: URL, authority: Authority, ca?: string): Promise<Response> {
+  let isUnknownIssuer = false
+  try {
+    return await fetchOnce(url, {
+      purpose: 'download',
+      headers: { accept: 'application/json, application/yaml, */*' },
+      timeoutMs: 30_000,
+      bytesMax: documentBytesMax,
+      lookup: guardedLookup(sharedLookup),
+      tls: { ca },
+      explain({ name, code = '' }: NodeJS.ErrnoException) {
+        isUnknownIssuer = isUntrusted(code)
+        if (isUnknownIssuer) return `${code}; give its CA in tls.ca, or with --tls-ca`
+        return name === 'ResponseExceededMaxSizeError' ? tooLarge : undefined
+      },
+    })
+  } catch (error) {
+    const own = isUnknownIssuer && ca === undefined ? authority() : undefined
+    if (own === undefined) throw error
+    return get(url, authority, own)
+  }
+}
+
+function documentIn(body: Buffer, wasRedirected: boolean): Uint8Array {
+  if (!/^\s*<[!?a-z]/i.test(body.toString('utf8', 0, 4096))) return body
+  const what = `${wasRedirected ? 'was redirected to' : 'got'} a web page, such as a login or the API's documentation`
+  throw badDocument(`its download, which sends no credential, ${what}; ${useFile}`)
 }
 
 const noGuards: Guards = { allowCommands: false, allowEnv: [], allowHosts: [] }

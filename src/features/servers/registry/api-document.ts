@@ -1,19 +1,22 @@
 /** How a registered entry refers to its OpenAPI document, and which changes read that document again. */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { isDocumentUrl } from '../../../model/http-api.ts'
+import { isDocumentUrl, type OperationTable } from '../../../model/http-api.ts'
 import type { ServerPolicy } from '../../../model/server-policy.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 
 export type RegistryDocuments = {
-  /** Finds or compiles the entry's operations, and stores nothing. */
-  prepare(server: ConfiguredServer): Promise<PreparedDocument>
+  /** Finds or compiles the entry's operations, and stores nothing. `earlier` is the digest that the server has had. */
+  prepare(server: ConfiguredServer, earlier?: string | null): Promise<PreparedDocument>
+  /** Warnings for a change of an API with `pinning`. */
+  changedPins(before: ConfiguredServer, after: ConfiguredServer, document?: PreparedDocument): Promise<string[]>
   warningsOf(policy: ServerPolicy): Promise<readonly string[]>
 }
 
 export type PreparedDocument = {
   readonly digest: string
+  readonly table: OperationTable
   readonly warnings: readonly string[]
   /** Call it once the change is authorized, and before it is committed. */
   readonly store: () => Promise<unknown>

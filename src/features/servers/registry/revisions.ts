@@ -43,7 +43,11 @@ export class Revisions {
   }
 
   /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
-  async prepare(name: string, { disabled, package: packaged, api, ...rest }: Entry): Promise<Prepared> {
+  async prepare(
+    name: string,
+    { disabled, package: packaged, api, ...rest }: Entry,
+    earlierDigest?: string | null,
+  ): Promise<Prepared> {
     // An older node could not read an entry with `package: false` or `api: false`.
     const switches = Object.entries({ package: packaged, api }).filter(([, value]) => (value ?? false) !== false)
     const entry = { ...rest, ...Object.fromEntries(switches) }
@@ -52,7 +56,7 @@ export class Revisions {
     if (needed !== null)
       await this.#registry.state.requireLevel(needed.level, `server "${name}": ${needed.keys.join(', ')}`)
     const document = hasDocument(checked.server.api)
-      ? await this.#registry.documents?.().prepare(checked.server)
+      ? await this.#registry.documents?.().prepare(checked.server, earlierDigest)
       : undefined
     if (document !== undefined) checked = checkEntry(name, withDigest(entry, document.digest), this.#registry)
     const registration = await toRegistration(checked, this.#registry)
@@ -84,22 +88,29 @@ export class Revisions {
 
   /** An earlier version as the next one, with the package that it had. */
   async restored(entry: RegistryEntry, { registration: earlier }: Version): Promise<Revision> {
-    const revision = await this.revise(entry, () => openEntry(entry.name, earlier, this.#registry), {})
+    const revision = await this.revise(entry, () => openEntry(entry.name, earlier, this.#registry), {
+      isRollback: true,
+    })
     const reference = earlier.package && { request: earlier.package.request }
     // A rollback names its version, and goes back no further.
     return { ...revision, earlier: undefined, registration: withReference(revision.registration, reference) }
   }
 
-  async revise(entry: RegistryEntry, edit: (stored: Entry) => Entry, { disabled, force }: Flags): Promise<Revision> {
+  async revise(
+    entry: RegistryEntry,
+    edit: (stored: Entry) => Entry,
+    { disabled, force, isRollback }: Flags & { readonly isRollback?: true },
+  ): Promise<Revision> {
     const { name } = entry
     const { state } = this.#registry
     const current = state.tables.registered.get(name)
     if (current === undefined) throw notFound(name)
     const stored = openEntry(name, current, this.#registry)
-    const prepared = await this.prepare(name, edit(stored))
+    const prepared = await this.prepare(name, edit(stored), isRollback ? null : current.policy.api?.digest)
     const isDisabled = disabled ?? entry.disabled
     const warnings = [
       ...prepared.warnings,
+      ...(await this.#changedPins(stored, prepared)),
       ...lostAllowances(name, stored, prepared.written),
       ...homeWarnings({ ...current.policy, written: stored }, { ...prepared.server, written: prepared.written }),
     ]
@@ -108,6 +119,24 @@ export class Revisions {
     const mayRollBack = state.supports('change') && force !== true && !isDisabled
     const fallback = mayRollBack ? this.#fallbacks.of(entry, withReference(registration, current.package)) : noFallback
     return { ...prepared, ...fallback, registration, warnings, entry, stored, disabled: disabled ?? null, isDisabled }
+  }
+
+  /** The tools of an API follow from its entry, so a change to them is known in advance. */
+  async #changedPins(stored: Entry, { server, document }: Prepared): Promise<readonly string[]> {
+    const isPinned = ({ api, pinning = 'off' }: ConfiguredServer): boolean => Boolean(api) && pinning !== 'off'
+    const before = isPinned(server) ? this.#resolved(server.name, stored) : null
+    if (!before || !isPinned(before)) return []
+    return (await this.#registry.documents?.().changedPins(before, server, document)) ?? []
+  }
+
+  /** Null if this node no longer accepts the entry, which the change may be about to mend. */
+  #resolved(name: string, stored: Entry): ConfiguredServer | null {
+    try {
+      return checkEntry(name, stored, this.#registry).server
+    } catch (error) {
+      if (error instanceof OperatingError) return null
+      throw error
+    }
   }
 }
 

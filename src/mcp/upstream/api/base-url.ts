@@ -1,5 +1,5 @@
 /** The base URL of an API. Every request, redirect and next link passes through it, and none gets outside it. */
-import { pathProblem, percentDecoded } from './paths.ts'
+import { pathProblem, percentDecoded, withSlashesDecoded } from './paths.ts'
 import { ArgumentError, quoted, type Target } from './tool.ts'
 import { joinPairs, splitPairs } from './values.ts'
 
@@ -12,8 +12,11 @@ export class BaseUrl {
   readonly #prefix: string
   readonly #query: string
   readonly #queryNames: ReadonlySet<string>
+  readonly #allowsEscapedSlashes: boolean
 
-  constructor(url: string) {
+  /** `allowsEscapedSlashes`: a path may have `%252F`, as a document's parameter can give it. */
+  constructor(url: string, { allowsEscapedSlashes = false } = {}) {
+    this.#allowsEscapedSlashes = allowsEscapedSlashes
     const { origin, pathname, search } = new URL(url)
     this.origin = origin
     this.#pathname = pathname
@@ -31,7 +34,7 @@ export class BaseUrl {
 
   /** The path and query to request. Throws ArgumentError. */
   resolve({ path, query }: Target): string {
-    if (!staysBelow(path)) throw new ArgumentError("the path would leave the API's base URL")
+    if (!this.#staysBelow(path)) throw new ArgumentError("the path would leave the API's base URL")
     for (const [name] of query) {
       refuseMethodOverride(name)
       if (this.setsParameter(name))
@@ -46,8 +49,14 @@ export class BaseUrl {
   /** Where a URL is below the base, without the entry's own parameters. Null if it is elsewhere. */
   locate({ origin, pathname, search }: URL): Target | null {
     const path = pathname.slice(this.#prefix.length)
-    if (origin !== this.origin || !pathname.startsWith(this.#prefix) || !staysBelow(path)) return null
+    if (origin !== this.origin || !pathname.startsWith(this.#prefix) || !this.#staysBelow(path)) return null
     return { path, query: splitPairs(search.slice(1)).filter(([name]) => !this.setsParameter(name)) }
+  }
+
+  #staysBelow(path: string): boolean {
+    const decoded = percentDecoded(path)
+    if (decoded === null || !path.startsWith('/')) return path === ''
+    return pathProblem(this.#allowsEscapedSlashes ? withSlashesDecoded(decoded) : decoded) === null
   }
 }
 
@@ -55,11 +64,6 @@ export class BaseUrl {
 export function refuseMethodOverride(name: string): void {
   if (/^(?:_method|[$_]httpmethod|x[-_]http[-_]method(?:[-_]override)?)(?:\[|$)/.test(foldedName(name)))
     throw new ArgumentError(`${quoted(name)} would override the request's method; use the tool for that method`)
-}
-
-function staysBelow(path: string): boolean {
-  const decoded = percentDecoded(path)
-  return path === '' || (path.startsWith('/') && decoded !== null && pathProblem(decoded) === null)
 }
 
 /** ASP.NET ignores the case of a name. PHP ends it at a NUL, and reads a dot or a space as an underscore. */

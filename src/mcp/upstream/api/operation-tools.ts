@@ -3,9 +3,10 @@ import type { ApiDocument, ApiMethod, ApiOperation, ApiParameter, OperationTable
 import { parseExact } from '../../../std/exact-json.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { encodePath, pathProblem } from './paths.ts'
+import { encodePath, pathProblem, withSlashesDecoded } from './paths.ts'
 import { checkFields, headerValue, type RequestRules } from './request-rules.ts'
 import { placeholder, Routes } from './routes.ts'
+import { allowedTypes, hasMinimum, type Definitions } from './schema-facts.ts'
 import { annotationsOf, ArgumentError, quoted, refuseUnknown } from './tool.ts'
 import type { ApiRequest, ApiTool, ApiTools, Arguments, Pair, Target } from './tool.ts'
 import { encode, fieldsOf, groupPairs, inlineText, isMap, joinPairs, mapOf, pairsOf, splitPairs } from './values.ts'
@@ -67,7 +68,9 @@ class OperationTool implements ApiTool {
     const headers = this.#context.rules.readHeaders(given['headers'])
     for (const [parameter, value] of this.#valuesIn('header', given)) {
       const { name } = parameter
-      headers[name.toLowerCase()] = headerValue(name, inlineText(name, value, parameter, String))
+      const text = inlineText(name, value, parameter, String)
+      if (text === '' && value !== '') this.#checkEmpty(parameter)
+      headers[name.toLowerCase()] = headerValue(name, text)
     }
     const own = this.#targetOf(given)
     const { path, query } = (given['nextPage'] ?? null) === null ? own : this.#verified(given['nextPage'], own)
@@ -114,18 +117,47 @@ class OperationTool implements ApiTool {
   }
 
   #targetOf(given: Arguments): Target {
-    const texts = new Map(this.#valuesIn('path', given).map(([each, value]) => [each.name, pathText(each, value)]))
+    const path = this.#pathOf(given)
+    return { path, query: this.#valuesIn('query', given).flatMap(([each, value]) => this.#pairsOf(each, value)) }
+  }
+
+  #pathOf(given: Arguments): string {
+    const values = this.#valuesIn('path', given)
+    const [empty] = values.find(([each, value]) => value === '' && this.#mayBeEmpty(each)) ?? []
+    const texts = new Map(values.map(([each, value]) => [each.name, each === empty ? '' : pathText(each, value)]))
     // Splitting at a group alternates between literal text and names.
     const parts = this.#operation.path.split(placeholder)
     const path = parts.map((part, at) => (at % 2 === 0 ? encodePath(part) : texts.get(part))).join('')
-    const rival = texts.size > 0 ? this.#context.routes.rivalOf(this.#operation, decodeURIComponent(path)) : undefined
-    if (rival !== undefined) throw new ArgumentError(`these arguments give the path of the operation ${rival}`)
-    return { path, query: this.#valuesIn('query', given).flatMap(([each, value]) => this.#pairsOf(each, value)) }
+    if (texts.size === 0) return path
+    const decoded = decodeURIComponent(path)
+    for (const reading of new Set([decoded, withSlashesDecoded(decoded)])) {
+      const rival = this.#context.routes.rivalOf(this.#operation, reading, empty !== undefined)
+      if (rival !== undefined) throw new ArgumentError(`these arguments give the path of the operation ${rival}`)
+    }
+    return path
+  }
+
+  /** Jupyter lists its root folder at `/contents/{path}`. A write there would address the whole collection. */
+  #mayBeEmpty({ name, types, style, schema }: ApiParameter): boolean {
+    const isText = style === 'simple' && (types.length === 0 || types.includes('string'))
+    const isLast = this.#operation.path.endsWith(`/{${name}}`)
+    return this.method === 'GET' && isText && isLast && !hasMinimum(schema, ['minLength'], this.#definitions)
+  }
+
+  /** An empty list or map leaves no trace in a request, which would then apply to everything. */
+  #checkEmpty({ argument, isRequired, schema }: ApiParameter): void {
+    if ((isRequired && this.method !== 'GET') || hasMinimum(schema, ['minItems', 'minProperties'], this.#definitions))
+      throw new ArgumentError(`the argument ${quoted(argument)} must not be empty; give it at least one value`)
+  }
+
+  get #definitions(): Definitions {
+    return (name) => this.#context.table.definitions[name]
   }
 
   /** The members of an exploded map become parameters, and must not pass for another argument. */
   #pairsOf(parameter: ApiParameter, value: unknown): Pair[] {
     const pairs = pairsOf(parameter.name, value, parameter)
+    if (pairs.length === 0) this.#checkEmpty(parameter)
     if (!isMap(value)) return pairs
     const names = new Set(pairs.map(([name]) => decodeURIComponent(name).toLowerCase()))
     const other = this.#parameters.find((each) => each !== parameter && names.has(each.name.toLowerCase()))
@@ -139,6 +171,9 @@ class OperationTool implements ApiTool {
     if (value === null || body === null) return null
     checkFields(value)
     const { kind, mediaType, styles } = body
+    const types = typeof value === 'string' ? allowedTypes(body.schema, this.#definitions) : null
+    if (types?.includes('string') === false)
+      throw new ArgumentError(`body must be of type ${types.join(' or ')}; give the value itself, not its JSON text`)
     if (kind === 'json') return { mediaType, text: bodyText }
     if (kind === 'form') return { mediaType, text: joinPairs(fieldsOf(mapOf('body', value), styles)) }
     if (typeof value !== 'string') throw new ArgumentError(`body must be a string of type ${mediaType}`)
@@ -178,7 +213,7 @@ class OperationTool implements ApiTool {
 
 function pathText(parameter: ApiParameter, value: unknown): string {
   const text = inlineText(parameter.name, value, parameter, encode)
-  const problem = pathProblem(`/${decodeURIComponent(text)}/`)
+  const problem = pathProblem(`/${withSlashesDecoded(decodeURIComponent(text))}/`)
   if (problem === null) return text
   throw new ArgumentError(`${quoted(parameter.argument)} is part of the path, which must not have ${problem}`)
 }

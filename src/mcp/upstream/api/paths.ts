@@ -16,6 +16,11 @@ export function pathProblem(decoded: string): string | null {
   return null
 }
 
+/** Harbor decodes a name with slashes twice. This is what such an API sees of a path that was decoded once. */
+export function withSlashesDecoded(decoded: string): string {
+  return decoded.replaceAll('%2F', '/')
+}
+
 /** Null if an escape is invalid. */
 export function percentDecoded(text: string): string | null {
   try {
@@ -44,6 +49,7 @@ export function requestPath(path: unknown): string {
     throw new ArgumentError(`path must start with "/", and is added to the API's base URL; for example "/issues"`)
   if (/[?#]/.test(path)) throw new ArgumentError('path must not have "?" or "#"; put parameters into query')
   const spelling = spellingOf(path)
-  if (spelling !== path) throw new ArgumentError(`write path as ${quoted(spelling)}; the node encodes it`)
+  if (spelling !== path)
+    throw new ArgumentError(`write path as ${quoted(spelling)}; the node encodes it. In a workflow, use pathEncode()`)
   return encodePath(decodeURIComponent(path))
 }

@@ -1,6 +1,6 @@
 /** What an entry fixes in every request, and what it leaves to callers. */
 import { forwardedPairs } from '../../../model/caller-headers.ts'
-import type { ApiSettings } from '../../../model/http-api.ts'
+import { hasDocument, type ApiSettings } from '../../../model/http-api.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { assert } from '../../../std/assert.ts'
 import { BaseUrl, refuseMethodOverride } from './base-url.ts'
@@ -31,7 +31,7 @@ export class RequestRules {
   constructor({ api, link, forwardHeaders, identityHeaders }: FixedDefinition) {
     assert(api !== undefined && api !== null && link.kind === 'http', 'an API has its settings and a URL')
     this.settings = api
-    this.base = new BaseUrl(link.url)
+    this.base = new BaseUrl(link.url, { allowsEscapedSlashes: hasDocument(api) })
     this.#configured = new Map(Object.entries(link.headers).map(([name, value]) => [name.toLowerCase(), value]))
     const ofCallers = [...forwardedPairs(forwardHeaders).map(([, to]) => to), ...Object.keys(identityHeaders ?? {})]
     this.#fixed = new Set([...this.#configured.keys(), ...ofCallers].map(folded))

@@ -24,12 +24,17 @@ export class Routes {
     }
   }
 
-  /** A more specific operation that matches the path. It is decoded, because some servers decode before they route. */
-  rivalOf({ method, path }: Operation, decoded: string): string | undefined {
+  /**
+   * A more specific operation that matches the path. It is decoded, because some servers decode before they route. If
+   * the path ends in an empty value, any other operation that matches is more specific.
+   */
+  rivalOf({ name, method, path }: Operation, decoded: string, endsEmpty: boolean): string | undefined {
     const segments = segmentsOf(decoded)
-    const literals = literalsOf(path)
+    const literals = endsEmpty ? -1 : literalsOf(path)
     const isRival = (route: Route): boolean =>
-      route.literals > literals && route.segments.every((matches, at) => matches(segments[at] ?? ''))
+      route.name !== name &&
+      route.literals > literals &&
+      route.segments.every((matches, at) => matches(segments[at] ?? ''))
     return this.#routes.get(`${method} ${segments.length}`)?.find(isRival)?.name
   }
 }

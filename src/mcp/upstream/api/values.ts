@@ -62,6 +62,7 @@ export function pairsOf(name: string, value: unknown, how?: ValueStyle): Pair[] 
   if (isCollection(value)) refuseLarge(value)
   if (how?.style === 'json') return [[encode(name), encode(stringifyExact(value))]]
   if (!isCollection(value) || how?.style === 'deepObject') return bracketed(name, value)
+  if (how?.isImplied && (!Array.isArray(value) || value.some(isCollection))) return bracketed(name, value)
   if (how?.explode === false) {
     const items = itemsOf(name, value, false, encode)
     return items.length === 0 ? [] : [[encode(name), items.join(delimiters[how.style] ?? ',')]]

@@ -53,7 +53,8 @@ export function tableOf(document) {
 }
 
 export function linkTo(entry, { document = null, secrets = {}, limits = {}, tokens } = {}) {
-  const server = withCredentialValues({ ...parseServerEntry('s', { api: true, ...entry }).server, secrets })
+  const api = { ...(document && { openapi: 'document.json' }), ...entry.api }
+  const server = withCredentialValues({ ...parseServerEntry('s', { ...entry, api }).server, secrets })
   const mask = makeMask(server.link, {}, { api: server.api, credentials: Object.values(secrets) })
   const options = { server, link: server.link, latest: () => server, mask, tokens, clock: realClock, version: '1' }
   const source = apiLinks(

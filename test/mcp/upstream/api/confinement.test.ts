@@ -72,7 +72,8 @@ it('keeps a parameter within its segment, and away from other operations', () =>
     for (const { url } of api.requests) {
       const [path] = url.split('?')
       expect(path.split('/').map(decodeURIComponent)).toEqual(['', 'v1', 'a', x])
-      expect(unescape(path)).not.toMatch(/^\/v1\/a(?:\/|\/b|\/[^/]+\/b)\/?$/i)
+      // A GET may end in an empty value.
+      if (x !== '') expect(unescape(unescape(path))).not.toMatch(/^\/v1\/a(?:\/|\/b|\/[^/]+\/b)\/?$/i)
     }
   }))
 

@@ -1,6 +1,8 @@
 /** From an OpenAPI document to tools and their requests. */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest'
+import { skippedOperations } from '../../../../src/features/servers/apis/review.ts'
+import { parseServerEntry } from '../../../../src/config/server-entry.ts'
 import { compile, linkTo, reply, startApi, tableOf } from './api-under-test.ts'
 
 const api = await startApi()
@@ -108,6 +110,9 @@ it.each([
   ['<html>private</html>', 'neither OpenAPI'],
   ['{"private": ', 'neither valid JSON nor YAML'],
   ['openapi: 3.1.0', 'no operation'],
+  ['{openapi: 3.1.0, paths: {$ref: paths.yaml}}', 'bundle the document'],
+  ['info:\n  title: "a\nprivate"', '(line 2): a quoted text'],
+  ["info:\n  title: 'a\n  private'", 'not indented'],
   ['{openapi: 3.1.0, paths: {/a: {get: {parameters: [{in: query, schema: &a {items: *a}}]}}}}', 'too deeply'],
 ])('refuses %s', (text, problem) => {
   expect(compile(text).problem).toContain(problem)
@@ -124,4 +129,109 @@ it('pages by declared parameters, or else by a link that is bound to the argumen
   for (const change of [{ name: 'b' }, { nextPage: third.nextPage.replace('7', '8') }])
     expect((await link.call('op', { ...third, ...change })).text).toContain('does not belong')
   expect(api.requests.map(({ url }) => url)).toEqual(['/r/a', '/r/a?page=2', '/ids/7?after=x%3D'])
+})
+
+const warningsOf = (document, entry = {}) =>
+  skippedOperations(parseServerEntry('s', { url: api.url, ...entry }).server, tableOf(document))
+const elsewhere = { $ref: 'other.yaml' }
+
+it.each([
+  [{ openapi: '3.0.0' }, elsewhere],
+  [{ swagger: '2.0' }, elsewhere],
+  [{ openapi: '3.0.0' }, { operationId: 'drop', parameters: elsewhere }],
+  [{ openapi: '3.0.0' }, { operationId: 'drop', requestBody: { content: elsewhere } }],
+])('makes no tool in %j of the operation %j', (version, operation) => {
+  const document = { ...version, paths: { '/droplets': { get: {}, delete: operation } } }
+  expect(tableOf(document).operations.map(({ method }) => method)).toEqual(['GET'])
+  expect(warningsOf(document, { allow: ['drop*'] })).toEqual([expect.stringMatching(/drop.*bundle the document/)])
+})
+
+it('follows a reference to an operation within the document', async () => {
+  const shared = { operationId: 'drop', parameters: [{ name: 'tag', in: 'query', required: true }] }
+  const link = open({ openapi: '3.0.0', 'x-drop': shared, paths: { '/a': { delete: { $ref: '#/x-drop' } } } })
+  expect((await link.call('drop')).text).toContain('"tag" is required')
+})
+
+it('names the operations and optional inputs that it leaves out', () => {
+  const body = (properties) => ({ requestBody: { content: { 'application/json': { schema: { properties } } } } })
+  const paths = {
+    '/a': { get: body({}), put: { parameters: [{ name: 'c', in: 'cookie' }] }, additionalOperations: { COPY: {} } },
+    '/b': { get: body({ query: {} }) },
+  }
+  const azure = { '/{blob}?comp=tags': { get: { operationId: 'Blob_GetTags' } } }
+  expect(warningsOf({ openapi: '3.2.0', paths, 'x-ms-paths': azure }).join('\n')).toMatch(
+    /^.*COPY.*\n.*Blob_GetTags.*x-ms-paths.*\n.*cookies.* for put_a\n.*body with a GET.* for get_b$/,
+  )
+})
+
+it.each([
+  ['delete', { required: true, schema: { type: 'array', minItems: 1 } }, [], 0],
+  ['delete', { required: true, schema: { type: 'array' } }, [null], 0],
+  ['delete', { required: true, style: 'deepObject' }, { tags: [] }, 0],
+  ['delete', { required: true, in: 'header' }, [], 0],
+  ['get', { explode: false, schema: { anyOf: [{ type: 'array', minItems: 1 }, { type: 'null' }] } }, [], 0],
+  ['get', { schema: { type: 'array' } }, [], 1],
+])('for a %s with the parameter %j as %j, sends %i requests', async (method, parameter, ids, requests) => {
+  const link = open(single({ parameters: [{ name: 'ids', in: 'query', ...parameter }] }, '/items', method))
+  expect((await link.call('op', { ids })).text).toContain(requests === 0 ? 'must not be empty' : '200')
+  expect(api.requests).toHaveLength(requests)
+})
+
+const pet = { $ref: '#/components/schemas/Pet' }
+it.each([
+  [{ allOf: [{ description: 'd' }, pet] }, 'object', 'tool-error'],
+  [{ allOf: [pet], nullable: true }, ['object', 'null'], 'tool-error'],
+  [{ oneOf: [pet, { type: 'array' }] }, ['object', 'array'], 'tool-error'],
+  [{ anyOf: [pet, { type: 'string' }] }, ['object', 'string'], 'result'],
+  [{ anyOf: [pet, {}] }, undefined, 'result'],
+  [{ $ref: '#/components/schemas/Loop' }, undefined, 'result'],
+])('gives the body %j the type %j, so that JSON text is a %s', async (schema, type, kind) => {
+  const loop = { $ref: '#/components/schemas/Loop' }
+  const link = open({
+    ...single({ requestBody: { content: { 'application/json': { schema } } } }, '/a', 'post'),
+    components: { schemas: { Pet: { properties: { name: {} } }, Loop: { oneOf: [loop, loop] } } },
+  })
+  expect((await link.list()).tools[0].inputSchema.properties.body.type).toEqual(type)
+  expect((await link.call('op', { body: '{"name":"a"}' })).kind).toBe(kind)
+})
+
+it.each([
+  [{}, ['x', 'y'], 'a=x,y'],
+  [{}, [{ k: 1 }], 'a[0][k]=1'],
+  [{ name: 'a[]' }, [1, 2], 'a[]=1&a[]=2'],
+  [{ collectionFormat: 'multi' }, [1, 2], 'a=1&a=2'],
+  [{ collectionFormat: 'tsv' }, [1, 2], 'a=1\t2'],
+])('writes the list %j of a Swagger 2 form', async (given, value, sent) => {
+  const parameter = { name: 'a', in: 'formData', type: 'array', items: { type: 'string' }, ...given }
+  const { paths } = single({ parameters: [parameter], consumes: ['application/x-www-form-urlencoded'] }, '/a', 'post')
+  await open({ swagger: '2.0', paths }).call('op', { body: { [parameter.name]: value } })
+  expect(decodeURI(api.requests[0].body)).toBe(sent)
+})
+
+it('lists each value of an enum once', () => {
+  const schema = { enum: ['s', 'm', 's', 1, '1', { a: 1 }, { a: 1 }] }
+  const [{ parameters }] = tableOf(single({ parameters: [{ name: 'p', in: 'query', schema }] })).operations
+  expect(parameters[0].schema.enum).toEqual(['s', 'm', 1, '1', { a: 1 }])
+})
+
+it.each([
+  ['get_files_p', 'team%2Fapp', '/files/team%252Fapp'],
+  ['get_files_p', 'team%2fapp', 'decode twice'],
+  ['get_files_p', 'team%252Fapp', 'decode twice'],
+  ['get_files_p', '..%2F..%2Fa', 'a segment'],
+  ['get_files_p', 'a%2Fkeys', 'path of the operation get_files_p_keys'],
+  ['get_files_p', '', '/files/'],
+  ['delete_files_p', '', 'empty segment'],
+  ['get_files_p_keys', '', 'empty segment'],
+  ['get_users_p', '', 'path of the operation get_users'],
+])('answers %s with the path value %j by %j', async (tool, p, expected) => {
+  const get = {}
+  const paths = {
+    '/files/{p}': { get, delete: {} },
+    '/files/{p}/keys': { get },
+    '/users/{p}': { get },
+    '/users': { get },
+  }
+  const { text } = await open({ openapi: '3.1.0', paths }).call(tool, { p })
+  expect(api.requests[0]?.url ?? text).toContain(expected)
 })

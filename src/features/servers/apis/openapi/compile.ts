@@ -2,7 +2,6 @@
  * Compiles an OpenAPI 3 or Swagger 2 document to a table of operations. The document is untrusted: nothing in it is
  * fetched, and it has no say in where a request goes. An operation that cannot be served is listed with the reason.
  */
-import { upgradeFromTwoToThree } from '@scalar/openapi-upgrader/2.0-to-3.0'
 import { parse as parseYaml, YAMLParseError } from 'yaml'
 import { pathProblem, percentDecoded } from '../../../../mcp/upstream/api/paths.ts'
 import {
@@ -13,8 +12,18 @@ import {
 } from '../../../../model/http-api.ts'
 import { decodeText } from '../../../../std/decode-text.ts'
 import { bodyOf, parametersOf, type Reading } from './inputs.ts'
-import { claimName, listOf, membersOf, resolved, textOf, Unsupported, type Members } from './references.ts'
+import {
+  claimName,
+  listOf,
+  membersOf,
+  resolved,
+  resolvedList,
+  textOf,
+  Unsupported,
+  type Members,
+} from './references.ts'
 import { Schemas } from './schemas.ts'
+import { fromSwagger } from './swagger.ts'
 
 /** The table as JSON text, or a predicate about the document. It quotes nothing of a text that is no such document. */
 export type Compiled = { readonly text: string } | { readonly problem: string }
@@ -22,7 +31,18 @@ export type Compiled = { readonly text: string } | { readonly problem: string }
 const operationsMax = 10_000
 const tableLengthMax = 16 * 1024 * 1024
 const descriptionLengthMax = 1000
-const methods = ['get', 'put', 'post', 'patch', 'delete', 'head', 'options', 'trace', 'query']
+const methods = [
+  'get',
+  'put',
+  'post',
+  'patch',
+  'delete',
+  'head',
+  'options',
+  'trace',
+  'query',
+  'x-amazon-apigateway-any-method',
+]
 
 export function compileDocument(bytes: Uint8Array): Compiled {
   try {
@@ -37,12 +57,20 @@ export function compileDocument(bytes: Uint8Array): Compiled {
       return { text }
     return { problem: `exceeds ${operationsMax} operations, or ${tableLengthMax} bytes of them; remove unused paths` }
   } catch (error) {
-    if (error instanceof YAMLParseError)
-      return { problem: `is neither valid JSON nor YAML (line ${error.linePos?.[0].line}); name the file itself` }
+    if (error instanceof YAMLParseError) return { problem: syntaxProblem(error) }
     if (error instanceof RangeError) return { problem: 'is nested too deeply' }
     // The converter and the YAML reader assume a valid structure.
     return { problem: 'is malformed; check it with an OpenAPI validator' }
   }
+}
+
+/** Some YAML readers accept a quoted text that continues at the start of a line, so published documents have them. */
+function syntaxProblem({ code, message, linePos }: YAMLParseError): string {
+  const advice =
+    code === 'MISSING_CHAR' && /^Missing closing .quote/.test(message)
+      ? ': a quoted text does not end, or its next line is not indented; indent it, or convert the document to JSON'
+      : '; name the file itself'
+  return `is neither valid JSON nor YAML (line ${linePos?.[0].line})${advice}`
 }
 
 function parse(text: string): unknown {
@@ -57,11 +85,7 @@ function parse(text: string): unknown {
 function upgraded(document: Members): Members | null {
   if (/^3(?:\.|$)/.test(String(document['openapi']))) return document
   if (!/^2(?:\.|$)/.test(String(document['swagger']))) return null
-  // The converter edits in place, which would damage what YAML aliases share. It also has no style for tabs.
-  const copy = JSON.parse(JSON.stringify(document), (_, value: unknown) =>
-    membersOf(value)['collectionFormat'] === 'tsv' ? { ...membersOf(value), style: 'tabDelimited' } : value,
-  ) as Members
-  return upgradeFromTwoToThree({ ...copy, swagger: '2.0' })
+  return fromSwagger(document)
 }
 
 function tableOf(document: Members): OperationTable {
@@ -78,25 +102,42 @@ function tableOf(document: Members): OperationTable {
       skipped.push({ ...subject, reason: error.message })
     }
   }
-  const readPath = (path: string, item: Members): void => {
-    for (const method of methods.filter((each) => each in item)) {
-      const own = membersOf(item[method])
-      const name = toolName(textOf(own['operationId']) || `${method} ${path}`, names)
-      const subject = { name, method: method.toUpperCase(), path }
-      const parameters = [item['parameters'], own['parameters']].flatMap(listOf)
-      orSkip(subject, () => {
-        const reading = { document, schemas, references: new Set<string>() }
-        const operation = operationOf(subject, { servers: item['servers'], ...own, parameters }, reading)
-        const reached = schemas.reachedBy(reading.references)
-        for (const [key, text] of reached) definitions[key] = text
-        operations.push({ ...operation, definitions: [...reached.keys()] })
+  const readOperation = (subject: Subject, own: Members, item: Members): void => {
+    const parameters = [item, own].flatMap((each) => resolvedList(document, each['parameters']))
+    const reading = { document, schemas, references: new Set<string>(), lacks: new Set<string>() }
+    const operation = operationOf(subject, { servers: item['servers'], ...own, parameters }, reading)
+    const reached = schemas.reachedBy(reading.references)
+    for (const [key, text] of reached) definitions[key] = text
+    const lacks = [...reading.lacks]
+    operations.push({ ...operation, definitions: [...reached.keys()], ...(lacks.length > 0 && { lacks }) })
+  }
+  const readPath = (path: string, item: Members, read: typeof readOperation): void => {
+    for (const [key, given] of operationsIn(item)) {
+      const method = key.toUpperCase()
+      orSkip({ name: `${method} ${path}`, method, path, isUnnamed: true }, () => {
+        const own = resolved(document, given)
+        const subject = { name: toolName(textOf(own['operationId']) || `${key} ${path}`, names), method, path }
+        orSkip(subject, () => read(subject, own, item))
       })
     }
   }
-  for (const [path, item] of Object.entries(membersOf(document['paths'])))
-    if (!path.startsWith('x-')) orSkip({ name: path, method: '', path }, () => readPath(path, resolved(document, item)))
+  const readPaths = (section: string, read: typeof readOperation): void =>
+    orSkip({ name: section, method: '', path: '' }, () => {
+      for (const [path, item] of Object.entries(resolved(document, document[section])))
+        if (!path.startsWith('x-'))
+          orSkip({ name: path, method: '', path }, () => readPath(path, resolved(document, item), read))
+    })
+  readPaths('paths', readOperation)
+  readPaths('x-ms-paths', () => {
+    throw new Unsupported('x-ms-paths is not supported; call these through a server without a document')
+  })
   const basePath = (serverUrls(document)[0] ?? '').replace(/^[^/]*\/\/[^/]*/, '')
   return { basePath: /^\/[\w./-]{1,200}$/.test(basePath) ? basePath : '', operations, skipped, definitions }
+}
+
+function operationsIn(item: Members): [method: string, operation: unknown][] {
+  const usual = methods.filter((method) => method in item).map((method): [string, unknown] => [method, item[method]])
+  return [...usual, ...Object.entries(membersOf(item['additionalOperations']))]
 }
 
 type Subject = Omit<SkippedOperation, 'reason'>
@@ -120,9 +161,7 @@ function operationOf(subject: Subject, operation: Members, reading: Reading): Om
   const common = serverUrls(document)
   if (own.length > 0 && common.length > 0 && !own.some((url) => common.includes(url)))
     throw new Unsupported('the document names another server for the request')
-  // Stripe declares an optional, empty body for every GET.
-  if (method === 'GET' && resolved(document, operation['requestBody'])['required'] === true)
-    throw new Unsupported('a GET with a body is not supported')
+  if (method === 'GET') checkUnsentBody(resolved(document, operation['requestBody']), reading)
   return {
     name: subject.name,
     description: descriptionOf(operation) || `${method} ${path}`,
@@ -132,6 +171,13 @@ function operationOf(subject: Subject, operation: Members, reading: Reading): Om
     parameters: parametersOf(path, listOf(operation['parameters']), reading),
     body: method === 'GET' ? null : bodyOf(operation['requestBody'], reading),
   }
+}
+
+function checkUnsentBody({ required, content }: Members, { lacks }: Reading): void {
+  if (required === true) throw new Unsupported('a GET with a body is not supported')
+  // Stripe declares an optional, empty body for every GET.
+  const isEmpty = ({ schema }: Members): boolean => JSON.stringify(membersOf(schema)['properties']) === '{}'
+  if (!Object.values(membersOf(content)).map(membersOf).every(isEmpty)) lacks.add('a body with a GET')
 }
 
 function serverUrls({ servers }: Members): string[] {

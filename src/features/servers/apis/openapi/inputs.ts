@@ -3,9 +3,16 @@ import { headerNamePattern, isProtectedHeader } from '../../../../model/http-api
 import type { ApiBody, ApiParameter, ValueStyle } from '../../../../model/http-api.ts'
 import { claimName, listOf, membersOf, resolved, textOf, Unsupported, type Members } from './references.ts'
 import type { Schemas } from './schemas.ts'
+import { keptStyles } from './swagger.ts'
 
-/** `references` collects what the operation's schemas refer to. */
-export type Reading = { readonly document: Members; readonly schemas: Schemas; readonly references: Set<string> }
+export type Reading = {
+  readonly document: Members
+  readonly schemas: Schemas
+  /** Collects what the operation's schemas refer to. */
+  readonly references: Set<string>
+  /** Collects the optional inputs that are left out. */
+  readonly lacks: Set<string>
+}
 
 /** Tools have these arguments besides their parameters. */
 const ownArguments = ['body', 'headers', 'nextPage', 'unfollowable']
@@ -28,6 +35,7 @@ export function parametersOf(path: string, declared: readonly unknown[], reading
     if (place === 'header' && !isCallersHeader(name)) continue
     if (place !== 'path' && place !== 'query' && place !== 'header') {
       if (isRequired) throw new Unsupported(`a ${place} parameter is required`)
+      reading.lacks.add(place === 'cookie' ? 'cookies' : 'parameters outside the path, query and headers')
       continue
     }
     const wanted = taken.has(name) ? `${place}_${name}` : name
@@ -59,14 +67,14 @@ const bodyKinds = [
 
 export function bodyOf(requestBody: unknown, { document, schemas, references }: Reading): ApiBody | null {
   const body = resolved(document, requestBody)
-  const content = membersOf(body['content'])
+  const content = resolved(document, body['content'])
   const offered = Object.keys(content).filter((type) => /^[ -~]+$/.test(type))
   if (offered.length === 0) return null
   for (const [pattern, kind] of bodyKinds) {
     const type = offered.find((each) => pattern.test(each))
     if (type === undefined) continue
-    const { schema: given, encoding } = membersOf(content[type])
-    const schema = kind === 'text' ? { type: 'string', contentMediaType: type } : schemas.argument(given, references)
+    const { schema: given, encoding } = resolved(document, content[type])
+    const schema = kind === 'text' ? { type: 'string', contentMediaType: type } : schemas.body(given, references)
     if (schema['format'] === 'binary') continue
     const styles = Object.entries(membersOf(encoding)).map(([field, each]): [string, ValueStyle] => [
       field,
@@ -78,7 +86,7 @@ export function bodyOf(requestBody: unknown, { document, schemas, references }: 
       mediaType: type.includes('*') ? usualType : type,
       isRequired: body['required'] === true,
       schema: described(kind === 'form' ? withoutCredentials(document, schema) : schema, body),
-      styles: Object.fromEntries(styles),
+      styles: Object.fromEntries([...styles, ...(kind === 'form' ? keptStyles(membersOf(given)) : [])]),
     }
   }
   throw new Unsupported('multipart and binary bodies are not supported')

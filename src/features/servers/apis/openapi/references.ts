@@ -37,6 +37,12 @@ export function resolved(document: Members, value: unknown): Members {
   throw new Unsupported('of a reference to itself')
 }
 
+/** Some documents refer to a whole list, which OpenAPI does not provide for. */
+export function resolvedList(document: Members, value: unknown): readonly unknown[] {
+  const { $ref } = membersOf(value)
+  return listOf(typeof $ref === 'string' ? targetOf(document, $ref) : value)
+}
+
 /** A name that MCP clients and models accept, and that is not taken yet. */
 export function claimName(wanted: string, taken: Set<string>, lengthMax = 128): string {
   const legal = wanted.replaceAll(/[^A-Za-z\d-]+/g, '_').replaceAll(/^_|_$/g, '') || 'unnamed'

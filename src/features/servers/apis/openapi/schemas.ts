@@ -3,7 +3,9 @@
  * which keeps cycles finite. Only keywords that describe a request are kept, and only with valid values, because some
  * clients refuse all tools if one schema is invalid.
  */
+import { allowedTypes } from '../../../../mcp/upstream/api/schema-facts.ts'
 import { isObject } from '../../../../std/is-object.ts'
+import { normalizedJson } from '../../../../std/json-normalize.ts'
 import { claimName, listOf, membersOf, resolved, targetOf, type Members } from './references.ts'
 
 type Definition = { readonly text: string; readonly references: ReadonlySet<string> }
@@ -21,6 +23,15 @@ export class Schemas {
   /** The schema of an argument. Adds what it refers to to `references`. */
   argument(schema: unknown, references: Set<string>): Members {
     return membersOf(this.#convert(resolved(this.#document, schema), references))
+  }
+
+  /** Like `argument`, and states the type. Without one, some clients send an object as JSON text. */
+  body(schema: unknown, references: Set<string>): Members {
+    const converted = this.argument(schema, references)
+    if (converted['type'] !== undefined) return converted
+    const reached = this.reachedBy(references)
+    const types = allowedTypes(converted, (name) => reached.get(name))
+    return types === null ? converted : { ...converted, type: types.length === 1 ? types[0] : types }
   }
 
   /** The JSON text of every definition that the references reach, by name. */
@@ -66,7 +77,7 @@ export class Schemas {
     const isSent = (name: string): boolean => membersOf(membersOf(given['properties'])[name])['readOnly'] !== true
     const schema: Record<string, unknown> = {}
     for (const [key, value] of Object.entries(given)) {
-      if (isPlainKeyword(key, value)) schema[key] = value
+      if (isPlainKeyword(key, value)) schema[key] = key === 'enum' ? distinct(listOf(value)) : value
       else if (subschemaKeywords.has(key)) schema[key] = convert(value)
       else if (listKeywords.has(key) && listOf(value).length > 0) schema[key] = listOf(value).map(convert)
       else if (key === 'properties' || key === 'patternProperties') {
@@ -100,6 +111,10 @@ const jsonTypes = ['string', 'integer', 'number', 'boolean', 'array', 'object', 
 
 function knownTypes(type: unknown): string[] {
   return jsonTypes.filter((each) => [type].flat().includes(each))
+}
+
+function distinct(values: readonly unknown[]): unknown[] {
+  return [...new Map(values.map((value) => [normalizedJson(JSON.stringify(value)), value])).values()]
 }
 
 function isPlainKeyword(key: string, value: unknown): boolean {

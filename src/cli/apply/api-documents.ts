@@ -1,0 +1,28 @@
+/** Recognizes the OpenAPI documents that lie among the files of `apply`. They declare nothing themselves. */
+import { readFile, stat } from 'node:fs/promises'
+import { documentBytesMax } from '../../model/http-api.ts'
+import { decodeText } from '../../std/decode-text.ts'
+import { isObject } from '../../std/is-object.ts'
+
+/** False for a file that cannot be read, which is reported when it is read as a declaration. */
+export async function isApiDocument(file: string): Promise<boolean> {
+  try {
+    const stats = await stat(file)
+    // A pipe can be read only once.
+    if (!stats.isFile() || stats.size > documentBytesMax) return false
+    const text = decodeText(await readFile(file))
+    return /^\s*\{/.test(text) ? hasVersion(JSON.parse(text)) : isYamlDocument(text)
+  } catch {
+    return false
+  }
+}
+
+function hasVersion(value: unknown): boolean {
+  return isObject(value) && /^\d/.test(String(value['openapi'] ?? value['swagger']))
+}
+
+/** Parsing would take seconds. A file with several documents may declare something too. */
+function isYamlDocument(text: string): boolean {
+  const documents = text.split(/^---(?:\s|$)/m).filter((part) => /^[ \t]*[^\s#%]/m.test(part))
+  return documents.length === 1 && /^["']?(?:openapi|swagger)["']? *: +["']?\d/m.test(text)
+}

@@ -1,0 +1,39 @@
+import { expect, it } from 'vitest'
+import { withApi } from './with-api.ts'
+
+const form = 'application/x-www-form-urlencoded'
+const list = { type: 'array', items: { type: 'string' } }
+const posting = (operation) => ({ '/a': { post: { operationId: 'op', ...operation } }, '/b': { get: {} } })
+const swagger = (parameter = {}) => ({
+  swagger: '2.0',
+  paths: posting({ consumes: [form], parameters: [{ name: 'a', in: 'formData', ...list, ...parameter }] }),
+})
+/** It has the table that release 0.8.0 made of `swagger()`. */
+const repeating = {
+  openapi: '3.0.0',
+  paths: posting({ requestBody: { content: { [form]: { schema: { type: 'object', properties: { a: list } } } } } }),
+}
+
+it("keeps repeating a form's list when a document is read again, until the document states a format", () =>
+  withApi({ document: repeating }, async ({ cluster, api, call, upload }) => {
+    for (const document of [
+      swagger(),
+      swagger({ description: 'd' }),
+      swagger({ collectionFormat: 'csv' }),
+      swagger(),
+    ]) {
+      await cluster.admin('PATCH /servers/s', { api: await upload(document) })
+      await cluster.time.sleep(30_000)
+      await call('op', { body: { a: [1, 2] } })
+    }
+    expect(api.requests.map(({ text }) => text)).toEqual(['a=1&a=2', 'a=1&a=2', 'a=1,2', 'a=1,2'])
+  }))
+
+it('names the pinned tools that a document changes', () =>
+  withApi({ document: swagger(), entry: { pinning: 'withhold' } }, async ({ cluster, upload }) => {
+    const warningsOf = async (patch) => (await cluster.admin('PATCH /servers/s', patch)).warnings
+    expect(await warningsOf({ timeoutMs: 5000, api: await upload(swagger()) })).toEqual([])
+    expect(await warningsOf({ api: await upload(swagger({ description: 'd' })) })).toEqual([
+      expect.stringContaining('pinned tools op, which are withheld'),
+    ])
+  }))
