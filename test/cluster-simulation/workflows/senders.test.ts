@@ -120,3 +120,24 @@ it('refuses the new schemes below feature level 8', () =>
     ])
       expect((await send('ana', 'PUT /workflows/w', { webhook, steps: { a: note('a') } })).text).toContain('level 8')
   }))
+
+it('decodes a form in the charset that it names, and refuses bytes that fit none', () =>
+  withWebhook({ verify: 'token' }, async ({ post, inputs }) => {
+    const send = (body, type = '') =>
+      post(Buffer.from(body, 'latin1'), {
+        authorization: `Bearer ${secret}`,
+        'content-type': form['content-type'] + type,
+      })
+    const accepted = [
+      ['n=M%FCller', '; charset=ISO-8859-1', 'Müller'],
+      ['n=M\xFCller', ';charset="latin1"', 'Müller'],
+      ['n=M%C3%BCller', '; charset=ISO-8859-1', 'Müller'],
+      ['n=5+%80&charset=windows-1252', '', '5 €'],
+      ['_charset_=Shift_JIS&n=%93%FA%96%7B', '', '日本'],
+      ['n=5%+a=%2B%C3%BC&charset=koi8-r', '', '5% a=+ü'],
+    ]
+    for (const [body, type] of accepted) await send(body, type)
+    for (const type of ['', '; charset=utf-8', '; charset=none'])
+      expect(await send('n=M%FCller', type)).toMatchObject({ status: 400, text: expect.stringContaining('charset') })
+    expect((await inputs()).map(({ n }) => n)).toEqual(accepted.map(([, , text]) => text))
+  }))

@@ -1,10 +1,10 @@
 /** Reads a `multipart/form-data` body. */
-import { isUtf8 } from 'node:buffer'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { setImmediate as afterIo } from 'node:timers/promises'
 import { Busboy } from '@fastify/busboy'
 import { ValueError } from '../../../expressions/budget.ts'
+import { decodedFields, type Fields } from './form-text.ts'
 
 type Part = {
   readonly name: string
@@ -16,7 +16,7 @@ type Part = {
 const sliceBytes = 64 * 1024
 
 /** The fields in their order. Throws ValueError. */
-export async function multipartFields(type: string, body: Buffer, fieldsMax: number): Promise<[string, unknown][]> {
+export async function multipartFields(type: string, body: Buffer, fieldsMax: number): Promise<Fields> {
   const parts: Part[] = []
   try {
     // As files, the parts stay bytes. The parser would replace invalid text in silence.
@@ -32,12 +32,11 @@ export async function multipartFields(type: string, body: Buffer, fieldsMax: num
     if (error instanceof ValueError) throw error
     throw new ValueError('it is not a complete multipart form with the boundary of its Content-Type')
   }
-  return parts.map(({ name, filename, contentType, chunks }, index) => {
+  const fields = parts.map(({ name, filename, contentType, chunks }) => {
     const bytes = Buffer.concat(chunks)
-    if (filename !== undefined) return [name, { filename, contentType, base64: bytes.toString('base64') }]
-    if (!isUtf8(bytes)) throw new ValueError(`field ${index + 1} of the form is not valid UTF-8`)
-    return [name, bytes.toString()]
+    return [name, filename === undefined ? bytes : { filename, contentType, base64: bytes.toString('base64') }] as const
   })
+  return decodedFields(type, fields)
 }
 
 /** Other requests are served between the slices. */

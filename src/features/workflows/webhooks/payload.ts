@@ -9,12 +9,11 @@ import { ValueReader } from '../core/value-reader.ts'
 import { evaluateKey, keyExpectation, keyText } from '../definition/key.ts'
 import type { Template } from '../definition/template.ts'
 import type { CompiledWebhook } from '../definition/webhook.ts'
+import { urlEncodedFields, type Fields } from './form-text.ts'
 import type { Scheme } from './schemes.ts'
 import { isCredentialHeader } from '../../../model/secrets.ts'
 
 const formFieldsMax = 10_000
-
-type Fields = Iterable<[name: string, value: unknown]>
 
 export type Payload = { readonly scheme: Scheme; readonly request: RawRequest; readonly parts: Fields | undefined }
 
@@ -53,20 +52,20 @@ export function eventOf(webhook: CompiledWebhook, payload: Payload, now: number)
 /** JSON counts under any content type: no scheme signs that header, and `curl -d` calls everything a form. */
 function bodyOf({ scheme, request: { body, headers }, parts }: Payload): unknown {
   if (parts !== undefined) return formOf(parts)
-  if (!isUtf8(body)) throw new ValueError('it is not valid UTF-8')
   const text = body.toString().replace(/^\uFEFF/, '')
   if (text.trim() === '') return {}
-  if (isJson(text)) return new ValueReader().parse(text)
   const type = headers['content-type'] ?? ''
+  const isForm = /^application\/x-www-form-urlencoded\b/i.test(type)
+  const isJsonText = isJson(text)
+  if ((isJsonText || !isForm) && !isUtf8(body)) throw new ValueError('it is not valid UTF-8')
+  if (isJsonText) return new ValueReader().parse(text)
   if (/json/i.test(type) || /^\s*[{[]/.test(text)) throw new ValueError('it is not valid JSON')
-  if (!/^application\/x-www-form-urlencoded\b/i.test(type))
+  if (!isForm)
     throw new OperatingError(
       'unsupported-media-type',
       'send JSON, or a form as application/x-www-form-urlencoded or multipart/form-data',
     )
-  if (text.split('&', formFieldsMax + 1).length > formFieldsMax)
-    throw new ValueError(`the form exceeds the limit of ${formFieldsMax} fields`)
-  const form = formOf(new URLSearchParams(text))
+  const form = formOf(urlEncodedFields(type, body, formFieldsMax))
   const { payload } = form
   return scheme.hasPayloadField && typeof payload === 'string' && isJson(payload)
     ? new ValueReader().parse(payload)
