@@ -69,6 +69,7 @@ type PipelineParts = Parts<
   | 'peers'
   | 'people'
   | 'reloader'
+  | 'revocations'
   | 'policies'
   | 'servers'
   | 'sessions'
@@ -87,6 +88,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     parts
   const { audit, records, limiter, keyed, serveBuiltinTools, storeVolumeChanges, noteAuthors } = providers
   const subscriptions = parts.cluster.module(subscriptionsState)
+  const owners = new SubscriptionOwners((server) => servers.upstreams.definition(server), parts.clock, subscriptions)
+  parts.revocations.onRevoked(owners.releaseEnded)
   const countCall = addCallMetrics(metrics)
   const record = (end: CallEnd): void => {
     records.callEnded(end)
@@ -174,7 +177,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     traceAttempts(parts),
     // A server cannot tell principals apart, so the node hides each principal's tasks and subscriptions.
     checkTaskOwnership(),
-    new SubscriptionOwners((server) => servers.upstreams.definition(server), parts.clock, subscriptions).keepApart,
+    owners.keepApart,
     refuseEarlyStreams(subscriptions),
     servers.bindings.keepNearFiles,
   ]

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { OperatingError } from '../../../src/model/operating-error.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
 import { modernRequest } from '../../e2e/modern-client.ts'
 import { offer, replica } from '../routing/replicas.ts'
@@ -79,4 +80,19 @@ it('reports an oversized event, and ends a stream before the cursor that follows
   expect(answer.result.resultType).toBe('complete')
   expect(calls[0].caller.cancelled.aborted).toBe(true)
   expect(gateway.counters()).toMatchObject({ streams: 0, activeCalls: 0 })
+})
+
+it.each([
+  ['server', [true, true, false]],
+  ['role', [false, false, false]],
+])("serves the other servers only if the rate limit that is used up is a server's (%s)", async (scope, served) => {
+  const limited = { kind: 'rejected', error: new OperatingError('rate-limited', 'used up', { details: { scope } }) }
+  const { url } = await startGateway({
+    replicas: [server('a'), server('b')],
+    perform: (each) => (each.call.server === 'a' ? each.end(limited) : serving({ b: ['y'] })(each)),
+  })
+  const answers = [await modernRequest(url, 'events/list')]
+  for (const name of ['y', 'x']) answers.push(await modernRequest(url, 'events/poll', { name }))
+  expect(answers.map((answer) => answer.result !== undefined)).toEqual(served)
+  expect(answers[2].error.message).toContain('used up')
 })

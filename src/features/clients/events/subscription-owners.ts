@@ -5,12 +5,12 @@
  * share a process or a credential are one principal to it. If the event type has no replay, each poll then consumes
  * events that the other caller never sees. One caller could also replace or remove the other's webhook.
  *
- * So such a subscription belongs to its first caller until it lapses, and others are refused. The executing node
- * keeps the owners in memory, which suffices for a process of its own. Every node reaches the same subscriptions of an
- * HTTP server, so there the node also commits a claim before it sends a request. It renews the claim in the background,
- * and releases it if the event type turns out to have replay.
+ * So such a subscription belongs to its first caller until it lapses or that caller's key ends, and others are refused.
+ * The executing node keeps the owners in memory, which suffices for a process of its own. Every node reaches the same
+ * subscriptions of an HTTP server, so there the node also commits a claim before it sends a request. It renews the
+ * claim in the background, and releases it if the event type turns out to have replay.
  */
-import { credentialKeyOf } from '../../../model/caller.ts'
+import { credentialKeyOf, type RevocationListener } from '../../../model/caller.ts'
 import { callerHeaders } from '../../../model/caller-headers.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { isPersonal } from '../../../model/credential-references.ts'
@@ -73,6 +73,16 @@ export class SubscriptionOwners {
 
   readonly keepApart: Stage<Execute> = (next) => (call, listener, cancelled) =>
     isLeaseMethod(call.method) ? this.#send(next, call, listener, cancelled) : next(call, listener, cancelled)
+
+  readonly releaseEnded: RevocationListener = async (hasEnded) => {
+    for (const { key, owner } of this.#subscriptions.values()) if (hasEnded(owner)) this.#forget(key, owner)
+    const { claims } = this.#claims.tables
+    for (const key of claims.keys()) {
+      const owner = claims.get(key)?.owner
+      if (owner !== undefined && hasEnded(owner))
+        await this.#claims.propose('release', { key, owner, hasFailed: false })
+    }
+  }
 
   async #send(next: Execute, ...request: Parameters<Execute>): Promise<Outcome> {
     const [call] = request
@@ -176,9 +186,13 @@ export class SubscriptionOwners {
   #find(key: string): Subscription | undefined {
     const known = this.#subscriptions.get(key)
     if (known === undefined || known.opening !== null || known.lapsesAt > this.#clock.monotonic()) return known
-    this.#subscriptions.delete(key)
-    this.#slots.release(known.owner)
+    this.#forget(key, known.owner)
     return undefined
+  }
+
+  #forget(key: string, owner: string): void {
+    this.#subscriptions.delete(key)
+    this.#slots.release(owner)
   }
 }
 

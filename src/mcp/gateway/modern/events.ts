@@ -129,11 +129,12 @@ export class EventRequest {
     }
     if (!hasEvents) return calls.call(exchange)
     const listings = await this.#listAll()
-    const failed = listings.find(({ failure }) => failure !== undefined)
-    if (failed?.failure !== undefined) return calls.settle(exchange, failed.call, failed.failure)
     const sources = listings
       .filter(({ types }) => types.some((type) => type.name === name))
       .map(({ call: { server } }) => ({ server, name }))
+    const matters = (failure: Outcome): boolean => sources.length === 0 || rateLimitOf(failure) !== 'server'
+    const failed = listings.find(({ failure }) => failure !== undefined && matters(failure))
+    if (failed?.failure !== undefined) return calls.settle(exchange, failed.call, failed.failure)
     if (sources.length === 1) return this.#subscribe(name, sources)
     const shown = name.slice(0, 200)
     const names = sources.slice(0, 5).map(({ server }) => `${server}__${shown}`)
@@ -195,7 +196,8 @@ export class EventRequest {
     if (jsonScalarAt(exchange.request.params, 'cursor')) return exchange.rejectParams('invalid cursor')
     const listings = await this.#listAll()
     const failed = listings.filter(({ failure }) => failure !== undefined)
-    const fatal = failed.length === listings.length ? failed[0] : failed.find(({ failure }) => isRateLimit(failure))
+    const fatal =
+      failed.length === listings.length ? failed[0] : failed.find(({ failure }) => rateLimitOf(failure) === 'caller')
     if (fatal?.failure !== undefined) return calls.settle(exchange, fatal.call, fatal.failure)
     const texts = new Map<string, JsonText>()
     // The official client subscribes only to listed names, so an only server's bare names are listed too.
@@ -248,8 +250,10 @@ export class EventRequest {
   }
 }
 
-function isRateLimit(outcome: Outcome | undefined): boolean {
-  return outcome?.kind === 'rejected' && outcome.error.code === 'rate-limited'
+/** Whose rate limit has refused the call. That of one server must not keep a caller from the others. */
+function rateLimitOf(outcome: Outcome | undefined): 'server' | 'caller' | null {
+  if (outcome?.kind !== 'rejected' || outcome.error.code !== 'rate-limited') return null
+  return outcome.error.details?.['scope'] === 'server' ? 'server' : 'caller'
 }
 
 function eventsIn(result: JsonText): JsonText[] {

@@ -2,6 +2,7 @@ import { expect, it, vi } from 'vitest'
 import { subscriptionsState } from '../../../../src/features/clients/events/state.ts'
 import { refuseEarlyStreams } from '../../../../src/features/clients/events/stream-level.ts'
 import { SubscriptionOwners } from '../../../../src/features/clients/events/subscription-owners.ts'
+import { credentialKeyOf } from '../../../../src/model/caller.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -59,15 +60,19 @@ const retry = -31_001
 function startNodes(entry = {}) {
   const clock = new ManualClock()
   const { handle } = memoryState(subscriptionsState, { now: () => clock.monotonic() })
+  const nodes = []
+  const revoke = (id) =>
+    Promise.all(nodes.map((each) => each.releaseEnded((key) => key === credentialKeyOf({ principal: { id } }))))
   const startNode = () => {
     const owners = new SubscriptionOwners(() => ({ link: { kind: 'http' }, ...entry }), clock, handle)
+    nodes.push(owners)
     return async (who, answer = withCursor(null), more = {}) => {
       const call = { server: 's', method: 'events/poll', params: '{"name":"x"}', context: { principal: { id: who } } }
       const outcome = await owners.keepApart(() => Promise.resolve(answer))({ ...call, ...more })
       return outcome.kind === 'error' ? JSON.parse(outcome.error).code : outcome.kind
     }
   }
-  return { clock, propose: vi.spyOn(handle, 'propose'), a: startNode(), b: startNode() }
+  return { clock, revoke, propose: vi.spyOn(handle, 'propose'), a: startNode(), b: startNode() }
 }
 
 it('keeps a subscription for its owner on every node, with few writes, until it lapses', async () => {
@@ -120,4 +125,13 @@ it.each([
 ])('at level %i, ends %s as %s', async (featureLevel, method, kind) => {
   const send = refuseEarlyStreams({ featureLevel })(() => Promise.resolve(withCursor(null)))
   expect((await send({ method, client: {} })).kind).toBe(kind)
+})
+
+it.each(['a', 'b'])('frees the subscription of an ended key, for a caller on node %s', async (node) => {
+  const nodes = startNodes()
+  await nodes.a('ann')
+  await nodes.revoke('cy')
+  expect(await nodes[node]('bob')).toBe(taken)
+  await nodes.revoke('ann')
+  expect(await nodes[node]('bob')).toBe('result')
 })
