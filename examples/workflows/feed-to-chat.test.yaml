@@ -37,3 +37,19 @@ tests:
     results:
       read: { output: { body: <feed><title>Blog</title><entry><id>1</id></entry></feed> } }
     expect: { error: not RSS }
+  - name: posts all items although some lack both guid and link
+    results:
+      read:
+        output:
+          body: |
+            <rss><channel>
+              <item><title>A notice</title></item>
+              <item><guid/><title>Another</title></item>
+              <item><guid>11</guid><title>Episode 11</title></item>
+            </channel></rss>
+      post: { output: { status: 200 } }
+    expect: { calls: { post: 3 } }
+  - name: names the encoding if a byte does not fit it
+    results:
+      read: { output: { body: PHJzcz78PC9yc3M+, encoding: base64 } }
+    expect: { error: do not fit its encoding }

@@ -10,6 +10,9 @@ steps:
     forEach: >-
       cel.bind(root, fromXml(steps.read.output.body), root.name != "rss" ? fail("the feed is not RSS 2") :
       root.children[0].children.filter(each, each.name == "item"))
-    once: item.fields.?guid.orValue(item.fields.link)
+    # RSS requires only a title or a description of an item.
+    once: >-
+      (["guid", "link", "title", "description"].map(name, item.fields[?name].orValue("")) + ["empty"])
+      .filter(key, key != "")[0]
     tool: chat__post
     arguments: { body: { text: '${{ item.fields.?title.orValue("New:") }} ${{ item.fields.?link.orValue("") }}' } }
