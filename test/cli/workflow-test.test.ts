@@ -34,7 +34,7 @@ function runOne(definition: string, test: string) {
 
 describe('workflow test', () => {
   it.each([
-    ['feed-to-chat', 5],
+    ['feed-to-chat', 7],
     ['invoices', 3],
     ['release-notes', 3],
     ['ticket-sync', 3],
