@@ -100,3 +100,28 @@ export type ApiBody = {
 
 /** What a replica needs to serve a document. `sign` gives the same result on every node. */
 export type ApiDocument = { readonly table: OperationTable; readonly sign: (text: string) => string }
+
+/** The requests that a tool can send. `path` is null if its caller chooses it. `arguments` leaves out the body. */
+export type ToolOutline = {
+  readonly name: string
+  readonly method: ApiMethod
+  readonly path: string | null
+  readonly arguments: readonly string[]
+}
+
+/** Without a table, those of the tools for the five methods. */
+export function toolOutlinesOf(table: OperationTable | undefined): ToolOutline[] {
+  if (table === undefined)
+    return apiMethods.map((method) => ({
+      name: method.toLowerCase(),
+      method,
+      path: null,
+      arguments: ['path', 'query'],
+    }))
+  return table.operations.map(({ name, method, path, parameters }) => ({
+    name,
+    method,
+    path,
+    arguments: parameters.map(({ argument }) => argument),
+  }))
+}

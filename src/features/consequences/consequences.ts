@@ -6,6 +6,7 @@
  *
  * - Which stored files and accounts does each person reach? (core/stored.ts)
  * - Which references of workflows, triggers, groups and rules resolve, and does an admin remain? (core/references.ts)
+ * - Do the restrictions on an API's tools cover the tools that replace them? (core/lifted-rules.ts)
  *
  * The difference is the warning. `apply` asks once for its whole run, the dashboard asks before it confirms, and every
  * operation that declares `proposes` returns the answer in its `warnings`. The status has the answers for the present.
@@ -46,6 +47,7 @@ const readBy: Readonly<Record<Consequence['kind'], Operation>> = {
   policy: policyList,
   role: settingsShow,
   admin: keyList,
+  server: serverShow,
 }
 
 const changedBy: Readonly<Record<keyof Proposal, { readonly write: Operation; readonly remove: Operation }>> = {
@@ -139,7 +141,15 @@ export class Consequences {
     const counted = Array.from(new Set(hidden.map(({ kind }) => kind)), (kind) => {
       const count = new Set(hidden.filter((each) => each.kind === kind).map(({ name }) => name)).size
       const objects = count === 1 ? '1 object that you may not read is' : `${count} objects that you may not read are`
-      return { kind, name: null, count, text: `${objects} affected (${kind}); ask an admin` }
+      const liftsRule = hidden.some((each) => each.kind === kind && each.liftsRule === true)
+      const effect = liftsRule ? `(${kind}), and would not restrict the new tools` : `(${kind})`
+      return {
+        kind,
+        name: null,
+        count,
+        ...(liftsRule && { liftsRule }),
+        text: `${objects} affected ${effect}; ask an admin`,
+      }
     })
     return [...found.filter((each) => !isHidden(each)), ...counted]
   }

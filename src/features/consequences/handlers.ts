@@ -29,9 +29,10 @@ export function warnOfConsequences(load: Load): Stage<Invoke> {
       return { consequences: [] }
     })
     const output = (await next(invocation)) as { readonly warnings?: readonly string[] }
-    return consequences.length === 0
-      ? output
-      : { ...output, warnings: [...(output.warnings ?? []), ...asWarnings(consequences)] }
+    if (consequences.length === 0) return output
+    const liftedRules = asWarnings(consequences.filter(({ liftsRule }) => liftsRule))
+    const warnings = [...(output.warnings ?? []), ...asWarnings(consequences)]
+    return { ...output, warnings, ...(liftedRules.length > 0 && { liftedRules }) }
   }
   return (next) => (invocation) => {
     const { operation, input } = invocation

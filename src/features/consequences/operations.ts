@@ -4,13 +4,14 @@ import { settingSections } from '../../model/settings.ts'
 import { defineOperation, type View } from '../../operations/operation.ts'
 
 const consequence = z.object({
-  kind: z.enum(['files', 'accounts', 'workflow', 'schedule', 'webhook', 'group', 'policy', 'role', 'admin']),
+  kind: z.enum(['files', 'accounts', 'workflow', 'schedule', 'webhook', 'group', 'policy', 'role', 'admin', 'server']),
   name: z
     .string()
     .nullable()
     .describe('The object. For files and accounts, their server. Null if it concerns several, or you may not read it.'),
   count: z.int().optional().describe('How many users, or objects that you may not read.'),
   users: z.array(z.string()).optional().describe('Whose files or accounts, if you may list people.'),
+  liftsRule: z.boolean().optional().describe("A server's new tools escape a restriction."),
   text: z.string(),
 })
 

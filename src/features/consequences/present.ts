@@ -1,7 +1,6 @@
 /** Reads the present situation, and what is stored for users, from this node's state. */
 import { workflowServerName } from '../../model/builtin-server.ts'
 import { credentialKey } from '../../model/caller.ts'
-import type { GroupDefinition } from '../../model/group.ts'
 import { realmOf } from '../../model/realm.ts'
 import { personalCredentialsState } from '../security/credentials/personal/state.ts'
 import type { Uses } from '../security/trust/core/reach.ts'
@@ -58,7 +57,7 @@ export class PresentState {
           return [name, hasEnded ? { ...webhook, secret: 'ended' } : webhook]
         }),
       ),
-      groups: new Map(Array.from(catalog.definitions, ([name, group]) => [name, namesInGroup(group)])),
+      groups: new Map(catalog.definitions),
       policies: policies(),
     }
   }
@@ -100,8 +99,4 @@ export class PresentState {
         return isStranded.get(record) === true && situation.servers.has(server) ? [stored] : []
       })
   }
-}
-
-export function namesInGroup({ include, tools }: GroupDefinition): string[] {
-  return [...include, ...Object.values(tools).map(({ tool }) => tool)]
 }

@@ -18,9 +18,9 @@ import { seesOtherSecrets } from '../servers/registry/trust-domain.ts'
 import { stillReaches } from '../servers/user-files/reach.ts'
 import { checkSections } from '../settings/checks.ts'
 import { namesUsedBy } from '../workflows/definition/uses.ts'
-import type { PolicyFacts, ServerFacts, Situation } from './core/situation.ts'
+import type { PolicyFacts, ServerFacts, Situation, ToolChange } from './core/situation.ts'
 import type { ConsequencePorts } from './ports.ts'
-import { namesInGroup } from './present.ts'
+import { toolOutlinesOf } from '../../model/http-api.ts'
 import { webhookAfterApply } from '../workflows/state/triggers.ts'
 import type { Definition } from '../workflows/definition/schema.ts'
 import { memoryUseOf } from '../workflows/memory/core/orphans.ts'
@@ -38,7 +38,7 @@ export async function proposedSituation(
   const groups = new Map(before.groups)
   for (const [name, group] of Object.entries(proposal.groups ?? {}))
     if (group === null) groups.delete(name)
-    else groups.set(name, namesInGroup((await parseGroup(name, JSON.stringify(group))).definition))
+    else groups.set(name, (await parseGroup(name, JSON.stringify(group))).definition)
   return {
     ...before,
     servers,
@@ -72,12 +72,28 @@ async function proposedServer(
   return { isDisabled: entry['disabled'] === true, groups, mayOffer: () => true }
 }
 
-function factsOf(
+async function toolChangeOf(
   { registry }: ConsequencePorts,
-  { entry, stored, written, server, isDisabled }: Revision,
-): ServerFacts {
+  { entry, server, document }: Revision,
+): Promise<ToolChange | undefined> {
+  const { api } = entry.policy
+  if (!api || !server.api || api.digest === server.api.digest) return undefined
+  const table = api.digest === null ? undefined : await registry.documents?.().tableOf(api.digest)
+  const { allow, deny } = server
+  return { before: toolOutlinesOf(table), after: toolOutlinesOf(document?.table), allow: allow.tools, deny: deny.tools }
+}
+
+async function factsOf(ports: ConsequencePorts, revision: Revision): Promise<ServerFacts> {
+  const { registry } = ports
+  const { entry, stored, written, server, isDisabled } = revision
+  const toolChange = await toolChangeOf(ports, revision)
   const filter = new ListingFilter(server)
-  const facts = { isDisabled, groups: server.groups, mayOffer: (tool: string) => filter.allows('tools', tool) }
+  const facts = {
+    isDisabled,
+    groups: server.groups,
+    toolChange,
+    mayOffer: (tool: string) => filter.allows('tools', tool),
+  }
   // A definition that this node refuses to run has reached nothing here.
   if (entry.resolve() instanceof OperatingError) return facts
   // The new version has no grants and no installed package yet, so both are compared by what their entries say.

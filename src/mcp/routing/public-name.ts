@@ -31,3 +31,8 @@ function withHash(shown: string, whole: string): string {
   const head = shown.slice(0, publicNameCharactersMax - hashDigits - 1).replace(/[\uD800-\uDBFF]$/, '')
   return `${head}_${sha256Hex(whole).slice(0, hashDigits)}`
 }
+
+/** A pattern may match any name under which some endpoint could list the tool. */
+export function namesOf(server: ServerName, own: string): string[] {
+  return [...new Set([`${server}__${own}`, own, publicName(server, own), literalName(server, own)])]
+}

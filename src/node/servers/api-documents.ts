@@ -49,6 +49,7 @@ export function wireApiDocuments(
     prepare: async (...entry) => (await load()).prepare(...entry),
     changedPins: async (...change) => (await load()).changedPins(...change),
     open: async (server, restartedAt) => (await load()).open(server, restartedAt),
+    tableOf: async (digest) => (await load()).tableOf(digest),
     warningsOf: async (policy) => (await load()).warningsOf(policy),
   }
 }

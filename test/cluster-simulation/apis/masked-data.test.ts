@@ -23,7 +23,7 @@ it('fails the step that would pass on a masked id, until api.public lists it', (
       { steps: { read, write: { workflow: 'writer', arguments: { zone: masked } } } },
       { steps: { read: { workflow: 'reader' }, write: post('steps.read.output') } },
       { steps: { read, write: { ...post('1'), once: masked } } },
-      { steps: { read }, remember: { zone: masked } },
+      { steps: { read }, remember: { zone: masked }, concurrency: { max: 1 } },
     ]
     for (const definition of definitions)
       expect(await run(definition)).toMatchObject({

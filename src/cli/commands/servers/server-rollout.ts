@@ -12,6 +12,7 @@ import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
 import type { ServerInvocation, ServerVerb } from './server.ts'
 import { sayToolsOfVersion } from './server-tools.ts'
+import { confirmLiftedRules, consentOption } from './server-consent.ts'
 
 export function addRolloutVerbs(verb: ServerVerb): void {
   verb('history <name>', 'list the last ten versions of a registered server', history)
@@ -19,6 +20,7 @@ export function addRolloutVerbs(verb: ServerVerb): void {
     .argument('[version]', 'a version from "server history" (default: the last healthy one)')
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--no-wait', 'do not wait for the rollout')
+    .option(...consentOption)
 }
 
 type Server = View<typeof serverShow.output>
@@ -42,6 +44,7 @@ async function history({ terminal, client, report, name }: ServerInvocation): Pr
 async function rollback(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, options, report, name, target } = invocation
   const version = target[0] === undefined ? undefined : wholeNumberOption('the version', target[0], 1)
+  await confirmLiftedRules(invocation, () => client.call(serverRollback, { name, version, dryRun: true }))
   const changed = await client.call(serverRollback, { name, version, dryRun: options.dryRun })
   const { restored, rolloutId, plan } = changed
   for (const warning of changed.warnings) warn(terminal, warning)

@@ -49,6 +49,7 @@ import { printPlan } from '../../printers/rollout-printers.ts'
 import { listRemoved, restore } from '../security/user-files.ts'
 import { withUploadedDocument } from './server-document.ts'
 import { sayToolsOfVersion } from './server-tools.ts'
+import { confirmLiftedRules, consentOption } from './server-consent.ts'
 
 export function addServer(program: Command, context: CommandContext): void {
   const server = program.command('server').description('manage MCP servers')
@@ -87,6 +88,7 @@ export function addServer(program: Command, context: CommandContext): void {
   )
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--force', 'replace all replicas at once, with no health check and no rollback')
+    .option(...consentOption)
   waits(takesAllowances(verb('allow <name>', "add hosts or paths to a registered server's sandbox", allow)))
   waits(verb('enable <name>', 'start a disabled server', enable))
   verb('disable <name>', 'stop a server on all nodes and keep its definition', disable)
@@ -126,6 +128,7 @@ type Options = NodeOptions &
         | 'all'
         | 'browser'
         | 'paste'
+        | 'yes'
         | 'dryRun'
         | 'force'
         | 'rolling'
@@ -181,7 +184,9 @@ async function update(invocation: ServerInvocation): Promise<void> {
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   const flags = { dryRun, force, ...(await namedHostsFlag(invocation, input)) }
-  const changed = await client.call(serverUpdate, { ...input, ...isolation, ...unpackaged, name, ...flags })
+  const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
+  if ('api' in input) await confirmLiftedRules(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
+  const changed = await client.call(serverUpdate, change)
   // An older node's answer has no `rolloutId`.
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)

@@ -4,6 +4,7 @@ import type { Consequence } from '../operations.ts'
 import { brokenRules, brokenWork } from './references.ts'
 import type { Fault, Situation, Stored } from './situation.ts'
 import { strandedBy, subjectClaimOf, type Wording } from './stored.ts'
+import { liftedRules } from './lifted-rules.ts'
 
 export type Comparison = { readonly consequences: Consequence[]; readonly broken: Consequence[] }
 
@@ -25,6 +26,7 @@ export function compareSituations(
   const caused = [...work, ...brokenRules(after).filter(existed)].filter(isNew)
   return {
     consequences: [
+      ...liftedRules(after),
       ...strandedBy({ before, after }, stored, wording),
       ...caused.map(({ kind, name, text }) => ({
         kind,

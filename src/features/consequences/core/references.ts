@@ -113,12 +113,12 @@ function whyDenied(
 }
 
 function groupFaults(situation: Situation): Fault[] {
-  return [...situation.groups].flatMap(([name, tools]) =>
+  return [...situation.groups].flatMap(([name, { include, tools }]) =>
     missingTools(
       situation,
       { kind: 'group', name },
       'includes',
-      tools.filter((tool) => tool.includes('__')),
+      [...include, ...Object.values(tools).map(({ tool }) => tool)].filter((tool) => tool.includes('__')),
     ),
   )
 }

@@ -6,6 +6,8 @@ import type { Uses } from '../../security/trust/core/reach.ts'
 import type { Consequence } from '../operations.ts'
 import type { WebhookState } from '../../workflows/state/records.ts'
 import type { MemoryUse } from '../../workflows/memory/core/orphans.ts'
+import type { GroupDefinition } from '../../../model/group.ts'
+import type { ToolOutline } from '../../../model/http-api.ts'
 
 export type Situation = {
   readonly access: Policy
@@ -18,8 +20,7 @@ export type Situation = {
   /** Whom the schedules run as. Paused ones are left out. */
   readonly schedules: ReadonlyMap<string, RequestContext>
   readonly webhooks: ReadonlyMap<string, Omit<WebhookState, 'verify'>>
-  /** The tools and patterns that each defined group names. */
-  readonly groups: ReadonlyMap<string, readonly string[]>
+  readonly groups: ReadonlyMap<string, GroupDefinition>
   readonly policies: readonly PolicyFacts[]
 }
 
@@ -30,10 +31,18 @@ export type ServerFacts = {
   readonly mayOffer?: (tool: string) => boolean
   /** Whether a proposed definition finds what the present one has stored. Default: it does. */
   readonly finds?: (stored: Pick<Stored, 'place' | 'user'>) => boolean
+  /** Set for a proposed definition that gives an API other tools. */
+  readonly toolChange?: ToolChange | undefined
 }
+
+/** All tools, also hidden ones, and the patterns that the proposed definition has for them. */
+export type ToolChange = Readonly<Record<'before' | 'after', readonly ToolOutline[]>> &
+  Readonly<Record<'allow' | 'deny', readonly string[]>>
 
 export type PolicyFacts = {
   readonly name: string
+  readonly tools: readonly string[]
+  readonly mode: 'enforce' | 'report'
   readonly when: string | null
   readonly check: { readonly tool: string } | null
 }

@@ -35,6 +35,7 @@ function whyNotOffered({ catalog, servers, workflows }: Situation, { server, own
   if (facts === undefined) return `there is no server ${server}`
   if (facts.isDisabled) return `server ${server} is disabled`
   if (isPattern) return null
+  if (facts.toolChange?.after.some(({ name }) => name === own) === false) return `server ${server} does not offer it`
   if (facts.mayOffer !== undefined) return facts.mayOffer(own) ? null : `server ${server} hides it`
   const present = catalog.servers.get(server as ServerName)
   // A server whose `tools/list` has failed lists nothing.

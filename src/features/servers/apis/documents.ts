@@ -24,7 +24,7 @@ import { guardsOf } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Compiled } from './openapi/compile.ts'
 import { impliesCommas, withRepeatedListsOf } from './form-lists.ts'
-import { changedPins, review, skippedOperations } from './review.ts'
+import { changedPins, escapedMethods, review, skippedOperations } from './review.ts'
 import { badDocument, collect, download, readLocalFile } from './sources.ts'
 import { blobKeyOf, digestOf, sourceKeyOf, tablesGroup, tablesMax, type apisState } from './state.ts'
 
@@ -94,6 +94,10 @@ export class ApiDocuments {
     return { table, sign: (text) => sealer.sign(text, `next-page/${server.name}`) }
   }
 
+  async tableOf(digest: string): Promise<OperationTable> {
+    return (await this.#load(digest)).table
+  }
+
   async warningsOf(policy: ServerPolicy): Promise<string[]> {
     const { state, registry } = this.#ports
     const digest = digestOf(policy, state.tables.sources)
@@ -101,7 +105,7 @@ export class ApiDocuments {
     try {
       const { table } = await this.#load(digest)
       const own = registry.own(policy.name)?.server
-      return own?.api ? review(own, table) : skippedOperations(policy, table)
+      return own?.api ? review(own, table) : [...skippedOperations(policy, table), ...escapedMethods(policy, table)]
     } catch (error) {
       if (error instanceof OperatingError) return [error.message]
       throw error

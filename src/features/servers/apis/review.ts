@@ -12,13 +12,32 @@ import { shortList } from '../../../std/short-list.ts'
 /** Throws `bad-request` if the allowed tools do not fit a listing. Returns warnings. */
 export function review(server: ConfiguredServer, table: OperationTable): string[] {
   const tools = toolsOf({ server, table })
-  const warnings = skippedOperations(server, table)
+  const warnings = [...skippedOperations(server, table), ...escapedMethods(server, table)]
   if (listTools(tools, server).length === 0)
     warnings.push(`allow and deny leave no operation; ${howToChoose([...tools.keys()])}`)
   const { link } = server
   if (table.basePath !== '' && link.kind === 'http' && new URL(link.url).pathname === '/')
     warnings.push(`its document puts all operations under ${table.basePath}, but url has no path; add that to url`)
   return warnings
+}
+
+/** No preview covers an entry in a node's file, so this warning stays until the entry is corrected. */
+export function escapedMethods(
+  filters: Pick<ConfiguredServer, 'allow' | 'deny'>,
+  { operations }: OperationTable,
+): string[] {
+  const filter = new ListingFilter(filters)
+  return filters.deny.tools.flatMap((denied) => {
+    const open = operations.filter(
+      ({ name, method }) => method.toLowerCase() === denied && filter.allows('tools', name),
+    )
+    if (open.length === 0 || operations.some(({ name }) => name === denied)) return []
+    const names = shortList(
+      open.map(({ name }) => name),
+      namesShownMax,
+    )
+    return `deny has ${denied}, which names no tool of the document; to hide its ${denied.toUpperCase()} requests, deny ${names}`
+  })
 }
 
 /** One warning for each reason. An operation that the filters hide is not missed. */

@@ -161,6 +161,10 @@ const entryKey = (type: string, description: string): z.ZodOptional =>
 const disabled = z.boolean().optional()
 const changedServer = serverShow.output
 const rolloutId = z.int().nullable().describe('The rollout that this request started or ended, if any.')
+const liftedRules = z
+  .array(z.string())
+  .optional()
+  .describe("Those of `warnings` that name a restriction which the server's new tools escape.")
 const dryRun = z.boolean().optional().describe('Change nothing, and return the `plan`.')
 const ifRevision = z.int().min(1).optional().describe('Apply only if the definition still has this `revision`.')
 /** The record of a dry run must not read as a change. */
@@ -231,7 +235,7 @@ export const serverUpdate = defineOperation({
       .optional()
       .describe('Add the hosts that `args` and `env` newly name to `sandbox.allowHosts`.'),
   }),
-  output: changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional() }),
+  output: changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional(), liftedRules }),
   permission: 'operate',
   mutates: true,
   proposes(input) {
@@ -267,6 +271,7 @@ export const serverApply = defineOperation({
     plan: updatePlan.nullable().describe('For `change`.'),
     defaults: z.array(z.string()).describe('What the node has chosen for a new server.'),
     warnings: z.array(z.string()),
+    liftedRules,
   }),
   permission: 'operate',
   mutates: true,
@@ -321,6 +326,7 @@ export const serverRollback = defineOperation({
     rolloutId,
     restored: z.int().describe('The version whose definition is used.'),
     plan: updatePlan.optional(),
+    liftedRules,
   }),
   permission: 'operate',
   mutates: true,

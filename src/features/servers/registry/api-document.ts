@@ -11,6 +11,7 @@ export type RegistryDocuments = {
   prepare(server: ConfiguredServer, earlier?: string | null): Promise<PreparedDocument>
   /** Warnings for a change of an API with `pinning`. */
   changedPins(before: ConfiguredServer, after: ConfiguredServer, document?: PreparedDocument): Promise<string[]>
+  tableOf(digest: string): Promise<OperationTable>
   warningsOf(policy: ServerPolicy): Promise<readonly string[]>
 }
 

@@ -6,7 +6,7 @@ import { parseObject } from '../../../../mcp/protocol/json-rpc.ts'
 import type { Catalog } from '../../../../mcp/routing/catalog.ts'
 import type { Listing, ListingEntry } from '../../../../mcp/routing/listing.ts'
 import { connectTool } from '../../../../mcp/routing/personal-servers.ts'
-import { literalName, publicName } from '../../../../mcp/routing/public-name.ts'
+import { namesOf } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { builtinServerName, oneOffTool, workflowServerName } from '../../../../model/builtin-server.ts'
 import { isObject } from '../../../../std/is-object.ts'
@@ -176,11 +176,6 @@ export class PolicySet {
 }
 
 const compiledSets = new WeakMap<readonly PolicyConfig[], PolicySet>()
-
-/** A pattern may match any name under which some endpoint could list the tool. */
-export function namesOf(server: ServerName, own: string): string[] {
-  return [...new Set([`${server}__${own}`, own, publicName(server, own), literalName(server, own)])]
-}
 
 function atStart(rule: Rule, canWait: boolean): Rule {
   const { deny, check } = rule.policy

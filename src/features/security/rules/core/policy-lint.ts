@@ -6,11 +6,12 @@ import type { ServerName } from '../../../../model/ids.ts'
 import { suggestion } from '../../../../std/suggestion.ts'
 import { wildcardMatcher } from '../../../../std/wildcard.ts'
 import { openRoutesWarning } from '../../policies/core/open-routes.ts'
-import { mayName, namesOf, type PolicySet, type ToolRules } from '../../policies/core/policy-set.ts'
+import { mayName, type PolicySet, type ToolRules } from '../../policies/core/policy-set.ts'
 import { conditionProblems } from './condition-lint.ts'
 import { hasKnownTools, placeOf, type Subject } from './subject.ts'
 import { eventsExtension } from '../../../../mcp/protocol/events.ts'
 import { extensionsOf } from '../../../../mcp/routing/capabilities.ts'
+import { namesOf } from '../../../../mcp/routing/public-name.ts'
 
 /** A tool or a workflow, and the policies that name it. */
 type Target = { readonly names: readonly string[]; readonly rules: ToolRules }

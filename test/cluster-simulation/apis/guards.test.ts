@@ -1,0 +1,67 @@
+/** An API's restrictions hold for every form of a body, and a new document does not lift them silently. */
+import { expect, it } from 'vitest'
+import { apply } from '../apply/applying.ts'
+import { withApi } from './with-api.ts'
+
+async function upload(cluster, remove = 'removeOrder') {
+  const operation = (operationId) => ({ operationId, responses: {} })
+  const paths = { '/orders': { get: operation('getOrders'), post: operation('getToken'), delete: operation(remove) } }
+  const document = Buffer.from(JSON.stringify({ openapi: '3.1.0', info: {}, paths }))
+  const headers = { 'content-type': 'application/octet-stream' }
+  return { digest: (await cluster.admin('POST /api-documents', document, { headers })).digest }
+}
+
+async function liftedBy(cluster, patch) {
+  const { liftedRules = [] } = await cluster.admin('PATCH /servers/s?dryRun=true', patch)
+  return liftedRules.map((text) => text.replace(/, but .* with (.*), which.*/, ', not $1'))
+}
+
+it('denies a payment in every form, through every node and in policy test', () => {
+  const policies = [{ name: 'p', tools: ['s__post'], when: 'arguments.?body.amount.orValue(0) > 100', deny: 'No' }]
+  return withApi({ nodes: 3, config: { policies } }, async ({ cluster, api, call }) => {
+    const formsOf = (payment) => [{ body: payment }, { form: payment }, { text: JSON.stringify(payment) }]
+    for (const given of formsOf({ amount: 500 })) {
+      expect((await call('post', given)).error.code).toBe('denied')
+      expect((await cluster.admin('POST /policies/test', { tool: 's__post', arguments: given })).decision).toBe('deny')
+    }
+    for (const given of formsOf({ amount: 5 })) await call('post', given)
+    expect(api.requests.map(({ text }) => text)).toEqual(['{"amount":5}', 'amount=5', '{"amount":5}'])
+  })
+})
+
+it('names a deny list that a new, changed or removed document would lift', () =>
+  withApi({ entry: { deny: { tools: ['delete'] } } }, async ({ cluster }) => {
+    const api = await upload(cluster)
+    expect(await liftedBy(cluster, { api })).toEqual(['deny restricts delete, not removeOrder'])
+    for (const mended of [{ deny: { tools: ['delete', 'remove*'] } }, { deny: null }, { allow: ['getOrders'] }])
+      expect(await liftedBy(cluster, { api, ...mended })).toEqual([])
+
+    const files = { mcpServers: { s: { url: 'http://api.test/v1', api, deny: ['delete'] } } }
+    expect((await apply(cluster, files, { takeOver: true })).warnings.join()).toContain('deny restricts delete')
+    expect((await cluster.admin('GET /servers/s')).warnings.join()).toContain('DELETE requests, deny removeOrder')
+
+    await cluster.admin('PATCH /servers/s', { deny: { tools: ['removeOrder'] } })
+    const renamed = await upload(cluster, 'dropOrder')
+    expect(await liftedBy(cluster, { api: renamed })).toEqual(['deny restricts removeOrder, not dropOrder'])
+    expect(await liftedBy(cluster, { api: { digest: null } })).toEqual(['deny restricts removeOrder, not delete'])
+  }))
+
+it('names the roles, groups and policies that would be lifted, and no others', () =>
+  withApi({}, async ({ cluster }) => {
+    await cluster.admin('PUT /settings/auth.roles', { reader: { tools: ['s__get*'] }, exact: { tools: ['s__get'] } })
+    await cluster.admin('PUT /groups/safe', { include: ['s__*'], exclude: ['s__delete'] })
+    await cluster.admin('PUT /settings/policies', [
+      { name: 'named', tools: ['s__delete'], deny: 'No' },
+      { name: 'prepared', tools: ['s__delete', 's__remove*'], deny: 'No' },
+      { name: 'compared', tools: ['s__*'], when: 'tool == "s__post"', deny: 'No' },
+      { name: 'path', tools: ['s__get*'], when: 'arguments.?path.orValue("") == "/orders"', deny: 'No' },
+      { name: 'body', tools: ['s__*'], when: 'arguments.?body.amount.orValue(0) > 1', deny: 'No' },
+    ])
+    expect((await liftedBy(cluster, { api: await upload(cluster) })).toSorted()).toEqual([
+      'group safe restricts delete, not removeOrder',
+      'policy "compared" restricts post, not getToken',
+      'policy "named" restricts delete, not removeOrder',
+      'policy "path" restricts get, not getOrders',
+      'role "reader" restricts post, not getToken',
+    ])
+  }))
