@@ -5,14 +5,16 @@ import { request as httpRequest } from 'node:http'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { inlineServer } from '../../../scripts/lib/inline-server.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBuild, releases } from '../../../scripts/lib/released-build.ts'
 import { checkInterval } from '../../../src/state/machine/checks.ts'
+import { served } from '../../fixtures/releases/level-3.ts'
 import { batch, deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
+import { addPinnedServers, pinnedServers, poll, poller, startShop } from '../../fixtures/releases/level-8.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
@@ -29,6 +31,7 @@ const deadlineMs = 120_000
 
 const logOf = (node: LocalNode) => readFile(node.logFile, 'utf8')
 const statusAt = (node: LocalNode) => getJson(`${node.url}/v1/upgrade`)
+const bodyAt = (at: LocalNode) => async (route: string, body?: object) => (await api(at, route, body)).body
 const quorate = (node: LocalNode, ...args: string[]) => execCli([...args, '--url', node.url])
 
 async function hold(node: LocalNode, featureLevelMax: number) {
@@ -155,7 +158,6 @@ async function useLevel6(node: LocalNode, cli: string) {
 
 /** Starts a run with a block through a webhook. Returns a function that finishes the run through any node. */
 async function startLevel7(node: LocalNode) {
-  const bodyAt = (at: LocalNode) => async (route: string, body?: object) => (await api(at, route, body)).body
   const names = [randomUUID(), randomUUID()]
   const { steps, outputs } = structuredClone(batch)
   steps.each.steps.add.tool = 'echo__echo'
@@ -168,7 +170,43 @@ async function startLevel7(node: LocalNode) {
   return async (at: LocalNode) => expect((await review(bodyAt(at), id, 'approve')).outputs).toEqual({ added: names })
 }
 
-/** `UPGRADE_FROM=0.1.0,0.7.0` selects releases. */
+/**
+ * Pins an MCP server and two APIs, and lets a poller fail on one item. Returns a function that polls through any node,
+ * and checks the pins, the memory, the record and the stored call through all of them.
+ */
+async function prepareLevel8(node: LocalNode) {
+  const shop = await startShop()
+  onTestFinished(shop.close)
+  await addPinnedServers(bodyAt(node), shop)
+  await api(node, 'PUT /workflows/poller', poller)
+  const ids = ['bad']
+  const failed = await poll(bodyAt(node), ids, 'failed')
+  return async (at: LocalNode) => {
+    for (const each of cluster.nodes) await expectPinned(each)
+    ids.push(randomUUID())
+    const succeeded = await poll(bodyAt(at), ids)
+    expect(shop.orders).toEqual(ids)
+    for (const read of cluster.nodes.map(bodyAt)) {
+      expect((await read('GET /workflows/poller/memory')).values).toEqual({ polls: ids.length - 1 })
+      const { record } = await read('GET /workflows/poller')
+      expect(record).toMatchObject({ lastSuccess: { run: succeeded.id }, lastFailure: { run: failed.id } })
+      expect((await read('GET /calls?server=bare&outcome=error')).calls).toMatchObject([{ run: failed.id }])
+    }
+  }
+}
+
+/** Every node runs a replica, so the diff covers the tools that each build lists. */
+async function expectPinned(node: LocalNode) {
+  for (const [name, { tools, tool, ...call }] of Object.entries(pinnedServers)) {
+    await hostsOf(node, name, 3)
+    const diff = await bodyAt(node)(`GET /servers/${name}/pins`)
+    expect(diff).toMatchObject({ pinned: tools, changes: [], unreachable: [] })
+    expect(await served(bodyAt(node), `${name}__${tool}`, call)).toContain('open')
+  }
+  expect(await logOf(node)).not.toContain('tools-unapproved')
+}
+
+/** `UPGRADE_FROM=0.1.0,0.8.0` selects releases. */
 const chosen = releases.filter(({ version }) => process.env['UPGRADE_FROM']?.split(',').includes(version) ?? true)
 
 describe.each(chosen)('a cluster of $version', (release) => {
@@ -221,6 +259,8 @@ describe.each(chosen)('a cluster of $version', (release) => {
         await progress()
         if (release.featureLevel >= 2) await prepareLevel2(n2)
         const finishEarlierRun = release.featureLevel >= 7 ? await startLevel7(n2) : undefined
+        const useLevel8 = release.featureLevel >= 8 ? await prepareLevel8(n2) : undefined
+        await useLevel8?.(n1)
         await replace(n1, builtCli)
         // Both builds apply commands of level 2 that either has proposed.
         if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
@@ -231,6 +271,7 @@ describe.each(chosen)('a cluster of $version', (release) => {
           await startLevel7(n1).then((finish) => finish(n2))
           await startLevel7(n2).then((finish) => finish(n1))
         }
+        for (const node of [n1, n2]) await useLevel8?.(node)
         expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
         await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
         // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
@@ -250,6 +291,7 @@ describe.each(chosen)('a cluster of $version', (release) => {
           nodes: [{}, { state: 'ready' }, { state: 'held' }],
         })
         await replace(n1, releasedCli)
+        await useLevel8?.(n1)
         await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-before`, { recursive: true }))
         await quorate(n2, 'upgrade', 'finalize')
         if (release.featureLevel >= 2) await useLevel2(n3)
@@ -257,6 +299,11 @@ describe.each(chosen)('a cluster of $version', (release) => {
         if (release.featureLevel >= 5) await useLevel5(n3)
         if (release.featureLevel >= 6) await useLevel6(n3, builtCli).then(() => useLevel6(n3, releasedCli))
         await finishEarlierRun?.(n3)
+        if (useLevel8 !== undefined) {
+          // A start at the new level generates the APIs' tools again.
+          await replace(n2, builtCli)
+          await useLevel8(n2)
+        }
         await progress()
       } finally {
         calls.isRunning = false
