@@ -165,6 +165,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   const executing: Stage<Execute>[] = [
     // Before admission, so that a call keeps its slot while a stateless client fetches input.
     servers.suspended.suspendForInput,
+    // Before admission, because rights may end while the call is queued.
+    providers.rights.unmarkKnown,
     servers.admission.admit,
     // After admission, so that it also stops a call that was queued. The connection checks once more.
     providers.rights.refuseEnded,

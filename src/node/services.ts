@@ -50,8 +50,6 @@ import { wireUserData } from './servers/user-data.ts'
 import { wireVolumes } from './servers/volumes.ts'
 import { makePeopleDirectory, wirePeople } from './security/people.ts'
 import { wirePolicies } from './security/policies.ts'
-import { WaitingRights } from '../features/security/access/waiting-rights.ts'
-import { runBoundsOf } from './security/run-bounds.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeListingLoader, makeStoredCredentials } from './security/stored-credentials.ts'
 import { startRecentCalls } from './observability/recent-calls.ts'
@@ -293,13 +291,12 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     sessionSettings,
     history,
   }
-  const { limiter, authentication } = startAccess(parts, audit, authenticate)
+  const { limiter, rights, authentication } = startAccess(parts, audit, authenticate)
   const { noteAuthors } = wirePeople(parts, () => certificates?.chain ?? null)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
   const { volumes, stage: storeVolumeChanges } = wireVolumes(parts, packages, erasures)
   const watchManaged = wireManaged(parts)
-  const rights = new WaitingRights(parts.access, runBoundsOf(parts))
   declarePipelines(parts, {
     rights,
     audit,
@@ -320,7 +317,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     documents: wireApiDocuments(parts),
     rootsOf: attach?.(parts, http)?.rootsOf,
     ...wireCredentials(parts),
-    checkRights: rights.check,
+    rights,
     pins: wirePinning(parts),
     notifyStream: wireModernMcp(parts),
   }

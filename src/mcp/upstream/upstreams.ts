@@ -58,7 +58,7 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'checkRights'> & {
+export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'rights'> & {
   readonly accounts?: Accounts
   readonly rootsOf?: ((server: ServerName) => RootsSource | undefined) | undefined
 }
@@ -110,7 +110,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, pins, notifyStream, processes, rootsOf, checkRights } = providers
+    const { accounts, pins, notifyStream, processes, rootsOf, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -147,7 +147,7 @@ export class Upstreams {
       pins,
       notifyStream,
       processes,
-      checkRights,
+      rights,
       roots,
       server,
       connect,

@@ -10,6 +10,10 @@ import { OpenResponses } from '../../features/security/access/open-responses.ts'
 import { PolicyStore } from '../../features/security/access/policy-store.ts'
 import { RateLimiter } from '../../features/security/access/rate-limiter.ts'
 import { KeyRevocations } from '../../features/security/access/revocations.ts'
+import { RightsChanges } from '../../features/security/access/rights-changes.ts'
+import { WaitingRights } from '../../features/security/access/waiting-rights.ts'
+import { authorizationState } from '../../features/security/authorization-server/state.ts'
+import { runBoundsOf } from './run-bounds.ts'
 import { StalenessGate } from '../../features/security/access/staleness-gate.ts'
 import { StartGate } from '../../features/security/access/start-gate.ts'
 import { accessState } from '../../features/security/access/state.ts'
@@ -84,7 +88,7 @@ export function startAccess(
   >,
   audit: AuditRecorder,
   hook: Authenticate | undefined,
-): { limiter: RateLimiter; authentication: AuthenticationOptions } {
+): { limiter: RateLimiter; rights: WaitingRights; authentication: AuthenticationOptions } {
   const { node, access, cluster, operations, peers, gateway, stops, clock, log } = parts
   const { policies } = access
   const { rpc } = peers
@@ -98,7 +102,10 @@ export function startAccess(
   replicateSettings(parts)
   const staleness = new StalenessGate(policies, { clock, log })
   stops.add('access-staleness', () => staleness.stop())
-  const responses = new OpenResponses(policies, staleness, clock)
+  const changes = new RightsChanges(policies, cluster.module(authorizationState), clock)
+  stops.add('rights-changes', () => changes.stop())
+  const rights = new WaitingRights(access, runBoundsOf(parts), changes)
+  const responses = new OpenResponses(policies, changes, staleness, clock)
   stops.add('open-responses', () => responses.stop())
   const { publicUrl } = parts.config.http
   const verify = (token: string): Promise<Principal> => authenticator.verifyToken(token)
@@ -126,7 +133,7 @@ export function startAccess(
     onRefused: (context, ...denial) => audit.denied(context, 'authenticate', ...denial),
     log,
   }
-  return { limiter, authentication }
+  return { limiter, rights, authentication }
 }
 
 function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers' | 'policies'>): StartGate {

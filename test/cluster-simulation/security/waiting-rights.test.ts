@@ -96,6 +96,24 @@ it('does not send the queued call of a revoked grant', () =>
     expect(notes).toEqual(['allowed', 'first'])
   }))
 
+it('does not send a queued call of a revoked key that came through a node with an unreplicated file', () =>
+  play({ server: queue, nodes: 3 }, async ({ cluster, notes, key }) => {
+    const [{ node }] = (await cluster.admin('GET /servers/s')).replicas
+    const machine = cluster.machines.find(({ id }) => id !== node)
+    await occupy(cluster)
+    const { consensus } = machine.parts.consensus.started
+    const { propose } = consensus
+    consensus.propose = (...proposal) => cluster.time.after(1000, () => propose(...proposal))
+    machine.config.auth = { ...machine.config.auth, roles: { other: { tools: ['other__*'] } } }
+    const reloaded = cluster.send(adminKey, 'POST /config/reload', {}, { machine })
+    await cluster.time.sleep(200)
+    const queued = cluster.send(key, callNote, note('call'), { machine })
+    await reloaded
+    await cluster.time.sleep(1000)
+    await cluster.admin('DELETE /keys/ada')
+    expect([(await queued).status, notes]).toEqual([403, ['first']])
+  }))
+
 it("serves a key of another node's file that cannot be replicated yet", () =>
   play({ server: queue, nodes: 5 }, async ({ cluster }) => {
     const [{ node }] = (await cluster.admin('GET /servers/s')).replicas

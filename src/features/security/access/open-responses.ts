@@ -1,10 +1,11 @@
-import type { ServerResponse } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import { isInRealm } from '../../../model/realm.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { Identity } from './authenticator.ts'
 import type { PolicyStore } from './policy-store.ts'
+import type { RightsChanges } from './rights-changes.ts'
 import type { StalenessGate } from './staleness-gate.ts'
 import { isEndless } from '../../../mcp/protocol/events.ts'
 
@@ -19,12 +20,14 @@ export class OpenResponses {
   /** An array with swap removal: a Set would be rehashed all the time at this turnover. */
   readonly #open: Open[] = []
   #timer: Timer | null = null
+  /** The wall time at which the timer fires. */
+  #dueAt = 0
 
-  constructor(policies: PolicyStore, staleness: StalenessGate, clock: Clock) {
+  constructor(policies: PolicyStore, changes: RightsChanges, staleness: StalenessGate, clock: Clock) {
     this.#policies = policies
     this.#staleness = staleness
     this.#clock = clock
-    policies.onChanged(() => this.#sweep())
+    changes.onChanged(() => this.#sweep())
   }
 
   track(response: ServerResponse, identity: Identity): void {
@@ -38,7 +41,7 @@ export class OpenResponses {
       last.index = entry.index
       this.#open[entry.index] = last
     })
-    this.#schedule()
+    this.#schedule(expiryOf(entry))
   }
 
   stop(): void {
@@ -46,26 +49,50 @@ export class OpenResponses {
     this.#timer?.cancel()
   }
 
-  #schedule(): void {
-    if (this.#timer !== null || this.#open.length === 0) return
+  /** Sweeps every second, and when a token expires. */
+  #schedule(expiresAt: number): void {
+    if ((this.#timer !== null && this.#dueAt <= expiresAt) || this.#open.length === 0) return
     const { isEnabled, staleMaxMs } = this.#policies.current
     if (!isEnabled && staleMaxMs === 0) return
-    this.#timer = this.#clock.after(sweepMs, () => {
+    const now = this.#clock.now()
+    // A token is accepted for a moment after its expiry, which must not cause a sweep for each request.
+    if (this.#timer !== null && expiresAt <= now) return
+    const ms = expiresAt > now ? Math.min(sweepMs, expiresAt - now) : sweepMs
+    this.#dueAt = now + ms
+    this.#timer?.cancel()
+    this.#timer = this.#clock.after(ms, () => {
       this.#timer = null
       this.#sweep()
     })
   }
 
   #sweep(): void {
-    for (const { response } of this.#open.filter((entry) => this.#isStale(entry))) {
-      // A complete request without a response yet may be the revocation itself. It is closed later if it becomes a
-      // stream.
-      if (!response.writableEnded && (response.headersSent || !response.req.complete)) response.destroy()
-    }
-    this.#schedule()
+    const now = this.#clock.now()
+    for (const entry of this.#open.filter((each) => this.#isStale(each))) this.#close(entry)
+    this.#schedule(this.#open.map(expiryOf).reduce((next, at) => (at > now ? Math.min(next, at) : next), Infinity))
   }
 
-  #isStale({ response: { req }, identity, signature, jwt }: Open): boolean {
+  /** A complete request without a response yet keeps its answer, because it may be the revocation itself. */
+  #close(entry: Open): void {
+    const { response } = entry
+    if (response.writableEnded) return
+    if (response.headersSent || !response.req.complete) response.destroy()
+    else if (maySubscribe(response.req) && !entry.isGuarded) this.#guardWrites(entry)
+  }
+
+  /** If the answer turns out to be a stream, it delivers nothing. A whole answer, such as a denial, uses only `end`. */
+  #guardWrites(entry: Open): void {
+    const { response } = entry
+    const write = response.write.bind(response) as (...args: unknown[]) => boolean
+    entry.isGuarded = true
+    response.write = (...args: unknown[]) => {
+      if (this.#isStale(entry)) response.destroy()
+      return write(...args)
+    }
+  }
+
+  #isStale(entry: Open): boolean {
+    const { response, identity, signature, jwt } = entry
     const policy = this.#policies.current
     const { principal, keyHash, issuer, issued } = identity
     if (principal === null && policy.isEnabled) return true
@@ -74,13 +101,12 @@ export class OpenResponses {
     if (current === undefined || policy.isRemoved(principal)) return true
     if (policy.barredIdOf(identity) !== undefined) return true
     if (issuer !== undefined && principal !== null && !isInRealm(principal, policy.jwt)) return true
-    if (req.method !== 'GET' && !isEndless(req.headers['mcp-method'])) return false
+    if (!maySubscribe(response.req)) return false
     if (this.#staleness.isClosed) return true
     // The token's claims are gone, so only a new request can show its roles.
     if (issuer !== undefined && !issued && jwt !== policy.jwt && !sameValue(roleRules(jwt), roleRules(policy.jwt)))
       return true
-    const expiresAt = issued?.expiresAt ?? principal?.expiresAt ?? Infinity
-    return expiresAt <= this.#clock.now() || policy.grantsOf(current).signature !== signature
+    return expiryOf(entry) <= this.#clock.now() || policy.grantsOf(current).signature !== signature
   }
 }
 
@@ -90,9 +116,18 @@ type Open = {
   readonly signature: string
   readonly jwt: JwtConfig | null
   index: number
+  isGuarded?: true
 }
 
 const sweepMs = 1000
+
+function maySubscribe({ method, headers }: IncomingMessage): boolean {
+  return method === 'GET' || isEndless(headers['mcp-method'])
+}
+
+function expiryOf({ identity: { issued, principal } }: Open): number {
+  return issued?.expiresAt ?? principal?.expiresAt ?? Infinity
+}
 
 function roleRules(jwt: JwtConfig | null): unknown {
   return jwt && [jwt.rolesClaim, jwt.roleMap ?? null, jwt.defaultRoles]

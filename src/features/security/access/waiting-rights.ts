@@ -1,7 +1,8 @@
 /**
  * Refuses a call whose rights have ended since it was authorized. It may have waited for a guard, a replica, a slot, a
  * volume or a process. So the executing node checks twice: when the call leaves the queue, before anything is started
- * for it, and when its connection is ready.
+ * for it, and when its connection is ready. The link may still hold it, behind a full pipe or for a socket or a token,
+ * so the connection checks its unsent calls again whenever rights change.
  *
  * That node may be behind the one that authorized the call, and a new key then looks like a revoked one. It therefore
  * catches up before it refuses. A call that passes waits for nothing.
@@ -9,6 +10,7 @@
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
 import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
+import type { CallerRights } from '../../../mcp/upstream/connection/caller-rights.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Stage } from '../../../std/stage.ts'
@@ -16,17 +18,20 @@ import type { Authorizer } from './authorizer.ts'
 import { subjectOf } from './core/catalog-view.ts'
 import type { Policy } from './core/policy.ts'
 import { denial, freeMethods } from './enforcement.ts'
+import type { RightsChanges } from './rights-changes.ts'
 import type { RunBounds } from './run-bounds.ts'
 
 const catchUpMs = 2000
 
-export class WaitingRights {
+export class WaitingRights implements CallerRights {
+  readonly onChanged: CallerRights['onChanged']
   readonly #access: Authorizer
   readonly #bounds: RunBounds
   /** The last rules of this node that were found replicated. */
   #published: Policy | undefined
 
-  constructor(access: Authorizer, bounds: RunBounds) {
+  constructor(access: Authorizer, bounds: RunBounds, changes: RightsChanges) {
+    this.onChanged = changes.onChanged
     this.#access = access
     this.#bounds = bounds
   }
@@ -40,6 +45,13 @@ export class WaitingRights {
     return next(isMarked ? { ...call, hasLocalRules: true } : call, caller, delivery)
   }
 
+  /** If this node's rules allow a marked call too, it can tell when they no longer do. */
+  readonly unmarkKnown: Stage<Execute> = (send) => (call, listener, cancelled) => {
+    if (!call.hasLocalRules || this.#refusalOf(call) !== null) return send(call, listener, cancelled)
+    const { hasLocalRules: _isMarked, ...unmarked } = call
+    return send(unmarked, listener, cancelled)
+  }
+
   readonly refuseEnded: Stage<Execute> = (send) => (call, listener, cancelled) => {
     const checking = this.check(call)
     if (checking === null) return send(call, listener, cancelled)
@@ -48,15 +60,22 @@ export class WaitingRights {
 
   /** Null, at once or later, if the call may be sent. */
   readonly check = (call: Call): Promise<Outcome | null> | null => {
+    const refusal = this.recheck(call)
+    if (refusal === null) return null
+    const isCertain = this.#access.policies.current.isRemoved(call.context?.principal)
+    return isCertain ? Promise.resolve(refusal) : this.#confirm(call)
+  }
+
+  recheck(call: Call): Outcome | null {
     const principal = call.context?.principal
     if (!principal) return null
     const { current, state } = this.#access.policies
     if (current.isRemoved(principal)) {
       const error = new OperatingError('denied', `${principal.id} has been removed`)
-      return Promise.resolve({ kind: 'rejected', error })
+      return { kind: 'rejected', error }
     }
-    if (call.hasLocalRules || !state.isEnabled || this.#refusalOf(call) === null) return null
-    return this.#confirm(call)
+    const error = call.hasLocalRules || !state.isEnabled ? null : this.#refusalOf(call)
+    return error && { kind: 'rejected', error }
   }
 
   /** For the node that authorized the call, and so has the rules that are not replicated yet. */

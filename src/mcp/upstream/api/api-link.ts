@@ -53,6 +53,12 @@ class ApiLink implements Link {
     }
   }
 
+  withdraw(id: number): boolean {
+    const isUnsent = this.#exchanges.get(id)?.isSent === false
+    if (isUnsent) this.abandon(id)
+    return isUnsent
+  }
+
   abandon(id: number): 'withdrawn' | 'sent' {
     const exchange = this.#exchanges.get(id)
     const isWithdrawn = exchange?.isSent === false

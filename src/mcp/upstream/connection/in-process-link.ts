@@ -71,6 +71,7 @@ function openLink(accept: InProcessServer, events: LinkEvents): Link {
         errorText(textAt(text, 'id') ?? null, rpcError(rpcCodes.invalidRequest, `the response ${exceeded.message}`)),
       )
     },
+    withdraw: () => false,
     abandon(_id, cancelText) {
       deliver(cancelText)
       return 'sent'

@@ -31,7 +31,7 @@ export type Link = {
   /**
    * Takes back a request that has not been sent, and returns whether it could. The server learns nothing either way.
    */
-  withdraw?(id: number): boolean
+  withdraw(id: number): boolean
   /** Pauses or resumes reading the request's stream, if it has its own. */
   setHeld(id: number, isHeld: boolean): void
   /** Frees the resources of a request that has its response. */
@@ -57,7 +57,7 @@ export type Link = {
 }
 
 /** The part of a link that the modern era needs. */
-export type RequestTransport = Pick<Link, 'abandon' | 'setHeld' | 'release' | 'close'> & {
+export type RequestTransport = Pick<Link, 'abandon' | 'withdraw' | 'setHeld' | 'release' | 'close'> & {
   request(id: number, message: RawMessage, call?: OutgoingCall): void
 }
 

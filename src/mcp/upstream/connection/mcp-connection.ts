@@ -23,6 +23,7 @@ import type { UpstreamLimits } from '../limits.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Mask } from '../mask.ts'
 import { secretsInHeaders } from '../../../model/secrets.ts'
+import type { CallerRights } from './caller-rights.ts'
 import type { Link, LinkEnd, LinkEvents } from './link.ts'
 import { LogBudget } from '../../../process/child/log-budget.ts'
 import { listingsTooLarge, type ListReply } from '../listings/listings.ts'
@@ -53,6 +54,7 @@ export type ConnectionOptions = {
   /** The client identity sent in `initialize`. */
   readonly identity: Identity
   readonly roots?: RootsSource | undefined
+  readonly rights?: CallerRights | undefined
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
@@ -139,7 +141,7 @@ export class McpConnection {
   readonly #closed = deferred<void>()
 
   constructor(options: ConnectionOptions) {
-    const { server, clock, random, limits, transit } = options
+    const { server, clock, random, limits, transit, rights } = options
     this.#options = options
     this.#malformedBudget = new LogBudget(clock, limits.logLinesPerSecond)
     this.tasks = new TaskOwners(limits.taskOwnersMax)
@@ -164,6 +166,8 @@ export class McpConnection {
       { server, clock, random, transit, answered: (call) => this.tasks.answered(call) },
       this.#link,
     )
+    const unwatchRights = rights?.onChanged(() => this.#requests.refuseUnsent((call) => rights.recheck(call)))
+    void this.closed.then(unwatchRights)
     this.requester = {
       open: new Map(),
       answer: (text) => this.#link.answer(text),

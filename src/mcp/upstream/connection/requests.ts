@@ -5,7 +5,7 @@ import type { Clock } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { editJson, jsonKind, jsonMember, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Random } from '../../../std/random.ts'
-import type { Outcome } from '../../calls/call.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText, parsePayload, requestText } from '../../protocol/json-rpc.ts'
 import { isWork } from './call-params.ts'
 import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
@@ -202,6 +202,14 @@ export class Requests {
     pending?.settle(isUnexplained && pending.fault !== null ? this.#malformed(pending, pending.fault) : failure)
   }
 
+  /** Takes back each call that has a refusal, if the link has not sent it yet. */
+  refuseUnsent(refusalOf: (call: Call) => Outcome | null): void {
+    for (const pending of this.#pending.values()) {
+      const refusal = pending.call && refusalOf(pending.call)
+      if (refusal && this.#link.withdraw(pending.id)) pending.settle(refusal)
+    }
+  }
+
   inFlight(id: number): InFlightCall | null {
     return asCall(this.#pending.get(id))
   }
@@ -242,9 +250,7 @@ export class Requests {
     // MCP does not allow cancelling `initialize`. The connection is closed instead.
     if (pending.method === 'initialize') return pending.settle(outcome('sent'))
     if (pending.mayOverrun)
-      return this.#link.withdraw?.(pending.id) === true
-        ? pending.settle(outcome('withdrawn'))
-        : pending.overrun(outcome('sent'))
+      return this.#link.withdraw(pending.id) ? pending.settle(outcome('withdrawn')) : pending.overrun(outcome('sent'))
     const cancelText = notificationText('notifications/cancelled', params)
     const delivery = this.#link.abandon(pending.id, cancelText)
     if (delivery === 'sent' && pending.party !== null) this.#attribution.lingers(sessionOf(pending.party))

@@ -146,8 +146,7 @@ class EraLink implements Link {
   }
 
   withdraw(id: number): boolean {
-    const isOnLegacyLink = this.#modern === this.#legacy || !this.#modernIds.has(id)
-    const isWithdrawn = isOnLegacyLink && this.#legacy.withdraw?.(id) === true
+    const isWithdrawn = (this.#modernIds.has(id) ? this.#modern : this.#legacy).withdraw(id)
     if (isWithdrawn) this.#modernIds.delete(id)
     return isWithdrawn
   }

@@ -43,6 +43,12 @@ export class ModernHttpTransport implements RequestTransport {
     exchange.start()
   }
 
+  withdraw(id: number): boolean {
+    const isUnsent = this.#exchanges.get(id)?.isSent === false
+    if (isUnsent) this.abandon(id)
+    return isUnsent
+  }
+
   abandon(id: number): 'withdrawn' | 'sent' {
     const exchange = this.#take(id)
     exchange?.abort()

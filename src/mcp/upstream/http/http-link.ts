@@ -104,14 +104,19 @@ export class HttpLink implements Link {
     this.#notifications.answer(text)
   }
 
+  withdraw(id: number): boolean {
+    const request = this.#requests.get(id)
+    if (request === undefined || request.isSent) return false
+    this.#requests.delete(id)
+    request.abort()
+    return true
+  }
+
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
+    if (this.withdraw(id)) return 'withdrawn'
     const request = this.#requests.get(id)
     if (request === undefined) return 'sent'
     this.#requests.delete(id)
-    if (!request.isSent) {
-      request.abort()
-      return 'withdrawn'
-    }
     if (this.#cancels >= this.#options.limits.callsInFlightMax) {
       this.#options.log.warn('upstream-message-dropped', { reason: 'too many messages are in flight' })
       request.abort()

@@ -58,6 +58,10 @@ export class InferredLink implements Link {
     this.#link.answer(text)
   }
 
+  withdraw(id: number): boolean {
+    return this.#link.withdraw(id)
+  }
+
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
     return this.#link.abandon(id, cancelText)
   }

@@ -92,15 +92,21 @@ export class SseLink implements Link {
     if (this.#endpoint !== null) this.#notifications.answer(text)
   }
 
+  withdraw(id: number): boolean {
+    if (this.#waiting.delete(id)) return true
+    const post = this.#posts.get(id)
+    if (post === undefined || post.isSent) return false
+    this.#unanswered.delete(id)
+    this.#posts.delete(id)
+    post.abort()
+    return true
+  }
+
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
-    if (this.#waiting.delete(id)) return 'withdrawn'
+    if (this.withdraw(id)) return 'withdrawn'
     this.#unanswered.delete(id)
     const post = this.#posts.get(id)
     this.#posts.delete(id)
-    if (post !== undefined && !post.isSent) {
-      post.abort()
-      return 'withdrawn'
-    }
     const path = this.#endpoint
     if (this.#hasEnded || path === null) return 'sent'
     if (this.#others.size >= this.#options.limits.callsInFlightMax) {

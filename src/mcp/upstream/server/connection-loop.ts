@@ -51,8 +51,6 @@ export type LoopSettings = Omit<ConnectionOptions, 'server' | 'identity' | 'audi
     readonly pool: Pool
     /** The server has answered a call with HTTP status 401. */
     readonly onUnauthenticated?: (() => void) | undefined
-    /** Asked just before a call is sent. An outcome refuses the call. */
-    readonly checkRights?: ((call: Call) => Promise<Outcome | null> | null) | undefined
     /** Without it, only sessions are told of lost state. */
     readonly processes?: ProcessRecords | undefined
   }
@@ -193,7 +191,7 @@ export class ConnectionLoop {
         // Calls that wait for the same new process were all made before the client could know of it.
         const wasBroken = this.connection === null && binding?.isBroken(this.process) === true
         const failure = this.connection === null ? await this.#openFor(deadline, cancelled) : null
-        const checking = this.#options.checkRights?.(call)
+        const checking = this.#options.rights?.check(call)
         const refusal = checking && (await checking)
         if (cancelled.aborted) return { kind: 'cancelled' }
         if (refusal) return refusal

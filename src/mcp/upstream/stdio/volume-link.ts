@@ -118,16 +118,19 @@ class VolumeLink implements Link {
     this.#process?.answer(text)
   }
 
+  withdraw(id: number): boolean {
+    if (this.#waiting.delete(id)) return true
+    if (this.#process?.withdraw(id) !== true) return false
+    this.#answered(id)
+    return true
+  }
+
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
-    this.#waiting.delete(id)
+    if (this.withdraw(id)) return 'withdrawn'
     const call = this.#calls.get(id)
     if (call === undefined) return this.#process?.abandon(id, cancelText) ?? 'withdrawn'
-    if (this.#process?.withdraw?.(id) !== true) {
-      call.abandoned()
-      return 'sent'
-    }
-    this.#answered(id)
-    return 'withdrawn'
+    call.abandoned()
+    return 'sent'
   }
 
   setHeld(id: number, isHeld: boolean): void {
