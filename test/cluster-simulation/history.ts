@@ -70,6 +70,10 @@ export class History {
   /** When each word was last stored, and when an approver first let it pass. */
   readonly storedAt = new Map<string, number>()
   readonly approvedAt = new Map<string, number>()
+  /** Each arrival of a write at a server, which may be long before its effect. */
+  readonly sends: { word: string; node: string; at: number }[] = []
+  /** By a person's mark: when the end of their key was acknowledged. */
+  readonly dismissedAt = new Map<string, number>()
   /** The calls that the sagas and the schedule have made. */
   readonly ledger: { tool: 'book' | 'cancel' | 'tick'; entry: string; run?: string }[] = []
 

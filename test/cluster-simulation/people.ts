@@ -49,6 +49,7 @@ async function dismiss({ stage, random, meet }: EventContext, path: string): Pro
   const clients = stage.clients.filter((client) => client?.person === person).map((client) => ({ ...client }))
   const { machine } = await stage.insist(adminKey, `DELETE ${path}${user.name}`)
   const since = time.elapsed
+  stage.dismissedAt.set(person.mark, since)
   stage.moments.emit('person-removed', machine)
   meet(user.clients.map(({ server }) => stage.server(server)))
   const tryAgain = () =>

@@ -45,6 +45,7 @@ export function boxes(stage: Stage) {
     const read = (box) => (files ? files.read(box) : memory.get(`${name}/${box}`)) ?? ''
     const write = (box, text) => (files ? files.write(box, text) : memory.set(`${name}/${box}`, text))
     const tool = (run) => async (input) => {
+      if (input.word) stage.sends.push({ word: input.word, node: machine.id, at: stage.cluster.time.elapsed })
       const isUnlucky = stage.areFlawsOn && random.below(40) === 0
       if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
       if (input.waitMs) await process.sleep(input.waitMs)

@@ -1,5 +1,6 @@
 /** No request passes a role, a revocation, a removal, a denial or an approver. */
 import type { History } from '../history.ts'
+import { hadCaughtUp } from './contact.ts'
 import { isExempt } from './exemptions.ts'
 import { policiesUntil } from './policies.ts'
 
@@ -8,6 +9,20 @@ export function forbiddenRequests(history: History): string[] {
     .filter(({ word, status }) => history.storedAt.has(word) || (status > 0 && status < 400))
     .filter((request) => request.since === undefined || !isExempt(history, 'oldRules', request))
     .map(({ what }) => `${what} has passed`)
+}
+
+/**
+ * However early a call began, no node sends it once it knows that its key has ended. The run of a stored workflow passes
+ * to the next key of the name. `../rights` tries every kind of wait and of ending.
+ */
+export function lateSends(history: History): string[] {
+  const clients = new Map(history.calls.map(({ word, client }) => [word, client]))
+  return history.sends.flatMap(({ word, node, at }) => {
+    const client = clients.get(word)
+    const since = history.dismissedAt.get(client?.person.mark)
+    if (since === undefined || client.kind === 'workflow' || !hadCaughtUp(history, node, since, at)) return []
+    return `${node} sent ${word} at ${at / 1000} s, although it knew that the key had ended`
+  })
 }
 
 /** One of the policies that its server had between a write's call and its effect must allow the write. */

@@ -148,6 +148,14 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
       story.history.forbidden.push({ ...story.put(story.start('n1')), what: 'a write', since })
     },
   },
+  rights: {
+    'a queued call on a node that has heard of the revocation'(story, isWrong) {
+      const { word, client } = story.put(story.start('n1'))
+      story.history.dismissedAt.set(client.person.mark, story.now)
+      story.reachMajority(isWrong ? 'n1' : 'n2')
+      story.history.sends.push({ word, node: 'n1', at: story.now })
+    },
+  },
   policy: {
     'a denied write during a partition'(story, isRisky) {
       story.partition()

@@ -4,7 +4,7 @@
  * `exemptions.ts` lists.
  */
 import type { History } from '../history.ts'
-import { forbiddenRequests, reusedInvitations, writesPastPolicies } from './access.ts'
+import { forbiddenRequests, lateSends, reusedInvitations, writesPastPolicies } from './access.ts'
 import { falseNotices, silentLosses } from './lost-state.ts'
 import { callsOnDrainedNodes, crowdedNodes, earlyStarts, overlaps, sharedProcesses, splitUsers } from './processes.ts'
 import { leaks, lostWrites, wrongEffects } from './promises.ts'
@@ -23,6 +23,7 @@ export const safetyChecks = {
   notice: falseNotices,
   leak: ({ sights }) => leaks(sights),
   access: forbiddenRequests,
+  rights: lateSends,
   policy: writesPastPolicies,
   invitation: reusedInvitations,
   'own-process': sharedProcesses,

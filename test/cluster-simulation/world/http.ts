@@ -7,7 +7,14 @@ import { Duplex } from 'node:stream'
 import type { Host, Network } from './network.ts'
 import type { NodeProcess } from './node-process.ts'
 
-export type Request = { method?: string; headers?: Record<string, string>; body?: string | Buffer; timeoutMs?: number }
+export type Request = {
+  method?: string
+  headers?: Record<string, string>
+  body?: string | Buffer
+  timeoutMs?: number
+  /** Sees the bytes of the response at the moment when the node writes them. */
+  onWritten?: (chunk: Buffer) => void
+}
 export type Response = { status: number; headers: Record<string, string>; cookies: string[]; text: string }
 
 export class SimulatedServer extends Server {
@@ -62,6 +69,7 @@ class ServerSocket extends Duplex {
   readonly remoteAddress = 'client.test'
   readonly written: Buffer[] = []
   localPort = 0
+  onWritten: Request['onWritten']
   readonly #process: NodeProcess
 
   constructor(process: NodeProcess) {
@@ -72,7 +80,10 @@ class ServerSocket extends Duplex {
   override _read(): void {}
 
   override _write(chunk: Buffer, _encoding, done): void {
-    if (this.#process.state !== 'ended') this.written.push(chunk)
+    if (this.#process.state !== 'ended') {
+      this.written.push(chunk)
+      this.onWritten?.(chunk)
+    }
     done()
   }
 
@@ -96,6 +107,7 @@ export function request(network: Network, address: string, path: string, options
     const server: SimulatedServer | undefined = network.listeners.get(address)
     if (server === undefined) return void time.after(latencyMs, () => fail('refused'))
     const socket = new ServerSocket(server.process)
+    socket.onWritten = options.onWritten
     const timer = time.after(timeoutMs, () => {
       fail('abandoned')
       server.process.deliver(() => socket.destroy())

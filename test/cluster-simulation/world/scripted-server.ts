@@ -84,6 +84,7 @@ export class ScriptedProcess implements Link {
   #onRefusal
   #lastWords = ''
   #hasEnded = false
+  #isPipeFull = false
 
   constructor(machine: Machine, options, events: LinkEvents) {
     this.machine = machine
@@ -109,8 +110,24 @@ export class ScriptedProcess implements Link {
       (behavior) => (this.#stop = behavior),
       (error) => (this.exit(1, error.message), new Promise<never>(() => undefined)),
     )
-    for (const [id, request] of this.#unsent) this.request(id, ...request)
+    this.#flush()
+  }
+
+  /** Until `drained` resolves, requests wait in the node, as they do behind a full pipe. */
+  fillPipe(drained: Promise<void>): void {
+    this.#isPipeFull = true
+    void drained.then(() =>
+      this.node.deliver(() => {
+        this.#isPipeFull = false
+        this.#flush()
+      }),
+    )
+  }
+
+  #flush(): void {
+    const waiting = [...this.#unsent]
     this.#unsent.clear()
+    for (const [id, request] of waiting) this.request(id, ...request)
   }
 
   /**
@@ -164,7 +181,7 @@ export class ScriptedProcess implements Link {
   request(id: number, message, call?): void {
     const text = wholeText(message)
     if (this.#hasEnded) this.#events.failed(id, notSent(this.server, 'stopped before the call was sent'))
-    else if (this.#behavior === null) this.#unsent.set(id, [text, call])
+    else if (this.#behavior === null || this.#isPipeFull) this.#unsent.set(id, [text, call])
     else {
       const request = { text, call, isCancelled: false, fail: (kind) => this.#fail(id, kind) }
       this.#received.set(id, request)

@@ -10,6 +10,8 @@ import type { NodeProcess } from './node-process.ts'
 export type Service = ((request: ServiceRequest) => Answer | Promise<Answer>) & {
   /** While this holds, the machine's connections are refused. */
   isDown?: (machine: Machine) => boolean
+  /** A connection opens only when this has resolved. */
+  accepting?: () => Promise<void>
 }
 
 export type ServiceRequest = {
@@ -75,6 +77,7 @@ export class ServicePool implements Sender {
     const service = machine.network.services[this.#host]
     if (service === undefined) return connection.abort(failure('ENOTFOUND'))
     if (service.isDown?.(machine)) return connection.abort(failure('ECONNREFUSED'))
+    if (service.accepting !== undefined) await service.accepting().then(() => this.#node.sleep(1))
     connection.handler?.onRequestStart(connection)
     if (connection.handler === null) return
     const bytes = Buffer.from(request.body ?? '')
