@@ -1,11 +1,11 @@
 /**
  * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, what the API
- * reported about them, the CLI's saved logins and a recorded workflow test. Run it once per release, after adding the
- * release's new kinds of state. It overwrites nothing.
+ * reported about them, the CLI's saved logins and a recorded workflow test. `npm run freeze` runs it, so add the
+ * release's new kinds of state first. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
-import { mkdir, readFile, readdir, readlink, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, readdir, readlink, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { connectFile, signInFile } from '../test/fixtures/releases/sign-in-file.ts'
@@ -170,6 +170,9 @@ try {
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   await writeFile(path.join(target, 'connected.json'), await connectFile(cli))
   console.log(Object.keys(stored).join('\n'))
+} catch (error) {
+  await rm(target, { recursive: true })
+  throw error
 } finally {
   webhook.close()
   shop.close()

@@ -59,6 +59,8 @@ export const pathsOf = {
     'node',
     'partition',
     'process/sandbox/launchers',
+    'released/examples',
+    'released/names',
     'replica/processes',
     'replica/sleep',
     'state/fuzz',

@@ -1,0 +1,29 @@
+/** Every released name still exists. A new name needs no entry: `npm run freeze` records it with its release. */
+import { beforeAll, expect, it } from 'vitest'
+import { releases } from '../../scripts/lib/released-build.ts'
+import { Checkout } from '../../scripts/lib/released/checkout.ts'
+import { namesIn, releasedNames } from '../../scripts/lib/released/names.ts'
+import { retiredNames } from './retired-names.ts'
+
+const released = releases.flatMap(releasedNames)
+const retired = retiredNames.flatMap(({ names }) => names)
+let present: Set<string>
+
+beforeAll(async () => {
+  present = await namesIn(new Checkout())
+}, 120_000)
+
+it.each(releases)('keeps the names that $version added', (release) => {
+  expect(releasedNames(release).filter((name) => !present.has(name) && !retired.includes(name))).toEqual([])
+})
+
+it('excuses only released names that are gone', () => {
+  expect(retired.filter((name) => present.has(name) || !released.includes(name))).toEqual([])
+})
+
+it('has released names of every kind', () => {
+  const kinds = new Set(released.map((name) => name.split(' ')[0]))
+  expect([...kinds].toSorted().join(' ')).toBe(
+    'command error export field flag key log member metric operation route tool',
+  )
+})
