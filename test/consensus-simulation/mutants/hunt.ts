@@ -129,12 +129,14 @@ type TestResult = { readonly status: string; readonly fullName: string; readonly
 
 async function runTests(copy: string, file: string): Promise<Failure | null> {
   const command = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--reporter', 'json']
-  const { code, output } = await node(copy, [...command, file])
+  const [testFile, name = '.'] = file.split('#')
+  const { code, output } = await node(copy, [...command, testFile, '--testNamePattern', name])
   const line = output.split('\n').findLast((each) => each.startsWith('{'))
   if (line === undefined) throw new Error(`${file} ended with ${code}:\n${output.slice(-2000)}`)
   const report = JSON.parse(line) as { testResults: { assertionResults: TestResult[] }[] }
   const results = report.testResults.flatMap(({ assertionResults }) => assertionResults)
-  if (results.length === 0) throw new Error(`${file} ran no test:\n${output.slice(-2000)}`)
+  if (results.every(({ status }) => status === 'skipped'))
+    throw new Error(`${file} ran no test:\n${output.slice(-2000)}`)
   const first = results.find(({ status }) => status === 'failed')
   if (first === undefined) return null
   if (first.failureMessages.every((message) => timeout.test(message)))

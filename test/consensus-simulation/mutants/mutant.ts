@@ -8,7 +8,7 @@ export type Mutant = {
   readonly file: string
   readonly search: string
   readonly replace: string
-  /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. To save time, the cluster simulator skips the seeds that lack an option or event in `with`. */
+  /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. `FILE#NAME` selects tests by name. To save time, the cluster simulator skips the seeds that lack an option or event in `with`. */
   readonly within:
     | number
     | { readonly joiningSeeds: number }

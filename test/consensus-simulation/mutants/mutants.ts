@@ -1,6 +1,7 @@
 import type { Mutant } from './mutant.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
+import { rightsMutants } from './rights-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 
 /** Bugs that other systems have had, or that this one could get. The product has no switch for any of them. */
@@ -503,4 +504,5 @@ export const mutants: readonly Mutant[] = [
   ...storageMutants,
   ...joiningMutants,
   ...clusterMutants,
+  ...rightsMutants,
 ]
