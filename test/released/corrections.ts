@@ -4,9 +4,9 @@ export type Correction = {
   /** The releases whose `expressions.jsonl` has the wrong values. */
   readonly of: readonly string[]
   readonly source: RegExp
-  /** Text of today's error. Without it, today's value must be `value`, or one that another release has recorded. */
+  /** Text of today's error. Without it, today's value must be in `values`, or one that another release has recorded. */
   readonly error?: string
-  readonly value?: string
+  readonly values?: readonly string[]
 }
 
 export const corrections: readonly Correction[] = [
@@ -23,6 +23,12 @@ export const corrections: readonly Correction[] = [
     error: 'invalid timestamp',
   },
   { reason: "The text's zone was ignored.", of: ['0.3.0'], source: /^timestamp\((?:x|".* \+0200")\)$/ },
+  {
+    reason: "The text's zone was ignored, and 0.8.0 refused its wrong weekday.",
+    of: ['0.3.0'],
+    source: /^timestamp\("Mon, .* \+0200"\)$/,
+    values: ['"2026-04-03T12:05:09.250Z"', '"2026-04-03T10:00:00.000Z"', '"2026-04-03T00:05:09.000Z"'],
+  },
   {
     reason: '"+010000-01-02" is not RFC 3339. It sorts before every other date, and timestamp() cannot read it.',
     of: ['0.2.0'],

@@ -15,7 +15,7 @@ const changed = recorded.filter(({ value, today }) => today.value !== value)
 function explains(correction: Correction, { version, source, variables, today }): boolean {
   if (!correction.of.includes(version) || !correction.source.test(source)) return false
   if (correction.error !== undefined) return today.error?.includes(correction.error) === true
-  if (correction.value !== undefined) return today.value === correction.value
+  if (correction.values !== undefined) return correction.values.includes(today.value)
   return recorded.some(
     (other) => other.source === source && other.value === today.value && isDeepStrictEqual(other.variables, variables),
   )
