@@ -17,6 +17,12 @@ export {
 } from './secrets/names.ts'
 export * from './secrets/registries.ts'
 export * from './secrets/server.ts'
-export { passwordsInCommand, secretsInCommand, secretsInHeaders } from './secrets/settings.ts'
+export {
+  passwordsInCommand,
+  secretsInCommand,
+  secretsInHeaders,
+  secretsInRequest,
+  secretsInValue,
+} from './secrets/settings.ts'
 export { secretLengthMin } from './secrets/shapes.ts'
 export * from './secrets/text.ts'

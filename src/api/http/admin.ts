@@ -15,6 +15,7 @@ import { LargeBodies } from './large-bodies.ts'
 import { anonymousContext } from '../../model/principal.ts'
 import { redacted } from '../../model/secrets.ts'
 import { traceIdOf } from '../../model/trace.ts'
+import { OperatingError } from '../../model/operating-error.ts'
 
 /**
  * The HTTP API as a request listener. The server in front of it has already checked Host and Origin.
@@ -45,7 +46,7 @@ export function makeAdmin(options: AdminOptions): RequestListener {
       error,
     }
     if (isInternalError(error)) log.error('admin-accident', fields)
-    else if (answer.status >= 499) log.debug('admin-request-failed', fields)
+    else if (answer.status >= 499) log.debug('admin-request-failed', { ...fields, error: withoutServerText(error) })
     if (error instanceof InvariantError) onBroken(error)
     return answer
   }
@@ -88,3 +89,10 @@ export type AdminOptions = {
 }
 
 const loggedPathMax = 200
+
+/** A server may quote the secrets of the request. The call's record has its error with those masked. */
+function withoutServerText(error: unknown): unknown {
+  const mayQuote =
+    error instanceof OperatingError && (error.code === 'server-failed' || error.code === 'outcome-unknown')
+  return mayQuote ? { message: 'the text is in the response, and for a call in "call list"', code: error.code } : error
+}

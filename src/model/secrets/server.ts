@@ -5,6 +5,7 @@ import { isDescriptiveHeader, isScopeHeader, isSecretName, isSecretVariable, may
 import {
   embeddedCredentials,
   embeddedSecrets,
+  headerParts,
   secretArguments,
   unnamedSecrets,
   urlCredentials,
@@ -52,15 +53,18 @@ export function secretsIn(kind: TextKind, settings: ServerSettings): string[] {
 
 /** Credentials, tokens, passwords, and whatever stands under a secret's name or comes from such a variable. */
 export function declaredSecrets(settings: ServerSettings): string[] {
-  const { link, api, nodeEnv, credentials } = settings
+  const { link, nodeEnv, credentials } = settings
   const ofLink =
     link.kind === 'stdio'
-      ? [...secretArguments(link.args), ...unnamedSecrets(link.args, nodeEnv)]
+      ? [
+          ...secretArguments(link.args),
+          ...link.args.flatMap(headerArgumentParts),
+          ...unnamedSecrets(link.args, nodeEnv),
+        ]
       : [link.oauth?.clientSecret ?? '', ...urlsOf(settings).flatMap(urlCredentials), ...variablesInRequests(settings)]
   const ofNamed = namedSettings(settings).flatMap(([name, value]) => {
     if (!isSecretName(name)) return embeddedCredentials(value)
-    // APIs have many schemes of their own, as in `Bot TOKEN`.
-    return api ? [value, value.replace(/^[\w-]+ +/, '')] : [value]
+    return link.kind === 'http' || /authorization/i.test(name) ? headerParts(name, value) : [value]
   })
   return [...ofLink, ...ofNamed, ...credentials].flatMap(withParts)
 }
@@ -76,6 +80,12 @@ export function guessedSecrets(kind: TextKind, settings: ServerSettings): string
   const declared = new Set(declaredSecrets(settings))
   const isPublic = (value: string): boolean => api?.public?.some((listed) => listed.includes(value)) === true
   return values.flatMap(withParts).filter((value) => !declared.has(value) && !isPublic(value))
+}
+
+/** A proxy for a remote server takes its headers as arguments. */
+function headerArgumentParts(arg: string): string[] {
+  const [, name, value = ''] = /(?:^|=)(authorization|cookie):\s*(.+)/i.exec(arg) ?? []
+  return name === undefined ? [] : headerParts(name, value)
 }
 
 function namedSettings({ link, api }: ServerSettings): Setting[] {

@@ -1,14 +1,43 @@
 /** Finds the secret values within single settings: a URL, a header, a variable or a command's arguments. */
 import { basicAuthorization } from '../url-credentials.ts'
 import { isSecretName, mayBeSecretVariable } from './names.ts'
-import { generatedTokens } from './shapes.ts'
+import { generatedTokens, isPlainWords, secretLengthMin } from './shapes.ts'
 import { connectionPasswords } from './text.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 
 /** The secrets among the headers that a call forwards. */
 export function secretsInHeaders(headers: Readonly<Record<string, string>>): string[] {
-  return Object.entries(headers).flatMap(([name, value]) => (isSecretName(name) ? withParts(value) : []))
+  return Object.entries(headers).flatMap(([name, value]) =>
+    isSecretName(name) ? headerParts(name, value).flatMap(withParts) : [],
+  )
+}
+
+/** A secret header's value, its token without a scheme such as `Bot`, and each cookie that is no plain setting. */
+export function headerParts(name: string, value: string): string[] {
+  const cookies = /^cookie$/i.test(name) ? value.split(';').map((each) => each.replace(/^[^=]*=/, '').trim()) : []
+  return [value, value.replace(/^[\w-]+ +/, ''), ...cookies.filter((each) => !isPlainWords(each.replace('/', ' ')))]
+}
+
+/** The secrets of a request that the node itself sends, such as an alert. Its receiver may quote any part of it. */
+export function secretsInRequest(url: string, values: readonly string[]): string[] {
+  const { pathname, search } = new URL(url)
+  const parts = [search, ...values].flatMap((value) => [...withParts(value), ...value.split(/[\s?&=]/)])
+  // Plain words of the path, such as "webhooks", are no credentials.
+  return [...parts, pathname, ...pathname.split('/').filter((part) => /[^a-z]/.test(part))]
+}
+
+/** The secrets in a call's arguments: whatever stands under a secret's name, and the passwords within other texts. */
+export function secretsInValue(value: unknown, areAllSecret: boolean): string[] {
+  const found = new Set<string>()
+  const pending: [value: unknown, isSecret: boolean][] = [[value, areAllSecret]]
+  for (const [part, isSecret] of pending) {
+    if (typeof part === 'string' || typeof part === 'number')
+      for (const secret of (isSecret ? withParts : embeddedCredentials)(String(part))) found.add(secret)
+    else if (typeof part === 'object' && part !== null)
+      for (const [name, member] of Object.entries(part)) pending.push([member, isSecret || isSecretName(name)])
+  }
+  return [...found].filter(({ length }) => length >= secretLengthMin)
 }
 
 /** The values of a command that are secret by their name or form. `place` names where each is, as in `env.TOKEN`. */

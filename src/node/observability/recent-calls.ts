@@ -9,8 +9,6 @@ import { PayloadCapture } from '../../features/observability/calls/payloads.ts'
 import { RecentCalls, type CallRecord } from '../../features/observability/calls/recent-calls.ts'
 import { handleNodeLogs } from '../../features/observability/logs/handlers.ts'
 import { isConcealedDenial } from '../../features/security/access/enforcement.ts'
-import { workflowState } from '../../features/workflows/state/module.ts'
-import type { Call } from '../../mcp/calls/call.ts'
 import type { CallEnd, Receive } from '../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { levelOf } from '../../model/feature-level.ts'
@@ -23,6 +21,7 @@ import type { Audit } from '../security/audit.ts'
 import { withoutQuotes } from '../../features/observability/calls/stored/quotes.ts'
 import { isWork } from '../../mcp/routing/demand.ts'
 import type { Stage } from '../../std/stage.ts'
+import { secretArgumentsOf } from '../security/secret-arguments.ts'
 
 export type CallRecords = {
   /** Records a call of the pipeline, in the list of calls and in the audit log. */
@@ -49,17 +48,7 @@ export function startRecentCalls(
   audit: Audit,
 ): CallRecords {
   const { node, generation, config, access, cluster, operations, peers, reloader, servers, clock, log } = parts
-  const { listings } = parts.storedCredentials
-  const workflows = cluster.module(workflowState)
-  // Below level 3, a run does not record whether it has secret inputs.
-  const hasRunSecrets = ({ context }: Call): boolean =>
-    context?.hasRunSecrets === true ||
-    (context?.workflow !== undefined && workflows.featureLevel < levelOf.secretInputs)
-  const hasWriteOnlyArgument = ({ call, tool }: CallEnd): boolean => {
-    const definition =
-      tool === null ? undefined : listings.catalogOf(call.context).servers.get(call.server)?.tools.find(tool)
-    return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '')
-  }
+  const { hasRunSecrets, hasWriteOnlyArgument } = secretArgumentsOf(parts)
   const whyWithheld = (end: CallEnd): string | null => {
     const { call } = end
     // They carry keys, server definitions and other data that `operate` does not give access to.

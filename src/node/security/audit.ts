@@ -13,6 +13,7 @@ import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import { StdoutLines } from '../../std/stdout-lines.ts'
 import { memberIds } from '../observability/history.ts'
 import type { Parts } from '../parts.ts'
+import { secretArgumentsOf } from './secret-arguments.ts'
 
 /** A node's audit log, for the features that write to it or read it. */
 export type Audit = Pick<AuditParts, 'auditLog' | 'files' | 'isEnabled' | 'lostLogs'> & {
@@ -22,7 +23,16 @@ export type Audit = Pick<AuditParts, 'auditLog' | 'files' | 'isEnabled' | 'lostL
 /** Wires the audit log. It starts before the gateway, to outlive the last call. */
 export function startAudit(
   parts: Parts<
-    'consensus' | 'cluster' | 'reloader' | 'metrics' | 'operations' | 'access' | 'peers' | 'newDisk' | 'isLeader'
+    | 'consensus'
+    | 'cluster'
+    | 'reloader'
+    | 'metrics'
+    | 'operations'
+    | 'access'
+    | 'peers'
+    | 'newDisk'
+    | 'isLeader'
+    | 'storedCredentials'
   >,
 ): Audit {
   const { node, access, consensus, cluster, operations, peers, reloader, metrics, stops, clock, random, log } = parts
@@ -47,7 +57,17 @@ export function startAudit(
   })
   const onDenial = registerMetrics(metrics, auditLog)
   const isWatching = (): boolean => isEnabled() || access.isEnabled
-  const recorder = new AuditRecorder({ auditLog, operations, config, isEnabled, isWatching, onDenial, clock })
+  const { withoutDeclared } = secretArgumentsOf(parts)
+  const recorder = new AuditRecorder({
+    auditLog,
+    withoutDeclared,
+    operations,
+    config,
+    isEnabled,
+    isWatching,
+    onDenial,
+    clock,
+  })
 
   const listed = (): NodeId[] => [node, ...cluster.state.members().map((member) => member.node)]
   const isListed = (id: string): boolean => listed().includes(id as NodeId)

@@ -39,7 +39,8 @@ export async function maskArguments(
     : maskedForTool(sources, { server, own, inputSchema }, given))
   const run = context?.workflow?.run
   if (run === undefined || context?.hasRunSecrets !== true) return ofTool
-  return unlessGone(ofTool.shown, async () => {
+  // Once the run is deleted, nothing says which values were its secrets.
+  return unlessGone(null, async () => {
     const { runtime, runs } = await sources.loadWorkflows()
     const mask = await runtime.masks.of(runs.find(run).spec)
     return mask === null ? ofTool : { ...ofTool, shown: mask.value(ofTool.shown) }

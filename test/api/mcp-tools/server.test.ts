@@ -71,6 +71,7 @@ it('run_workflow does not report a run that has started as refused', async () =>
 it('keeps server definitions out of the audit log', () => {
   const events = []
   const recorder = new AuditRecorder({
+    withoutDeclared: (_, given) => given,
     auditLog: { record: (event) => events.push(event) },
     operations: { list: () => [serverAdd, toolCall] },
     config: () => ({ arguments: true }),

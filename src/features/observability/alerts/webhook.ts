@@ -2,7 +2,7 @@
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
 import { requestedWaitMs } from '../../../model/requested-wait.ts'
-import { redactText } from '../../../model/secrets.ts'
+import { redactText, secretsInRequest } from '../../../model/secrets.ts'
 import type { AddressGuard } from '../../../std/address-guard.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
@@ -67,13 +67,7 @@ async function explanationOf(body: Readable, { url, headers, routingKey, timeout
     // A broken body may end in the middle of a secret.
     return ''
   }
-  const { pathname, search } = new URL(url ?? '')
-  const values = [search, routingKey ?? '', ...Object.values(headers)].flatMap((value) => [
-    value,
-    ...value.split(/[\s?&=]/),
-  ])
-  // Plain words of the path, such as "webhooks", are no credentials.
-  const secrets = new KnownSecrets([...values, pathname, ...pathname.split('/').filter((part) => /[^a-z]/.test(part))])
+  const secrets = new KnownSecrets(secretsInRequest(url ?? '', [routingKey ?? '', ...Object.values(headers)]))
   return redactText(secrets.mask(text.slice(0, 2 * readLengthMax)))
     .slice(0, shownLengthMax)
     .replaceAll(/[\s\p{Cc}]+/gu, ' ')

@@ -1,13 +1,15 @@
 /** Masks and shortens what is kept of a call. The results share no memory with the call, which may be large. */
 import type { Outcome } from '../../../mcp/calls/call.ts'
-import { isSecretName, redactText } from '../../../model/secrets.ts'
-import { isObject } from '../../../std/is-object.ts'
+import { redactText, secretsInValue } from '../../../model/secrets.ts'
 import {
+  asJsonText,
   jsonAt,
   jsonElements,
   jsonKind,
+  jsonMembers,
   jsonScalar,
   jsonScalarAt,
+  jsonWidth,
   sliceJson,
   type JsonText,
 } from '../../../std/json-text.ts'
@@ -23,7 +25,7 @@ const payloadLengthMax = 4096
 /** Secrets can be located only in JSON that is parsed whole. Of longer JSON, only the size is kept. */
 export const parsedLengthMax = 32_768
 const blocksMax = 8
-const secretsMax = 32
+const secretsMax = 128
 
 export function shortened(text: string, lengthMax: number): string {
   return Buffer.from(text.length > lengthMax ? `${text.slice(0, lengthMax - 3)}...` : text).toString()
@@ -81,20 +83,22 @@ export function argumentsOf(params: JsonText): JsonText | undefined {
   return range && sliceJson(params, range)
 }
 
-/** The values of arguments with secret names, or of all, which a server may quote in its answer. */
-export function argumentSecrets(params: JsonText, areAllSecret = false): KnownSecrets | undefined {
-  if (params.length > parsedLengthMax) return undefined
-  const found: string[] = []
-  const pending: unknown[] = [JSON.parse(argumentsOf(params) ?? 'null')]
-  while (pending.length > 0 && found.length < secretsMax) {
-    const value = pending.pop()
-    if (!isObject(value) && !Array.isArray(value)) continue
-    for (const [name, member] of Object.entries(value)) {
-      if (typeof member !== 'string') pending.push(member)
-      else if (areAllSecret || isSecretName(name)) found.push(member)
-    }
-  }
-  return found.length === 0 ? undefined : new KnownSecrets(found.slice(0, secretsMax))
+/**
+ * The secrets among the arguments, or all their values, which a server may quote in its answer. Null if they are too
+ * many to search for.
+ */
+export function argumentSecrets(params: JsonText, areAllSecret = false): KnownSecrets | null {
+  const given = argumentsOf(params) ?? asJsonText('null')
+  if (given.length > parsedLengthMax && areAllSecret) return null
+  const found = secretsInValue(given.length > parsedLengthMax ? smallMembersOf(given) : JSON.parse(given), areAllSecret)
+  return found.length > secretsMax ? null : new KnownSecrets(found)
+}
+
+/** A password may stand beside a large document. */
+function smallMembersOf(given: JsonText): unknown {
+  if (jsonKind(given) !== 'object' || jsonWidth(given, 0, secretsMax) >= secretsMax) return null
+  const small = [...jsonMembers(given)].filter(([, { start, end }]) => end - start <= payloadLengthMax)
+  return Object.fromEntries(small.map(([name, range]) => [name, JSON.parse(sliceJson(given, range))]))
 }
 
 export const withheld = (reason: string): Payload => ({ text: `[withheld: ${reason}]`, isExact: false })

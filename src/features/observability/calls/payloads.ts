@@ -66,8 +66,8 @@ export class PayloadCapture {
 const maskWith = (text: JsonText | null, secrets: KnownSecrets): JsonText | null => text && maskJson(text, secrets)
 
 function maskAnswer({ params }: Call, answer: JsonText | null): JsonText | null {
-  const secrets = answer === null ? undefined : argumentSecrets(params)
-  return secrets === undefined ? answer : maskWith(answer, secrets)
+  const secrets = answer === null ? null : argumentSecrets(params)
+  return secrets && maskWith(answer, secrets)
 }
 
 function shown(original: JsonText | null, masked: JsonText | null): Payload | null {

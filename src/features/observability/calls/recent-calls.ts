@@ -193,6 +193,7 @@ export class RecentCalls {
     if (isFromServer && isGuardCall(call.context)) return guardText
     if (isFromServer && this.#options.hasRunSecrets(call)) return runSecretsText
     const secrets = isFromServer ? argumentSecrets(call.params, this.#options.hasWriteOnlyArgument(end)) : undefined
+    if (secrets === null) return "the server's error is withheld, because the call has too many secrets to mask"
     return maskedText(errorTextOf(outcome, end.cancelled), lengthMax, secrets)
   }
 }

@@ -13,6 +13,9 @@ import { noSpanId, spanIdOf, traceIdOf } from '../../../model/trace.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { collectorAgent } from './collector-agent.ts'
 import type { Span } from './tracer.ts'
+import { describeError } from '../../../model/operating-error.ts'
+import { secretsInRequest } from '../../../model/secrets.ts'
+import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
 export function startOtlp(options: OtlpOptions): { exportSpan: (span: Span) => void; stop: () => Promise<void> } {
   const { config, cluster, node, version } = options
@@ -103,6 +106,9 @@ function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExpo
     'Spans that the OTLP collector accepted, or whose export failed.',
     ['result'],
   )
+  const secrets = new KnownSecrets(secretsInRequest(otlp.url ?? '', Object.values(otlp.headers)))
+  const masked = (error: Error): Error =>
+    Object.assign(new Error(secrets.mask(describeError(error))), 'code' in error && { code: error.code })
   let isFailing = false
   return {
     export: (spans, done) =>
@@ -111,7 +117,7 @@ function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExpo
         if (error !== undefined && !isFailing)
           log.warn('trace-export-failed', {
             collector: new URL(otlp.url ?? '').origin,
-            error,
+            error: masked(error),
             advice: isNotFound(error) ? notFoundAdvice : undefined,
           })
         isFailing = error !== undefined

@@ -88,17 +88,13 @@ export class AuditRecorder {
       caller: listed?.owner ?? undefined,
       answeredBy: end.answeredBy,
       fallbackFor: call.fallbackFor,
-      arguments:
-        this.#options.config().arguments && !this.#hidesArguments(call, tool)
-          ? maskedArguments(wholeParams(call))
-          : undefined,
+      arguments: this.#argumentsOf(call, tool),
     })
   }
 
   /** `code` says what the policy did, or with `would-` what it only reported. */
   policyApplied(call: Call, tool: string, policy: string, code: string): void {
     const { id, server, method, context } = call
-    const isShown = this.#options.config().arguments && !this.#hidesArguments(call, tool.slice(server.length + 2))
     this.record(context, {
       kind: 'policy',
       action: method.slice(0, textMax),
@@ -108,7 +104,7 @@ export class AuditRecorder {
       code,
       policy,
       traceId: id,
-      arguments: isShown ? maskedArguments(wholeParams(call)) : undefined,
+      arguments: this.#argumentsOf(call, tool.slice(server.length + 2)),
     })
   }
 
@@ -224,6 +220,17 @@ export class AuditRecorder {
     }
   }
 
+  #argumentsOf(call: Call, tool: string | null): string | undefined {
+    const { config, withoutDeclared } = this.#options
+    if (!config().arguments || this.#hidesArguments(call, tool)) return undefined
+    const params = wholeParams(call)
+    const range = jsonMember(params, 'arguments')
+    if (range === undefined) return undefined
+    const text = sliceJson(params, range)
+    if (text.length > argumentsParsedMax) return `[${text.length} characters]`
+    return JSON.stringify(redact(withoutDeclared({ call, tool }, JSON.parse(text)))).slice(0, argumentsMax)
+  }
+
   #hidesArguments({ server, startsRun }: Call, tool: string | null): boolean {
     // The inputs of a run may be secret.
     if (server !== builtinServerName) return startsRun === true
@@ -247,6 +254,8 @@ export type AuditRecorderOptions = {
   readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'check' | 'isChecked' | 'isFailing'>
   readonly operations: Pick<OperationRegistry, 'list'>
   readonly config: () => Pick<AuditConfig, 'arguments' | 'onFailure'> & { readonly enabled?: boolean | null }
+  /** Masks the arguments that a tool's schema or a run declares as secret. */
+  readonly withoutDeclared: (subject: { readonly call: Call; readonly tool: string | null }, given: unknown) => unknown
   readonly isEnabled: () => boolean
   /** Whether operations can be recorded or denied. */
   readonly isWatching: () => boolean
@@ -285,12 +294,4 @@ function targetOf(input: Invocation['input'], output: unknown): unknown {
 
 function masked(text: string): string {
   return redactText(text.slice(0, 4 * textMax)).slice(0, textMax)
-}
-
-function maskedArguments(params: JsonText): string | undefined {
-  const range = jsonMember(params, 'arguments')
-  if (range === undefined) return undefined
-  const text = sliceJson(params, range)
-  if (text.length > argumentsParsedMax) return `[${text.length} characters]`
-  return JSON.stringify(redact(JSON.parse(text))).slice(0, argumentsMax)
 }

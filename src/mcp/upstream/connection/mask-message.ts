@@ -17,6 +17,7 @@ import type { Mask } from '../mask.ts'
 import type { LinkFailure } from './link.ts'
 import { resultOutline } from '../../protocol/results.ts'
 import { eventNotifications } from '../../protocol/events.ts'
+import { secretsInHeaders } from '../../../model/secrets.ts'
 
 /**
  * Masks a server's secrets in its diagnostics: errors, failed results, log messages and progress. This happens as they
@@ -44,11 +45,19 @@ export function isListing(method: string): boolean {
 }
 
 /** Masks the result of such a method, before it is published, pinned or passed to a client. */
-export function maskListing(json: JsonText, { inProse, inNames }: Mask): JsonText {
+export function maskListing(
+  json: JsonText,
+  { inProse, inNames }: Mask,
+  forwarded: Readonly<Record<string, string>> = {},
+): JsonText {
   if (inProse === undefined || inNames === undefined) return json
-  return maskStrings(json, inProse().find(json), (member) => {
+  const ofCaller = secretsInHeaders(forwarded)
+  const withCaller = (own: KnownSecrets): KnownSecrets => (ofCaller.length === 0 ? own : own.with(ofCaller))
+  const prose = withCaller(inProse())
+  const names = withCaller(inNames())
+  return maskStrings(json, prose.find(json), (member) => {
     if (member === '"nextCursor"') return null
-    return proseMember.test(member) ? inProse() : inNames()
+    return proseMember.test(member) ? prose : names
   })
 }
 

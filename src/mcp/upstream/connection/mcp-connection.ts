@@ -381,7 +381,11 @@ export class McpConnection {
   #masked(message: ServerMessage, streamId: number | null): ServerMessage {
     const request = this.#requests.find(message.kind === 'result' || message.kind === 'error' ? message.id : streamId)
     if (message.kind === 'result' && request !== undefined && isListing(request.method))
-      return { kind: 'result', id: message.id, result: maskListing(message.result, this.#options.mask) }
+      return {
+        kind: 'result',
+        id: message.id,
+        result: maskListing(message.result, this.#options.mask, request.call?.forwardedHeaders),
+      }
     return maskMessage(message, this.#secretsOf(request?.call))
   }
 

@@ -36,6 +36,7 @@ function setup(settings = {}) {
     start,
     log,
     recorder: new AuditRecorder({
+      withoutDeclared: (_, given) => given,
       auditLog: log,
       config,
       clock,

@@ -1,0 +1,51 @@
+/** Tells the records of calls which arguments a tool's schema or a run declares as secret. */
+import { splitSecrets } from '../../features/workflows/definition/secret-inputs.ts'
+import type { Call } from '../../mcp/calls/call.ts'
+import { parseObject } from '../../mcp/protocol/json-rpc.ts'
+import { levelOf } from '../../model/feature-level.ts'
+import { redacted } from '../../model/secrets.ts'
+import { isObject } from '../../std/is-object.ts'
+import type { Parts } from '../parts.ts'
+
+type ToolCall = { readonly call: Call; readonly tool: string | null }
+
+export type SecretArguments = {
+  /** Any argument may then hold a secret input, or a value that was computed from one. */
+  readonly hasRunSecrets: (call: Call) => boolean
+  readonly hasWriteOnlyArgument: (subject: ToolCall) => boolean
+  /** The arguments with a marker in place of each value that may be a declared secret. */
+  readonly withoutDeclared: (subject: ToolCall, given: unknown) => unknown
+}
+
+export function secretArgumentsOf({
+  cluster,
+  storedCredentials,
+}: Parts<'cluster' | 'storedCredentials'>): SecretArguments {
+  // Below level 3, a run does not record whether it has secret inputs.
+  const hasRunSecrets = ({ context }: Call): boolean =>
+    context?.hasRunSecrets === true ||
+    (context?.workflow !== undefined && cluster.state.featureLevel < levelOf.secretInputs)
+  const definitionOf = ({ call, tool }: ToolCall): string =>
+    storedCredentials.listings
+      .catalogOf(call.context)
+      .servers.get(call.server)
+      ?.tools.find(tool ?? '')?.text ?? ''
+  const hasWriteOnlyArgument = (subject: ToolCall): boolean => /"writeOnly"\s*:\s*true/.test(definitionOf(subject))
+
+  function withoutDeclared(subject: ToolCall, given: unknown): unknown {
+    if (hasRunSecrets(subject.call)) return namesOnly(given)
+    if (!hasWriteOnlyArgument(subject)) return given
+    const inputs = parseObject(definitionOf(subject))?.['inputSchema']
+    try {
+      return isObject(inputs) ? splitSecrets({ inputs }, given).shown : given
+    } catch {
+      // A server's malformed schema must not cost the call its record.
+      return namesOnly(given)
+    }
+  }
+  return { hasRunSecrets, hasWriteOnlyArgument, withoutDeclared }
+}
+
+function namesOnly(given: unknown): unknown {
+  return isObject(given) ? Object.fromEntries(Object.keys(given).map((name) => [name, redacted])) : redacted
+}
