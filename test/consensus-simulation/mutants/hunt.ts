@@ -25,7 +25,17 @@ type Failure = Catch & { readonly control: Check }
 type Controls = Map<string, Promise<Failure | null>>
 
 const root = path.resolve(import.meta.dirname, '../../..')
-const parts = ['src', 'test', 'scripts', 'package.json', 'tsconfig.json', 'vitest.config.ts']
+const parts = [
+  'src',
+  'test',
+  'scripts',
+  'docs',
+  'examples',
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+  'vitest.config.ts',
+]
 const deadlineMs = 1_800_000
 /** The messages of Vitest's timeouts in its JSON report, of `expect.poll`, and of `waitFor`. */
 const timeout = /^Error: (?:STACK_TRACE_ERROR|\w+ timed out in |Matcher did not succeed in time|waited \d+ ms for )/
@@ -128,6 +138,10 @@ async function simulate(copy: string, options: readonly string[]): Promise<Failu
 type TestResult = { readonly status: string; readonly fullName: string; readonly failureMessages: readonly string[] }
 
 async function runTests(copy: string, file: string): Promise<Failure | null> {
+  if (file.startsWith('test/e2e/')) {
+    const built = await node(root, ['--import', 'tsx', 'scripts/build.ts', copy])
+    if (built.code !== 0) throw new Error(`the build has failed:\n${built.output.slice(-2000)}`)
+  }
   const command = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--reporter', 'json']
   const [testFile, name = '.'] = file.split('#')
   const { code, output } = await node(copy, [...command, testFile, '--testNamePattern', name])

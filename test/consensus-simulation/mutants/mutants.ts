@@ -3,6 +3,7 @@ import { clusterMutants } from './cluster-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { rightsMutants } from './rights-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
+import { secretMutants } from './secret-mutants.ts'
 
 /** Bugs that other systems have had, or that this one could get. The product has no switch for any of them. */
 export const mutants: readonly Mutant[] = [
@@ -501,6 +502,7 @@ export const mutants: readonly Mutant[] = [
     replace: '',
     within: 50,
   },
+  ...secretMutants,
   ...storageMutants,
   ...joiningMutants,
   ...clusterMutants,
