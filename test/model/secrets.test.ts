@@ -1,5 +1,7 @@
+import { unescape } from 'node:querystring'
+import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { redactText } from '../../src/model/secrets.ts'
+import { redactText, secretsInCommand } from '../../src/model/secrets.ts'
 import { recordDuration } from '../durations.ts'
 
 const joinToken =
@@ -59,3 +61,13 @@ it.each([
   'node:20@sha256:0123',
   '{"a":"x:y","b":"c@d"}',
 ])('finds no login in %s', (text) => expect(redactText(text)).toBe(text))
+
+it("decodes a URL's password as the releases did that named sandbox homes after it", () => {
+  const passwords = fc.string({ unit: fc.constantFrom('%', '%%', '4', 'e9', 'z', 'é', '€'), minLength: 1 })
+  fc.assert(
+    fc.property(passwords, (password) => {
+      const found = secretsInCommand([`db://app:${password}@db/shop`], [])
+      expect(found).toContainEqual({ place: 'args', value: unescape(password) })
+    }),
+  )
+})

@@ -103,9 +103,8 @@ function unescaped(text: string): string {
   try {
     return decodeURIComponent(text)
   } catch {
-    const byteOf = (escape: string, hex: string | undefined): string =>
-      hex === undefined ? escape : String.fromCharCode(Number.parseInt(hex, 16))
-    return Buffer.from(text.replaceAll(/%([\da-f]{2})|%%/gi, byteOf), 'latin1').toString()
+    const byteOf = (_escape: string, hex: string): string => String.fromCharCode(Number.parseInt(hex, 16))
+    return Buffer.from(text.replaceAll(/%([\da-f]{2})/gi, byteOf), 'latin1').toString()
   }
 }
 
