@@ -55,6 +55,8 @@ export type RequestContext = {
     readonly depth?: number
     /** Level 7. The run has its own process of each server with `isolation: session`. */
     readonly hasOwnSession?: true
+    /** Level 9. The `refusedRounds` of the step's task. */
+    readonly refusedRounds?: number
   }
   /** Set on the calls of a run with secret inputs. The node that makes them may not have applied the run yet. */
   readonly hasRunSecrets?: true

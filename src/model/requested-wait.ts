@@ -43,7 +43,12 @@ function retryInfoMs(json: unknown): number | undefined {
 }
 
 /** A server's HTTP response other than 2xx. */
-export type ErrorStatus = { readonly status: number; readonly retryAfterMs?: number | undefined }
+export type ErrorStatus = {
+  readonly status: number
+  readonly retryAfterMs?: number | undefined
+  /** Of a request to an API. */
+  readonly method?: string
+}
 
 /** Whether the server wants the same request again later. */
 export function asksToWait({ status, retryAfterMs }: ErrorStatus): boolean {
@@ -51,8 +56,11 @@ export function asksToWait({ status, retryAfterMs }: ErrorStatus): boolean {
 }
 
 /** Every transport over HTTP gives its errors these options. Retries, steps and handshakes then honour the wait. */
-export function withErrorStatus({ status, retryAfterMs }: ErrorStatus): OperatingErrorOptions {
-  return { details: { httpStatus: status }, ...(retryAfterMs !== undefined && { retryAfterMs }) }
+export function withErrorStatus({ status, retryAfterMs, method }: ErrorStatus): OperatingErrorOptions {
+  return {
+    details: { httpStatus: status, ...(method !== undefined && { httpMethod: method }) },
+    ...(retryAfterMs !== undefined && { retryAfterMs }),
+  }
 }
 
 /** Reads what `withErrorStatus` has recorded. Null for any other error, such as one of the node's own limits. */

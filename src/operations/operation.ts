@@ -5,6 +5,7 @@ import type { RequestContext } from '../model/principal.ts'
 import type { RawJson } from './raw-json.ts'
 import type { ByteStream, EventStream } from './streams.ts'
 import type { Proposal } from '../model/proposal.ts'
+import type { CallEffect } from '../model/call-effect.ts'
 
 /**
  * The declaration of one thing that a user can ask a node to do. HTTP routes, OpenAPI, built-in MCP tools, the typed
@@ -209,6 +210,8 @@ export type McpCaller = {
         readonly params: Readonly<Record<string, JsonText | undefined>>
       }
     | undefined
+  /** Reports the effect of the call that `call_tool` has made, if a stage has replaced its result. */
+  keepEffect?(effect: CallEffect): void
   /** False while the client is disconnected. */
   isAttached(): boolean
   /** Passes a server's notification or request on to the client. */

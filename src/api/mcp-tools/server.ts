@@ -30,6 +30,8 @@ import {
 } from './tools.ts'
 import { traceIdOf } from '../../model/trace.ts'
 import { resultOutcome } from '../../mcp/protocol/results.ts'
+import { withEffect } from '../../mcp/calls/effect.ts'
+import type { CallEffect } from '../../model/call-effect.ts'
 
 /**
  * The server `quorate`, whose tools are operations. It is neither replicated nor reachable from peers: each node lists
@@ -110,10 +112,13 @@ export class BuiltinServer implements Upstreams {
       const isRelay = operation.name === toolCall.name
       if (isRelay) this.#refuseRecursion(input['name'])
       const request = this.#options.confine?.(context.request) ?? context.request
-      const output = await operations.invoke(operation, input, { ...context, request })
+      let effect: CallEffect | undefined
+      const mcp = context.mcp && { mcp: { ...context.mcp, keepEffect: (kept: CallEffect) => void (effect = kept) } }
+      const output = await operations.invoke(operation, input, { ...context, request, ...mcp })
       if (!isRelay) return { kind: 'result', result: toolResult(output) }
       const { result } = output as View<typeof toolCall.output>
-      return resultOutcome(result.large ?? result.text)
+      const relayed = resultOutcome(result.large ?? result.text)
+      return effect === undefined ? relayed : withEffect(relayed, effect)
     } catch (error) {
       if (context.signal.aborted) return { kind: 'cancelled' }
       if (error instanceof OperatingError && error.code !== 'internal') return toolFailure(error)

@@ -9,6 +9,7 @@ import type { Continuation, StreamAddress } from './stateless.ts'
 import type { ResultOutcome } from '../protocol/results.ts'
 import type { LargeJson } from '../../std/large-json.ts'
 import type { DoubtWait, DoubtWaitEnd } from './doubts.ts'
+import type { CallEffect } from '../../model/call-effect.ts'
 
 /** One MCP request, addressed to one server. */
 export type Call = {
@@ -132,12 +133,13 @@ export type Caller = {
 
 /**
  * How a call ended. Only `not-sent` and `rejected` are always safe to try elsewhere. A `result` or `error` is the
- * server's response and passes through unchanged. `unknown` means that the call may have been executed.
+ * server's response and passes through unchanged. `unknown` means that the call may have been executed. Ask
+ * `effectOfCall` what the call has done, because a stage may have replaced its response.
  */
 export type Outcome =
-  | (ResultOutcome & { readonly isHeld?: true })
+  | (ResultOutcome & { readonly isHeld?: true; readonly effect?: CallEffect })
   /** The server's JSON-RPC error object, unchanged. Only the node that made the request knows of a wait. */
-  | { readonly kind: 'error'; readonly error: JsonText; readonly retryAfterMs?: number }
+  | { readonly kind: 'error'; readonly error: JsonText; readonly retryAfterMs?: number; readonly effect?: CallEffect }
   /** Provably never reached a server. */
   | { readonly kind: 'not-sent'; readonly error: OperatingError }
   /** Refused before any work was done. */

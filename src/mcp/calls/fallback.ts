@@ -17,6 +17,7 @@ import { isFailure, type Failure } from './attempts.ts'
 import type { Call, Caller, Outcome } from './call.ts'
 import type { Delivery, Receive } from './stages.ts'
 import { isCausedByCaller } from './verdict.ts'
+import { effectOfCall, withEffect, type Replacement } from './effect.ts'
 
 export type FallbackOptions = {
   readonly policyOf: (server: ServerName) => RoutingPolicy
@@ -67,7 +68,7 @@ export function fallBack({ policyOf, offers, receive, clock }: FallbackOptions):
       // A policy may have turned the server's answer into a refusal.
       const isAnswered = own.attempts.some(({ outcome: { kind } }) => kind === 'result' || kind === 'error')
       if (isAnswered) delivery.answeredBy = server
-      if (isAnswered || !isFailure(outcome)) return outcome
+      if (isAnswered || !isFailure(outcome)) return answerAfter(failure, outcome)
       // Once the call may have run, a later refusal must not claim that it did not.
       if (outcome.kind === 'unknown') failure = outcome
     }
@@ -77,6 +78,12 @@ export function fallBack({ policyOf, offers, receive, clock }: FallbackOptions):
     policyOf(call.server).fallback.length > 0 && mayFallBack(call)
       ? callInTurn(next, call, caller, delivery)
       : next(call, caller, delivery)
+}
+
+/** The error of a fallback does not show that the server before it has done nothing. */
+function answerAfter<Given extends Outcome>(failure: Failure, outcome: Given): Given | Replacement {
+  if (failure.kind !== 'unknown' || (outcome.kind !== 'result' && outcome.kind !== 'error')) return outcome
+  return effectOfCall(outcome) === 'none' ? withEffect(outcome, effectOfCall(failure)) : outcome
 }
 
 /** The caller has paid its rate limit, and its key is claimed. The headers for the first server stay behind. */

@@ -63,6 +63,7 @@ export class ToolCalls {
     const outcome = await calls.call(call, caller).finally(() => this.#active.delete(abandonment))
     switch (outcome.kind) {
       case 'result':
+        if (outcome.effect !== undefined) mcp?.keepEffect?.(outcome.effect)
         return { kind: 'result', result: jsonOf(outcome) }
       case 'error':
         return { kind: 'error', error: outcome.error }

@@ -5,16 +5,17 @@ import { objectAt, patched, resultTypeOf, textAt } from '../../../mcp/protocol/m
 import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { GuardVerdict } from './guards.ts'
 import { withheldResultText } from '../../../model/withheld-result.ts'
+import { effectOfCall, type Replacement } from '../../../mcp/calls/effect.ts'
 
 /** Asks one policy's guard about a tool result. */
 export type AskGuard = (policy: PolicyConfig, result: JsonText) => Promise<GuardVerdict>
 
-export async function checkOutcome(
+export async function checkOutcome<Given extends Outcome>(
   call: Call,
-  outcome: Outcome,
+  outcome: Given,
   policies: readonly PolicyConfig[],
   ask: AskGuard,
-): Promise<Outcome> {
+): Promise<Given | Replacement> {
   const check = async (original: JsonText): Promise<JsonText | null> => {
     let result = original
     for (const policy of policies) {
@@ -29,15 +30,18 @@ export async function checkOutcome(
     // The errors of other task requests are about the request, and clients rely on their codes.
     const isAnswer = call.method === 'tools/call' || call.method === 'tasks/result'
     const replaced = isAnswer ? await check(toolError(outcome.error)) : null
-    return replaced === null ? outcome : { kind: 'result', result: replaced }
+    return replaced === null ? outcome : { kind: 'result', result: replaced, effect: effectOfCall(outcome) }
   }
   const { result } = outcome
-  if (call.method === 'tools/call' || call.method === 'tasks/result')
-    return isUnfinished(call, result) ? outcome : { kind: 'result', result: (await check(result)) ?? result }
+  if (call.method === 'tools/call' || call.method === 'tasks/result') {
+    const replaced = isUnfinished(call, result) ? null : await check(result)
+    return replaced === null ? outcome : { kind: 'result', result: replaced, effect: effectOfCall(outcome) }
+  }
   // A modern task carries its result or error in its state.
   const error = textAt(result, 'error')
   const final = objectAt(result, 'result') ?? (error && toolError(error))
-  const replaced = final === undefined ? null : await check(final)
+  if (final === undefined) return outcome
+  const replaced = await check(final)
   if (replaced === null) return outcome
   const changes = {
     status: toJsonText('completed'),
@@ -45,7 +49,7 @@ export async function checkOutcome(
     error: undefined,
     result: patched(replaced, { resultType: toJsonText('complete') }),
   }
-  return { kind: 'result', result: patched(result, changes) }
+  return { kind: 'result', result: patched(result, changes), effect: effectOfCall({ kind: 'result', result: final }) }
 }
 
 const contentMembers = new Set(['content', 'structuredContent'])

@@ -12,6 +12,7 @@ import { limits } from '../limits.ts'
 import type { ToolTask } from '../state/records.ts'
 import type { CallObserver } from './options.ts'
 import { timingOf } from './outcomes.ts'
+import type { CallEffect } from '../../../model/call-effect.ts'
 
 export type TaskPorts = {
   readonly request: (method: string, timeoutMs: number, signal: Signal) => Promise<Outcome>
@@ -66,7 +67,7 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
       if (status === 'cancelled') return ended('was cancelled')
       if (status === 'working') answeredAt = clock.monotonic()
       else if (task.era === 'modern') {
-        if (status !== 'input_required') return finalOutcome(state) ?? ended('ended without a result')
+        if (status !== 'input_required') return finalOutcome(state, answer.effect) ?? ended('ended without a result')
         await cancel()
         return ended('asks for input, which a step cannot give')
       } else {
@@ -93,11 +94,14 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
   return unknown(`the tool's task did not finish within ${limitMs} ms, and the server was asked to cancel it`)
 }
 
-function finalOutcome(state: JsonText): Outcome | null {
+/** `effect` is set if a guard has replaced the task's result. */
+function finalOutcome(state: JsonText, effect: CallEffect | undefined): Outcome | null {
   const result = objectAt(state, 'result')
   const error = objectAt(state, 'error')
   if (error !== undefined) return { kind: 'error', error }
-  return result !== undefined && jsonScalarAt(state, 'status') === 'completed' ? { kind: 'result', result } : null
+  return result !== undefined && jsonScalarAt(state, 'status') === 'completed'
+    ? { kind: 'result', result, ...(effect && { effect }) }
+    : null
 }
 
 function isAboutUnknownTask(error: JsonText): boolean {

@@ -72,7 +72,9 @@ export class ApiServer {
     // Callers may share an account, and must not get each other's stored responses.
     if (typeof key === 'string' && !this.#rules.setsHeader('idempotency-key'))
       headers['idempotency-key'] ??= sha256Hex(
-        JSON.stringify([call?.context && callerKeys.process(call.context), key, method, request]),
+        JSON.stringify([call?.context && callerKeys.process(call.context), key, method, request]) +
+          // An API may have stored its refusal under the key of an earlier round.
+          (call?.context?.workflow?.refusedRounds ?? ''),
       )
 
     let response: ApiResponse | null = null

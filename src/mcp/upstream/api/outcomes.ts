@@ -68,7 +68,10 @@ function failureOf(response: ApiResponse, exchanged: Exchanged): JsonText | Link
   const refusal = { status, retryAfterMs: requestedWaitMs({ headers, json: parseObject(body.json) }, now) }
   const message = `server ${server} answered with ${describeStatus(refusal)}${said.slice(0, quotedLengthMax)}`
   if (status >= 500)
-    return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, withErrorStatus(refusal)) }
+    return {
+      kind: 'unknown',
+      error: new OperatingError('outcome-unknown', message, withErrorStatus({ ...refusal, method })),
+    }
   // GitHub's rate limits use 403.
   if (status === 429 || (status === 403 && refusal.retryAfterMs !== undefined)) {
     const options = { retry: 'elsewhere', ...withErrorStatus(refusal) } as const

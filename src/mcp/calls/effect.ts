@@ -1,0 +1,35 @@
+/**
+ * An outcome that comes from a server shows the call's effect by its kind. An answer that a later stage puts in its
+ * place does not, so it carries the effect in a field. That field stays on the receiving node.
+ */
+import type { CallEffect } from '../../model/call-effect.ts'
+import { isToolError, jsonOf, resultOutcome } from '../protocol/results.ts'
+import type { Outcome } from './call.ts'
+import { isLossNotice } from './verdict.ts'
+
+export type Answer = Extract<Outcome, { kind: 'result' | 'error' }>
+
+/** A function that may replace an outcome returns `Given | Replacement`, so that it cannot drop the effect. */
+export type Replacement = Answer & { readonly effect: CallEffect }
+
+export function effectOfCall(outcome: Outcome): CallEffect {
+  switch (outcome.kind) {
+    case 'result':
+      return outcome.effect ?? (isToolError(outcome) ? 'none' : 'certain')
+    case 'error':
+      return outcome.effect ?? 'none'
+    case 'not-sent':
+    case 'rejected':
+      return 'none'
+    case 'unknown':
+      return isLossNotice(outcome) ? 'none' : 'possible'
+    case 'cancelled':
+    case 'left':
+      return 'possible'
+  }
+}
+
+/** It does not decode a large result. */
+export function withEffect(answer: Answer, effect: CallEffect): Replacement {
+  return Object.assign(answer.kind === 'result' ? resultOutcome(jsonOf(answer)) : { ...answer }, { effect })
+}
