@@ -221,6 +221,10 @@ export const levelOf = {
 
   /** A task records that its result had a value masked that may be no secret. */
   maskedSettings: 9,
+  /** Attempts and tasks record what their calls have done, and a termination frees the keys without a write. */
+  recordedEffects: 9,
+  /** A definition prolongs the stored keys of `once`. */
+  prolongedKeys: 9,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

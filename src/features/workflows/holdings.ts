@@ -1,7 +1,7 @@
 /** A principal's runs and triggers, and the workflows that it has stored. */
 import { nameOf } from '../../model/caller.ts'
 import { tablesOf, type Held, type HoldingPorts, type HoldingSource } from '../../state/holding-source.ts'
-import { effectOf, mayBeInPlace } from './core/effect.ts'
+import { effectOf, mayBeInPlace } from './state/effect.ts'
 import type { Definition } from './definition/schema.ts'
 import { sourceOf } from './definition/uses.ts'
 import { workflowApply } from './operations.ts'

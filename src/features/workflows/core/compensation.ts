@@ -2,7 +2,7 @@
 import type { Failure, Progress, Task } from '../state/records.ts'
 import { localNameOf, pathIn, taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
-import { effectOf, hasResult, mayBeInPlace } from './effect.ts'
+import { effectOf, hasResult, mayBeInPlace } from '../state/effect.ts'
 
 export function needsCompensation(draft: Draft, ref: Pick<TaskRef, 'step' | 'path'>, item: number | null): boolean {
   const key = taskKey(ref.path, item)

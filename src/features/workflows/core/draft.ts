@@ -54,8 +54,8 @@ export class Draft {
   readonly abandoned = new Set<string>()
   readonly itemQueues = new ItemQueues()
   readonly serverWaits: ServerWaits
-  /** Tasks that have claimed a key in this turn. The next turn finds the verdict in the state. */
-  readonly claiming = new Set<string>()
+  /** Tasks that go on in the next turn: it finds the verdict on their claim, or has room to renew more keys. */
+  readonly deferred = new Set<string>()
   /** The keys of a one-off run, which no other run sees. */
   readonly unsharedKeys = new Map<string, OnceKey>()
   /** The `maskedBy` of all tasks. */

@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
-import { freeableKeys } from '../memory/core/once.ts'
+import { freeableKeys } from '../memory/state/freeable-keys.ts'
 import { evaluateRemembered } from '../memory/core/remember.ts'
 import { awaitsAdmission } from '../state/concurrency.ts'
 import type { Control, Progress, Run, RunStatus, RunUpdate, Signal, Task } from '../state/records.ts'
@@ -15,6 +15,7 @@ import type { Effect, RunEvent } from './ports.ts'
 import { failOnBadValue, failureOf } from './task.ts'
 import { delay, recordOutcome } from './tool-task.ts'
 import { Walk } from './walk.ts'
+import { withoutDoubt } from './record-effect.ts'
 
 export type Turn = { readonly update: RunUpdate | null; readonly weight: number; readonly effects: readonly Effect[] }
 
@@ -59,15 +60,15 @@ export class RunEngine {
 
   get #canGoOn(): boolean {
     const isFreeing = this.#keysToFree !== undefined && !this.#draft.isPaused
-    return this.#walk.hasWork || this.#draft.claiming.size > 0 || isFreeing
+    return this.#walk.hasWork || this.#draft.deferred.size > 0 || isFreeing
   }
 
   /** The update of the previous turn must have been committed. */
   turn(now: number, run: Run): Turn {
     const draft = this.#draft
     draft.beginTurn(now, run)
-    for (const key of draft.claiming) this.#walk.revisit(key)
-    draft.claiming.clear()
+    for (const key of draft.deferred) this.#walk.revisit(key)
+    draft.deferred.clear()
     const controlsHandled = this.#consume(run.controls, (control) => this.#control(control))
     this.#events.splice(
       0,
@@ -161,7 +162,8 @@ export class RunEngine {
 
   /** Returns false if some must wait for the next turn. */
   #freeKeys(): boolean {
-    this.#keysToFree ??= freeableKeys(this.#draft)
+    const { spec, tasks, ports } = this.#draft
+    this.#keysToFree ??= freeableKeys(spec, tasks, ports.memory)
     for (const id of this.#keysToFree.splice(0, freedKeysPerTurn)) this.#draft.changeKey({ kind: 'free', id })
     return this.#keysToFree.length === 0
   }
@@ -262,6 +264,6 @@ export class RunEngine {
     else if (control.kind === 'approve' || control.outcome === 'succeeded')
       draft.finish(ref, 'succeeded', { result: control.result })
     else if (control.outcome === 'retry') delay(draft, ref, 0, { isInDoubt: true })
-    else draft.fail(ref, resolvedAsFailed, { isInDoubt: undefined })
+    else draft.fail(ref, resolvedAsFailed, withoutDoubt(draft.get(ref.key)))
   }
 }

@@ -11,6 +11,8 @@ import { converse } from './model-task.ts'
 import { readPages } from './pages-task.ts'
 import type { Parts } from './parts.ts'
 import type { Verdict } from './task.ts'
+import { withParts } from '../definition/step.ts'
+import { renewKeysOfItem } from '../memory/core/once.ts'
 
 export type Opener = (key: string) => void
 
@@ -72,8 +74,14 @@ function fanOut(draft: Draft, ref: TaskRef, items: number, open: Opener): Group 
   const { path, step, isCompensation } = ref
   const tally = new Tally()
   let next = 0
+  const hasKeys = draft.spec.memory !== undefined && !isCompensation && withParts(step).some(({ once }) => once !== null)
+  let renewed = hasKeys ? 0 : items
   return {
     advance() {
+      for (; renewed < items; renewed++) {
+        if (draft.isFull) return void draft.deferred.add(ref.key)
+        renewKeysOfItem(draft, draft.ref(taskKey(path, renewed)))
+      }
       for (; next < items && tally.open < step.concurrencyMax; next++, tally.open++)
         open(taskKey(path, isCompensation ? items - 1 - next : next, isCompensation))
       if (tally.open === 0) tally.finish(draft, ref)

@@ -16,7 +16,9 @@ import type {
   Task,
   ToolTask,
 } from '../state/records.ts'
-import type { Memory, OnceKey, RememberedValues } from '../memory/state/tables.ts'
+import type { Memory, RememberedValues } from '../memory/state/tables.ts'
+import type { CallEffect } from '../../../model/call-effect.ts'
+import type { KeyFacts } from '../memory/state/freeable-keys.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {
@@ -63,14 +65,12 @@ export type EnginePorts = StoredValues & {
   needsRollback(child: string): boolean
 }
 
-export type MemoryPorts = {
+export type MemoryPorts = KeyFacts & {
   keyId(step: string, text: string): string
-  key(id: string): OnceKey | undefined
+  /** For a `once` without `keepMs`. */
+  defaultKeepMs(): number
   /** Why the workflow may store no further key, or null. */
   refusalOfKey(): string | null
-  /** Whether the task, or its child run, has made a write that may still be in place. */
-  hasWrites(tasks: ReadonlyMap<string, Task>, task: string): boolean
-  tasksOfChild(run: string): Map<string, Task>
   /** The map of the values. Throws ValueError. */
   recall(memory: Memory): unknown
   remembered(values: Readonly<Record<string, unknown>>): RememberedValues
@@ -114,7 +114,19 @@ export type Timing = {
   readonly pace?: Pace
 }
 
-export type AttemptOutcome = AttemptEnd & Timing
+/** Level 9. What the executing node knows about a call that has failed. */
+export type FailureFacts = {
+  /** Set on an error that hides an effect, such as that for a withheld result. */
+  readonly effect?: Exclude<CallEffect, 'none'>
+  /** An API has answered with a status that rules out any work. */
+  readonly isTurnedDown?: true
+  /** The status says that the server is down or overloaded. The call may have run nevertheless. */
+  readonly isOutage?: true
+  /** The request was a PUT or a DELETE. */
+  readonly isOverwrite?: true
+}
+
+export type AttemptOutcome = AttemptEnd & Timing & FailureFacts
 
 type AttemptEnd =
   | {

@@ -9,7 +9,7 @@ import { sourceOf } from '../definition/uses.ts'
 import { isGroup, type Task } from '../state/records.ts'
 import { resetCompensation, resetSteps } from '../state/reset.ts'
 import { enclosingOf, lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
-import { effectOf, mayBeInPlace } from './effect.ts'
+import { effectOf, mayBeInPlace } from '../state/effect.ts'
 import type { PlannedRetry, RetrySetup } from './retry-plan.ts'
 
 export type RepeatedWrite = {
@@ -38,7 +38,10 @@ export function repeatedWrites(setup: RetrySetup, plan: PlannedRetry, ports: Wri
   const added = [...after.steps.values()].filter(({ name }) => !before.steps.has(name))
   const addedTargets = new Set(added.flatMap(({ name }) => targetsOf(after, name)))
 
-  return [...resetTasks(setup, plan)].flatMap(([key, next]) => {
+  // An earlier retry has reset these, and ended before it reached them.
+  const unreached = [...tasks].filter(([key, { status }]) => status === 'pending' && plan.running.has(stepNameOf(key)))
+
+  return [...new Map([...unreached, ...resetTasks(setup, plan)])].flatMap(([key, next]) => {
     const task = tasks.get(key) as Task
     if (next === null) {
       // A step that was renamed, or moved into a block, runs as a new one.
@@ -56,7 +59,8 @@ export function repeatedWrites(setup: RetrySetup, plan: PlannedRetry, ports: Wri
     const call = callOf(setup, key)
     if (call === null || next.isUnjudged) return []
     const isRepeatable = call.until !== null || (call.idempotent ?? ports.isIdempotent(call.tool))
-    const hasSameKey = next.round === task.round && !plan.stale.includes(parseTaskKey(key).step)
+    const hasNewRound = next.round !== task.round || (task.status === 'pending' && task.keyUses === undefined)
+    const hasSameKey = !hasNewRound && !plan.stale.includes(parseTaskKey(key).step)
     if (isRepeatable && hasSameKey) return []
     if (mayBeMisjudged(setup, key) && !ports.isReadOnly(call.tool))
       return [{ step: stepNameOf(key), task: key, tool: call.tool, effect: 'possible' as const }]

@@ -16,7 +16,7 @@ import { isGroup, type Progress, type Task } from '../state/records.ts'
 import type { ResetPlan } from '../state/reset.ts'
 import { lineageOf, lineageWithSteps, localNameOf, parseTaskKey, pathIn, stepNameOf } from '../state/task-key.ts'
 import { isTolerable } from './draft.ts'
-import { effectOf } from './effect.ts'
+import { effectOf } from '../state/effect.ts'
 import { checkKeptApprovals } from './kept-approvals.ts'
 import { goesBackToModel } from './model-task.ts'
 

@@ -10,7 +10,7 @@ export type ServerWait = { readonly until: number; readonly task: string; readon
 /** Undefined: the model. */
 type Server = Task['server']
 
-const refusalDelayMs = { min: 1000, max: 30_000 }
+export const refusalDelayMs = { min: 1000, max: 30_000 }
 
 /** The delay after a refusal that names no wait. It doubles, because it equals the time since the first refusal. */
 export function growingDelayMs(refusedForMs: number): number {

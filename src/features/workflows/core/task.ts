@@ -27,9 +27,9 @@ export function advanceTask(draft: Draft, ref: TaskRef): Verdict | null {
   if (draft.get(key).status === 'pending') {
     if (draft.isStopping) return 'cancelled'
     if (ref.isCompensation && !needsCompensation(draft, ref, ref.item)) return 'succeeded'
-    if (draft.claiming.has(key) || draft.hold(key)) return null
+    if (draft.deferred.has(key) || draft.hold(key)) return null
     failOnBadValue(draft, ref, () => (ref.isCompensation ? startCompensation(draft, ref) : start(draft, ref)))
-    if (draft.claiming.has(key)) return null
+    if (draft.deferred.has(key)) return null
   }
   if (verdictOf(draft, key) === null && !isGroup(draft.get(key))) advanceAction(draft, ref)
   return verdictOf(draft, key)
@@ -210,7 +210,7 @@ export function queueRequest(draft: Draft, ref: TaskRef, input: Payload, fileReq
   // After a retry of the run the arguments may differ. That is another request, with its own idempotency key or child.
   const isOtherRequest =
     earlier !== undefined && (identityOf(earlier) !== identityOf(input) || hasOtherInputs(earlierFiles, fileRequest))
-  if (isOtherRequest) draft.update(ref, { round: round + 1, child: undefined })
+  if (isOtherRequest) draft.update(ref, { round: round + 1, child: undefined, keyUses: undefined })
   draft.update(ref, { status: 'delayed', input, startedAt: draft.now, fileRequest })
 }
 

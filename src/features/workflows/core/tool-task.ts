@@ -8,8 +8,9 @@ import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
 import { losesEarlierWork, lostWorkAdvice } from './lost-work.ts'
 import type { AttemptOutcome, AttemptReport, NotSent, StoredFiles, Timing } from './ports.ts'
-import { growingDelayMs, type ServerWait } from './server-waits.ts'
+import { growingDelayMs, refusalDelayMs, type ServerWait } from './server-waits.ts'
 import { resultField, textOf } from './values.ts'
+import { effectAtSend, effectOfAttempt, settleEffect } from './record-effect.ts'
 
 export type ToolRef = TaskRef<ToolAction>
 
@@ -67,6 +68,7 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     node: attempt.node,
     server: route.server,
     ...(route.server !== undefined && draft.ports.marksPrivate?.(route.server) ? { isPrivate: true } : {}),
+    ...effectAtSend(draft, ref, task),
     wakeAt: undefined,
     error: keepsError(task) ? task.error : undefined,
   })
@@ -136,8 +138,10 @@ function waitForServer(draft: Draft, ref: ToolRef, { error, cause, isRefused }: 
     return draft.fail(ref, { ...error, message: `timed out after ${waitMs} ms: ${error.message}` }, changes)
   const { serverWaitUntil = 0 } = task
   if (serverWaitUntil > deadline) return draft.fail(ref, cannotWait(error, waitMs), changes)
+  // Looking for a route is free, but each failed attempt costs commits and an entry in the history.
+  const delayMaxMs = task.status === 'running' && cause === 'unavailable' ? refusalDelayMs.max : 1000
   const blockedMs = draft.now - blockedSince
-  const delayMs = isRefused ? growingDelayMs(blockedMs) : Math.min(1000, 50 + Math.round(blockedMs / 2))
+  const delayMs = isRefused ? growingDelayMs(blockedMs) : Math.min(delayMaxMs, 50 + Math.round(blockedMs / 2))
   const wakeAt = serverWaitUntil > draft.now ? serverWaitUntil : Math.min(deadline, draft.now + delayMs)
   // Checking again costs no commit.
   if (task.status !== 'delayed' || task.blockedSince !== blockedSince)
@@ -156,6 +160,9 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptReport
   if (outcome.kind === 'pace') return
   queue?.leave(ref.key)
   recordRequestedWait(draft, ref, outcome)
+  settleEffect(draft, ref, effectOfAttempt(ref, outcome))
+  if (task.keyUses !== undefined && (outcome.kind === 'not-sent' || outcome.isTurnedDown))
+    draft.update(ref, { keyUses: task.keyUses - 1 })
   if (task.isCollecting) {
     draft.update(ref, { isCollecting: undefined })
     // The files are gone with their node, so the polls go on.
@@ -189,8 +196,24 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptReport
     if (error === null) return finishOrPoll(draft, ref, outcome.stored)
     if (task.polls !== undefined) draft.update(ref, { result: task.result })
     retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
-  } else if (outcome.error.code === 'too-large') draft.fail(ref, outcome.error, { isUnrepeatable: true })
-  else retryOrFail(draft, ref, outcome.error, ref.action.retry.maxAttempts ?? 1, outcome.retryAfterMs)
+  } else recordError(draft, ref, outcome)
+}
+
+function recordError(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kind: 'error' }): void {
+  const { action } = ref
+  const { error } = outcome
+  const effect = effectOfAttempt(ref, outcome)
+  if (error.code === 'too-large') return draft.fail(ref, error, { isUnrepeatable: true })
+  // The step is undone, and nothing reads the result of a compensation.
+  if (ref.isCompensation && effect === 'certain') return draft.finish(ref, 'succeeded')
+  if (effect !== 'none' && !mayRepeat(draft, ref)) return draft.fail(ref, error, { isUnrepeatable: true })
+  retryOrFail(draft, ref, error, action.retry.maxAttempts ?? 1, outcome.retryAfterMs)
+}
+
+/** Whether `retry` may repeat a call that has run. A model is told that its call has run, and decides what follows. */
+function mayRepeat(draft: Draft, { key, action: { tool, idempotent, until } }: ToolRef): boolean {
+  if (until !== null || draft.get(key).tool !== undefined) return true
+  return idempotent ?? (draft.ports.isIdempotent(tool) || draft.ports.isReadOnly?.(tool) === true)
 }
 
 function recordRequestedWait(draft: Draft, ref: ToolRef, outcome: AttemptOutcome): void {
@@ -217,19 +240,20 @@ export function judgeAgain(draft: Draft, ref: ToolRef, result: Payload): void {
 function errorInResult(draft: Draft, ref: ToolRef, result: Payload): Failure | null {
   const { failWhen } = ref.action
   if (failWhen === null) return null
-  const toolError = (message: string): Failure => ({
-    code: 'tool-error',
-    message: message.slice(0, limits.errorLength),
-  })
+  function failAs(message: string): Failure {
+    settleEffect(draft, ref, 'none')
+    return { code: 'tool-error', message: message.slice(0, limits.errorLength) }
+  }
   try {
     // In a compensation these names would otherwise mean the result of the step that it undoes.
     const fields = (['output', 'result', 'text'] as const).filter((field) => failWhen.variables.has(field))
     const own = Object.fromEntries(fields.map((field) => [field, resultField(field, draft, result)]))
     if (!evaluateCondition(draft, failWhen, ref, own)) return null
-    return toolError(textOf(draft.read(result)) || 'the result meets the "failWhen" condition')
+    return failAs(textOf(draft.read(result)) || 'the result meets the "failWhen" condition')
   } catch (error) {
-    if (error instanceof DeliberateFailure) return toolError(error.message)
+    if (error instanceof DeliberateFailure) return failAs(error.message)
     // The call may well have taken effect, so a rollback must not pass over it.
+    settleEffect(draft, ref, 'possible')
     draft.update(ref, { isInDoubt: true, isUnrepeatable: true })
     const isIdempotent = ref.action.idempotent ?? draft.ports.isIdempotent(ref.action.tool)
     // A poll is meant to be repeated, and output files are stored only with a result that has passed.
@@ -240,7 +264,7 @@ function errorInResult(draft: Draft, ref: ToolRef, result: Payload): Failure | n
 
 function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kind: 'lost' | 'unknown' }): void {
   const { action } = ref
-  const { losses = 0, callMs = 0, toolTask } = draft.get(ref.key)
+  const { losses = 0, callMs = 0, toolTask, blockedSince, blockedBy } = draft.get(ref.key)
   const error = { code: 'outcome-unknown', message: outcome.error.message }
   draft.update(ref, { blockedSince: undefined, callMs: callMs + ('ms' in outcome ? outcome.ms : 0) })
   // The task lives on its server, so another node follows it without a second call.
@@ -251,9 +275,25 @@ function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { k
   // The attempt stays open, so its node or an operator can still settle it.
   if (!isIdempotent && action.onUnknown === 'pause') return draft.update(ref, { status: 'unknown', error })
   draft.update(ref, { isInDoubt: true })
+  // A compensation that is still owed would undo the write of a later run.
+  if (isIdempotent && outcome.isOverwrite && ref.step.compensate === null) draft.update(ref, { harmlessAs: 'overwrite' })
   if (!isIdempotent) draft.fail(ref, error, { isUnrepeatable: true })
+  else if (outcome.isOutage && (action.idempotent === true || draft.workflow.memory !== null))
+    waitOutOutage(draft, ref, error, blockedBy === 'unavailable' ? blockedSince : undefined)
   else if (outcome.kind === 'lost' && losses < lossesMax) delay(draft, ref, 0, { losses: losses + 1, error })
   else retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultUnknownAttempts)
+}
+
+/** Waits as long as for a refused connection. Only the attempts after that count toward `retry`. */
+function waitOutOutage(draft: Draft, ref: ToolRef, error: Failure, blockedSince = draft.now): void {
+  const { timeoutMs, retry } = ref.action
+  draft.update(ref, { blockedSince, blockedBy: 'unavailable', isRefused: true })
+  const blockedMs = draft.now - blockedSince
+  const leftMs = (timeoutMs ?? defaultWaitMs.unavailable) - blockedMs
+  if (leftMs <= 0) return retryOrFail(draft, ref, error, retry.maxAttempts ?? defaultUnknownAttempts)
+  const final = finalError(draft, ref, error, (draft.get(ref.key).failures ?? 0) + 1)
+  if (final !== null) draft.fail(ref, final)
+  else delay(draft, ref, Math.min(leftMs, growingDelayMs(blockedMs)), { error })
 }
 
 /** The call has had its effect, so a problem with its files is never retried. */

@@ -30,8 +30,6 @@ export type StepContext = {
   readonly outer?: Pick<Step, 'name' | 'isPaced' | 'isTolerated'> & { readonly itemVariables: readonly string[] }
 }
 
-const defaultKeepMs = 30 * 24 * 3_600_000
-
 /** The fields that see the result of the step's own call. */
 const afterResult: readonly unknown[] = ['compensate', 'until', 'retry', 'failWhen', 'pages']
 
@@ -238,7 +236,7 @@ export function compileStep(
   function compileOnce(written: NonNullable<StepDefinition['once']>): Once {
     const once: Exclude<typeof written, string> = typeof written === 'string' ? { key: written } : written
     const { key, insertions } = compileKey(once.key, (value) => template(value, ['once']))
-    return { key, insertions, keepMs: once.keepMs ?? defaultKeepMs, isPerItem: readsItem(key) }
+    return { key, insertions, keepMs: once.keepMs ?? null, isPerItem: readsItem(key) }
   }
 
   const when = source.when === undefined ? null : template(source.when, ['when'])

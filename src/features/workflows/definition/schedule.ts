@@ -34,6 +34,33 @@ export function latestFiring(schedule: Schedule, due: number, now: number): numb
   return latest
 }
 
+/** Fixed, so that every node finds the same gap at any time. */
+const gapSearchStart = Date.UTC(2028, 0, 1)
+const gapScalesMs = [15 * 86_400_000, 3 * 86_400_000, 6 * 3_600_000, 1_800_000, 60_000]
+const probesPerScale = 64
+
+/**
+ * The longest time between two firings, or `floorMs` if none is longer. It disregards changes of the clocks.
+ *
+ * A step of some length cannot pass over a gap that is longer. So it walks in steps of two weeks through two years, and
+ * then in shorter steps through the shorter periods in which a pattern repeats.
+ */
+export function longestGapMs({ cron }: Schedule, floorMs: number): number {
+  const schedule = { cron }
+  for (const scaleMs of [...gapScalesMs.filter((ms) => ms > floorMs), floorMs]) {
+    let longest = scaleMs
+    let at = nextFiring(schedule, gapSearchStart)
+    for (let probe = 0; probe < probesPerScale && at !== null; probe++) {
+      const next = nextFiring(schedule, at + longest)
+      if (next !== null && nextFiring(schedule, next - longest - 1) === next)
+        longest = next - latestFiring(schedule, at, next - 1)
+      at = next
+    }
+    if (longest > scaleMs) return longest
+  }
+  return floorMs
+}
+
 export function upcomingFirings(schedule: Schedule, after: number, count: number): number[] {
   const next = count > 0 ? nextFiring(schedule, after) : null
   return next === null ? [] : [next, ...upcomingFirings(schedule, next, count - 1)]

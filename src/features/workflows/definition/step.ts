@@ -32,7 +32,7 @@ export type Step = {
 }
 
 /** Like a `when`, a key belongs to each item if it reads the item, and otherwise to the whole step. */
-export type Once = KeyTemplates & { readonly keepMs: number; readonly isPerItem: boolean }
+export type Once = KeyTemplates & { readonly keepMs: number | null; readonly isPerItem: boolean }
 
 export type RetryPolicy = {
   /** Null: the step has no `retry`. */

@@ -92,11 +92,13 @@ export class Attempts {
   }
 
   #contextOf(spec: RunSpec, task: string): RequestContext {
+    const refusedRounds = this.#options.state.tables.tasks.get(`${spec.id}/${task}`)?.refusedRounds
     const workflow = {
       run: spec.id,
       step: task,
       depth: depthOf(spec),
       ...(spec.hasOwnSession && { hasOwnSession: spec.hasOwnSession }),
+      ...(refusedRounds !== undefined && { refusedRounds }),
     }
     return extended(this.#options.contextOf?.(spec, task) ?? spec.context, { workflow })
   }

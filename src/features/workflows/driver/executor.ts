@@ -16,7 +16,7 @@ import { ItemPacer, unpaced, type PacedTarget, type Slot } from './item-pacer.ts
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import { takeModelTurn } from './model-turns.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
-import { callEndOf, failure, hasMaskedSetting, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
+import { callEndOf, failure, failureFactsOf, hasMaskedSetting, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
 import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
 import { holdsCallsBack, withdrawn } from './withdrawal.ts'
@@ -215,7 +215,9 @@ export class Executor {
     if (waitMs !== undefined) this.#waits.add(run, this.#serverOf(call), waitMs || ownerHearsMs)
     slot?.release(callEndOf(outcome))
     const tag = call.isPolled ? pollTag(task, id) : undefined
-    const end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
+    let end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
+    if ((end.kind === 'error' || end.kind === 'unknown') && state.featureLevel >= levelOf.recordedEffects)
+      end = { ...end, ...failureFactsOf(outcome) }
     if (end.kind === 'result' && state.featureLevel >= levelOf.maskedSettings && hasMaskedSetting(outcome))
       return { ...end, hasMaskedSetting: true }
     if (timing === null) return end

@@ -6,13 +6,14 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import { asksToWait, errorStatusOf } from '../../../model/requested-wait.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
-import type { AttemptOutcome, NotSent, Timing } from '../core/ports.ts'
+import type { AttemptOutcome, FailureFacts, NotSent, Timing } from '../core/ports.ts'
 import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 import type { CallEnd } from './item-pacer.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
 import { maskedSettingKey } from '../../../model/http-api.ts'
+import { effectOfCall } from '../../../mcp/calls/effect.ts'
 
 const permanentCodes = new Set([
   'bad-request',
@@ -22,6 +23,7 @@ const permanentCodes = new Set([
   'too-large',
   'credential-required',
 ])
+const outageStatuses: ReadonlySet<unknown> = new Set([502, 503, 504])
 const busyCodes = new Set(['overloaded', 'rate-limited'])
 
 export const failure = (code: string, message: string): Failure => ({
@@ -53,6 +55,21 @@ export function timingOf(outcome: Outcome): Timing | null {
 export function hasMaskedSetting(outcome: Outcome): boolean {
   const outline = outcome.kind === 'result' ? resultOutline(outcome) : ''
   return outline.includes(maskedSettingKey) && jsonScalarAt(outline, '_meta', maskedSettingKey) === true
+}
+
+export function failureFactsOf(outcome: Outcome): FailureFacts {
+  if (outcome.kind === 'unknown') {
+    const { httpStatus, httpMethod } = outcome.error.details ?? {}
+    return {
+      ...(outageStatuses.has(httpStatus) && { isOutage: true }),
+      ...((httpMethod === 'PUT' || httpMethod === 'DELETE') && { isOverwrite: true }),
+    }
+  }
+  const effect = effectOfCall(outcome)
+  if (effect !== 'none') return { effect }
+  const status = outcome.kind === 'result' ? Number(jsonScalarAt(outcome.result, 'structuredContent', 'status')) : 0
+  // After a timeout or a conflict, the API may still be working on a request with the same key.
+  return status >= 400 && status < 500 && status !== 408 && status !== 409 ? { isTurnedDown: true } : {}
 }
 
 export function callEndOf(outcome: Outcome): CallEnd {

@@ -11,10 +11,12 @@ import { writesOf } from '../core/repeated-writes.ts'
 import type { RunServices } from '../driver/owned-run.ts'
 import { writePorts } from '../driver/retries.ts'
 import { limits } from '../limits.ts'
-import { isPrivate } from '../service/private-values.ts'
-import { tasksOf, type RunSpec } from '../state/records.ts'
+import { isPrivate, rootOf } from '../service/private-values.ts'
+import type { RunSpec } from '../state/records.ts'
 import { openOrOmit } from '../views/run.ts'
 import { keyPrefix, lostMemoryText } from './state/tables.ts'
+import { defaultKeepMsOf } from './core/keep-time.ts'
+import { recordedKeyFacts } from './state/freeable-keys.ts'
 
 /** A key with its entries in the indexes. */
 const keyBytes = 512
@@ -27,9 +29,14 @@ export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask
   const { tables, options, blobs, definitions } = services
   const { workflow, context } = spec
   const forget = `"quorate workflow memory ${workflow} --forget"`
+  const recorded = recordedKeyFacts(tables)
+  // A child runs as often as the schedule of its root fires.
+  const keepMsOf = (run: RunSpec): number => defaultKeepMsOf(definitions.compiled(run).definition)
+  let defaultKeepMs: number | undefined
   return {
+    ...recorded,
     keyId: (step, text) => keyId(workflow, step, text),
-    key: (id) => tables.onceKeys.get(id),
+    defaultKeepMs: () => (defaultKeepMs ??= Math.max(keepMsOf(spec), keepMsOf(rootOf(tables, spec)))),
     refusalOfKey() {
       if (tables.runs.get(spec.id)?.hasLostMemory)
         return `${lostMemoryText}, so it cannot tell which keys are new; start a new run`
@@ -40,9 +47,10 @@ export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask
       const advice = `lower once.keepMs, or drop keys with ${forget}${limit < max ? `, or ${largerHeap}` : ''}`
       return `the cluster's limit of ${limit} keys of "once" leaves no room for a workflow that has ${records.heldBy(workflow)}; ${advice}`
     },
+    // The listings also know the reads whose tasks are from below level 9.
     hasWrites: (tasks, task) =>
+      recorded.hasWrites(tasks, task) &&
       writesOf({ tasks, before: definitions.compiled(spec) }, task, writePorts(services, spec, false)).length > 0,
-    tasksOfChild: (id) => tasksOf(tables, id),
     recall({ text, privateTo = callerKeys.run(context) }) {
       if (privateTo !== callerKeys.run(context) && !options.mayOperate(context))
         throw new ValueError(`the remembered values are private to another person; an operator can run ${forget}`)

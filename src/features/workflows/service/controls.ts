@@ -66,7 +66,8 @@ export class RunControls {
     const { options } = this.#runtime
     this.#refuseChild(id, 'terminate')
     const wasFinished = isFinished(this.#runs.find(id).run)
-    const result = await options.state.propose('terminate', id, { timeoutMs })
+    const command = options.state.supports('terminateAndFree') ? 'terminateAndFree' : 'terminate'
+    const result = await options.state.propose(command, id, { timeoutMs })
     const { spec, run } = this.#runs.find(id)
     const { epoch, sequence, progress } = run
     if (!progress.isTerminated) throw conflict(`cannot terminate run ${id}: it has ended as ${progress.status}`)

@@ -34,6 +34,7 @@ import { lostSecretWarning, webhookView } from '../webhooks/secrets.ts'
 import { planHistory } from '../authoring/history.ts'
 import { memoryUseOf, orphanWarnings, storedMemoryOf } from '../memory/core/orphans.ts'
 import type { Define } from '../state/module.ts'
+import { keepTimesOf } from '../memory/core/keep-time.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
@@ -86,6 +87,7 @@ export class WorkflowService {
       text,
       history,
       hasRecord: state.supports('seedRecords') || undefined,
+      keepTimes: state.featureLevel >= levelOf.prolongedKeys ? keepTimesOf(compiled) : undefined,
       scheduledBy: schedule === undefined ? null : request,
       webhook: webhook && { verify: webhook.verify, context: request },
     }

@@ -3,7 +3,7 @@ import type { RequestContext } from '../../../model/principal.ts'
 import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { limits } from '../limits.ts'
-import { acceptKeys, changeKey, forgetKeys } from '../memory/state/keys.ts'
+import { acceptKeys, changeKey, forgetKeys, prolongKeys } from '../memory/state/keys.ts'
 import { deleteMemory, forgetMemory } from '../memory/state/values.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
 import type { Context, Incarnation, NewRun, RetryPlan, RunUpdate, Workflow } from './records.ts'
@@ -31,6 +31,7 @@ import { recordDeclaredPause, recordVersion, type HistoryChange } from './versio
 import { seedRecords } from '../record/state/endings.ts'
 import { updateRecord } from '../record/state/record.ts'
 import { recordFiring, recordLosses, recordStall, withoutStall, type FiringReport } from '../record/state/triggers.ts'
+import { keyPrefix } from '../memory/state/tables.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -55,7 +56,8 @@ export const workflowState = defineModule({
     probe: probeRuns,
     retry: (context: Context, { run, plan }: { run: string; plan: RetryPlan }) =>
       requestRun(context, { run, request: { kind: 'retry', plan } }),
-    terminate: terminateRun,
+    terminate: (context: Context, id: string) => terminateRun(context, id, { freesKeys: false }),
+    terminateAndFree: (context: Context, id: string) => terminateRun(context, id, { freesKeys: true }),
     expire: expireRuns,
     signal: signalRun,
     forgetMemory,
@@ -72,6 +74,7 @@ export const workflowState = defineModule({
     probe: 3,
     retry: 3,
     terminate: 3,
+    terminateAndFree: levelOf.recordedEffects,
     expire: 3,
     signal: 3,
     startOnce: 4,
@@ -102,12 +105,14 @@ export type Define = {
   readonly webhook?: DeclaredWebhook | undefined
   /** Level 8. */
   readonly hasRecord?: true | undefined
+  /** Level 9. The `keepMs` of each step with `once`. */
+  readonly keepTimes?: readonly (readonly [step: string, keepMs: number])[] | undefined
 }
 
 /** Returns null if there are too many workflows or, from level 7, if another workflow has one of its tools. */
 function define(
   context: Context,
-  { workflow, text, scheduledBy, webhook, history, hasRecord }: Define,
+  { workflow, text, scheduledBy, webhook, history, hasRecord, keepTimes = [] }: Define,
 ): Workflow | null {
   const { tables, time } = context
   const { name, digest } = workflow
@@ -115,6 +120,7 @@ function define(
   if (before === undefined && tables.workflows.size >= limits.workflows) return null
   if (collidingWorkflow(tables, workflow) !== undefined) return null
   defineWebhook(context, name, webhook)
+  for (const [step, keepMs] of keepTimes) prolongKeys(context, keyPrefix(name, step), keepMs)
   if (hasRecord && before === undefined) tables.records.set(name, {})
   if (scheduledBy === null || tables.records.get(name)?.stall?.reason === 'orphaned')
     updateRecord(context, name, withoutStall)

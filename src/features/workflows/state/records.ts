@@ -8,6 +8,7 @@ import { memoryTables, type KeyChange, type Memory, type RememberedValues } from
 import { taskKey } from './task-key.ts'
 import type { Verification } from './verification.ts'
 import type { WorkflowRecord } from '../record/state/record.ts'
+import type { CallEffect } from '../../../model/call-effect.ts'
 
 /** The records of a run are charged to it, and `RunRoom` charges each run to its principal. */
 const ofRun = { holderOf: (key: string): string => (key.includes('/') ? key.slice(0, key.indexOf('/')) : key) }
@@ -349,6 +350,16 @@ type TaskFields = {
   failures: number
   /** Attempts that were lost with their node. */
   losses: number
+  /** Level 9. What its attempts have done since it was last undone. Read it with `effectOf`. */
+  effect: CallEffect
+  /** Level 9. The effect before the latest attempt, if there was any. */
+  earlierEffect: Exclude<CallEffect, 'none'>
+  /** Level 9. Another run may repeat its call: the tool is read-only, or it is an idempotent PUT or DELETE. */
+  harmlessAs: 'read' | 'overwrite'
+  /** Level 9. The attempts under its idempotency key, except those that were unsent or that an API turned down. */
+  keyUses: number
+  /** Level 9. The retries of the run that found no such attempt. It is part of an API's `Idempotency-Key`. */
+  refusedRounds: number
   /** An earlier attempt may have taken effect. */
   isInDoubt: true
   /** Level 8. A cancellation ended it while its call was in flight. */

@@ -1,6 +1,7 @@
 /** What a retry makes of the tasks of a finished run. The state machine applies it, so released rules are frozen. */
 import type { RetryPlan, Task } from './records.ts'
 import { enclosingOf, lineageOf, lineageWithSteps, parseTaskKey, stepNameOf, taskKey } from './task-key.ts'
+import { ownEffectOf } from './effect.ts'
 
 export type ResetPlan = Pick<RetryPlan, 'stale' | 'settled' | 'removed' | 'reopened' | 'continued' | 'done'>
 
@@ -57,6 +58,16 @@ export function resetSteps(
       })
     else if (task.status === 'failed' || task.status === 'cancelled' || reopened.has(key))
       changes.set(key, resetKeepingResult(task))
+
+    // The write has been undone, or `earlierWrites` has taken it over.
+    const next = changes.get(key)
+    if (next?.effect === undefined) continue
+    const isSettled = compensation !== undefined || next.earlierWrites !== task.earlierWrites
+    changes.set(key, {
+      ...next,
+      ...(isSettled && { effect: 'none', earlierEffect: undefined }),
+      ...(next.round !== task.round && { keyUses: undefined }),
+    })
   }
   return changes
 }
@@ -111,5 +122,19 @@ function reset(task: Task): Task {
     // A retry may keep a step that holds the masked value.
     ...(task.maskedBy !== undefined && { maskedBy: task.maskedBy }),
     ...writes,
+    ...recordOfCalls(task),
+  }
+}
+
+/** From level 9. A retry does not change what the earlier calls have done. */
+function recordOfCalls(task: Task): Partial<Task> {
+  const { effect, earlierEffect, harmlessAs, keyUses, refusedRounds } = task
+  if (effect === undefined) return {}
+  return {
+    effect: ownEffectOf(task),
+    earlierEffect,
+    harmlessAs,
+    keyUses,
+    refusedRounds: keyUses === 0 ? (refusedRounds ?? 0) + 1 : refusedRounds,
   }
 }

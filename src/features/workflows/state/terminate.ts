@@ -3,22 +3,28 @@
  */
 import { isFinished, tasksOf, type Context, type Run, type Task } from './records.ts'
 import { finishedKey, saveRun } from './runs.ts'
+import { freeableKeys, recordedKeyFacts } from '../memory/state/freeable-keys.ts'
+import { changeKey } from '../memory/state/keys.ts'
 
 export type TerminateResult = 'accepted' | 'not-found' | 'wrong-run-status'
 
 /** A failed rollback is finished, but still waits for an operator. */
 export const canTerminate = (run: Run): boolean => !isFinished(run) || run.progress.status === 'compensation-failed'
 
-export function terminateRun(context: Context, id: string): TerminateResult {
+/** Keys are freed in the same step, or a queued run could move its cursor past their items. */
+export function terminateRun(context: Context, id: string, { freesKeys }: { freesKeys: boolean }): TerminateResult {
   const { tables, time } = context
   const spec = tables.specs.get(id)
   const run = tables.runs.get(id)
   if (spec === undefined || run === undefined) return 'not-found'
   if (!canTerminate(run)) return 'wrong-run-status'
 
-  for (const child of tables.children.values({ prefix: `${id}/` })) terminateRun(context, child)
+  for (const child of tables.children.values({ prefix: `${id}/` })) terminateRun(context, child, { freesKeys })
   for (const [key, task] of tasksOf(tables, id))
     if (task.status !== 'pending' && task.finishedAt === undefined) tables.tasks.set(`${id}/${key}`, cancel(task, time))
+  if (freesKeys)
+    for (const key of freeableKeys(spec, tasksOf(tables, id), recordedKeyFacts(tables)))
+      changeKey(context, id, { kind: 'free', id: key })
   tables.finished.delete(finishedKey(id, run))
   const { phase, stop, error } = run.progress
   // Without `stop`, the steps had succeeded and no rollback was due.

@@ -1,6 +1,6 @@
 /** The failures that a run has continued after. */
 import { isGroup, type Task, type WorkflowTables } from './records.ts'
-import { lineageWithSteps } from './task-key.ts'
+import { lineageWithSteps, parseTaskKey } from './task-key.ts'
 
 /** `isOfItem`: the task is an item of a `forEach`, or a part of one. */
 export type ToleratedFailure = { readonly step: string; readonly code: string | undefined; readonly isOfItem: boolean }
@@ -28,4 +28,18 @@ export function toleratedFailuresOf(tables: Pick<WorkflowTables, 'tasks'>, run: 
     for (const { code, isOfItem } of ofChild) failures.push({ step, code, isOfItem: isOfItem || isInItem })
   }
   return failures.toReversed()
+}
+
+/** The tasks whose work was not done, also within a child run that has succeeded. */
+export function failedTasksOf(
+  tasks: ReadonlyMap<string, Task>,
+  runs: { tasksOfChild(run: string): Map<string, Task> },
+): string[] {
+  const failed = [...tasks].filter(([key, task]) => {
+    if (task.status === 'succeeded' && task.child !== undefined && !parseTaskKey(key).isCompensation)
+      return failedTasksOf(runs.tasksOfChild(task.child), runs).length > 0
+    return isFailedWork(task)
+  })
+  // The first one is shown, and a single call says more than its group.
+  return failed.sort(([, a], [, b]) => Number(isGroup(a)) - Number(isGroup(b))).map(([key]) => key)
 }

@@ -4,6 +4,7 @@ import type { MemoryPorts } from '../core/ports.ts'
 import { keyText } from '../definition/key.ts'
 import type { WorkflowTables } from '../state/records.ts'
 import type { WorkflowTest } from './format.ts'
+import { usualKeepMs } from '../memory/core/keep-time.ts'
 
 export function testMemory({ memory = {}, once = {} }: WorkflowTest, tables: WorkflowTables): MemoryPorts {
   const keyId = (step: string, text: string): string => `test/${step}/${text}`
@@ -11,6 +12,7 @@ export function testMemory({ memory = {}, once = {} }: WorkflowTest, tables: Wor
   return {
     keyId,
     key: (id) => (known.has(id) ? { run: '', task: '', keepMs: 0 } : tables.onceKeys.get(id)),
+    defaultKeepMs: () => usualKeepMs,
     refusalOfKey: () => null,
     // No run follows, so it does not matter which keys are freed.
     hasWrites: () => true,

@@ -1,5 +1,5 @@
 /** What a run has left to an operator: the rest of a terminated run, and a model's calls, which no rollback undoes. */
-import { effectOf, hasResult, mayBeInPlace } from '../core/effect.ts'
+import { effectOf, hasResult, mayBeInPlace } from '../state/effect.ts'
 import type { RunView } from '../schemas.ts'
 import type { Task } from '../state/records.ts'
 import { parseTaskKey, stepNameOf } from '../state/task-key.ts'

@@ -1,25 +1,23 @@
 /** The engine's part of `once`. state/tables.ts has the design. */
 import { ValueError } from '../../../../expressions/budget.ts'
 import type { Draft, TaskRef } from '../../core/draft.ts'
-import { effectOf } from '../../core/effect.ts'
 import { evaluate, unexpected } from '../../core/evaluate.ts'
 import { evaluateKey, keyExpectation, keyText } from '../../definition/key.ts'
 import type { Once } from '../../definition/step.ts'
-import { knownItem, type Task } from '../../state/records.ts'
-import { lineageWithSteps, parseTaskKey } from '../../state/task-key.ts'
+import { knownItem } from '../../state/records.ts'
+import { localNameOf, pathIn } from '../../state/task-key.ts'
 import { withKnownItem } from '../state/known-items.ts'
 import type { OnceKey } from '../state/tables.ts'
-import { failedTasksOf } from './remember.ts'
 import { refuseMaskedValue } from '../../core/masked-data.ts'
 
 /** Whether the task holds its key, and may start. If not, it has been skipped, or waits for the verdict on its claim. */
 export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
   const { memory } = draft.ports
-  const { keepMs } = once
+  const keepMs = once.keepMs ?? memory.defaultKeepMs()
   const id = draft.get(ref.key).onceKey ?? memory.keyId(ref.step.name, keyText(keyOf(draft, ref, once)))
   const key = draft.spec.memory === undefined ? draft.unsharedKeys.get(id) : memory.key(id)
   if (key !== undefined && !isOwnKey(draft, ref.key, key)) {
-    if ((key.until ?? Infinity) < draft.now + keepMs) draft.changeKey({ kind: 'renew', id, keepMs })
+    if (draft.spec.memory !== undefined) renew(draft, id, once)
     skip(draft, ref)
     return false
   }
@@ -29,8 +27,32 @@ export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
   draft.update(ref, { onceKey: id })
   if (draft.spec.memory === undefined) return true
   draft.changeKey({ kind: 'claim', id, task: ref.key, keepMs })
-  draft.claiming.add(ref.key)
+  draft.deferred.add(ref.key)
   return false
+}
+
+/**
+ * Renews the keys of a listed item and of the steps in its block, because the run may never reach them. A key that
+ * reads a result from inside the item must wait for its step.
+ */
+export function renewKeysOfItem(draft: Draft, ref: TaskRef): void {
+  const { once, name, parts } = ref.step
+  const isKnownYet = ref.item === null ? once?.key.steps.size === 0 && !once.isPerItem : once?.isPerItem
+  try {
+    if (once !== null && isKnownYet) renew(draft, draft.ports.memory.keyId(name, keyText(keyOf(draft, ref, once))), once)
+  } catch (error) {
+    // The step reports an invalid key, unless its `when` skips the item.
+    if (!(error instanceof ValueError)) throw error
+  }
+  if (ref.item === null && ref.step.forEach !== null) return
+  for (const part of parts) renewKeysOfItem(draft, draft.ref(pathIn(ref.key, localNameOf(part.name))))
+}
+
+function renew(draft: Draft, id: string, once: Once): void {
+  const { memory } = draft.ports
+  const keepMs = once.keepMs ?? memory.defaultKeepMs()
+  const isDue = (memory.key(id)?.until ?? Infinity) < draft.now + keepMs
+  if (isDue && !draft.keys.some((change) => change.id === id)) draft.changeKey({ kind: 'renew', id, keepMs })
 }
 
 const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run === draft.spec.id && key.task === task
@@ -53,26 +75,4 @@ function skip(draft: Draft, ref: TaskRef): void {
   // The step's record is in the update only once, however many items change it.
   if (isCounted) draft.weight = weight + 20
   draft.tasks.set(ref.key, knownItem(draft.get(step.key)))
-}
-
-/** The keys whose work was not done, and under which nothing is left in place. Call it when all tasks have ended. */
-export function freeableKeys(draft: Draft): string[] {
-  const { tasks, ports } = draft
-  if (draft.spec.memory === undefined) return []
-  const withFailures = new Set(failedTasksOf(draft).flatMap(lineageWithSteps))
-  const isDone = (key: string, { status }: Task): boolean =>
-    status === 'succeeded' && !withFailures.has(key) && effectOf(tasks, key) !== 'undone'
-  const undone = new Map<string, string>()
-  for (const [task, record] of tasks) {
-    const { onceKey: id } = record
-    const key = id === undefined ? undefined : ports.memory.key(id)
-    if (id !== undefined && key !== undefined && isOwnKey(draft, task, key) && !key.isRepeated && !isDone(task, record))
-      undone.set(task, id)
-  }
-  for (const task of undone.size === 0 ? [] : tasks.keys()) {
-    const holders = lineageWithSteps(task).filter((each) => undone.has(each))
-    if (holders.length === 0 || parseTaskKey(task).isCompensation || !ports.memory.hasWrites(tasks, task)) continue
-    for (const holder of holders) undone.delete(holder)
-  }
-  return [...undone.values()]
 }

@@ -30,8 +30,8 @@ export function changeKey(context: Context, run: string, change: KeyChange): voi
 }
 
 /**
- * Call it when a run ends. Its owner has freed the keys under which nothing is left. A terminated run had no such turn,
- * so it frees only those whose task had not begun.
+ * Call it when a run ends. The keys under which nothing is left have been freed. Below level 9, a terminated run
+ * frees only those whose task had not begun.
  */
 export function settleKeys(context: Context, { id: run, workflow }: RunSpec): void {
   const { tables, time } = context
@@ -47,6 +47,15 @@ export function settleKeys(context: Context, { id: run, workflow }: RunSpec): vo
       tables.onceKeys.set(id, { ...key, isOpen: undefined, until: undefined })
       tables.failedKeys.set(id, { run, task: key.task, at: time })
     }
+  }
+}
+
+/** Gives stored keys a longer time, counted from when a run last met them. */
+export function prolongKeys({ tables }: Context, prefix: string, keepMs: number): void {
+  for (const [id, key] of tables.onceKeys.entries({ prefix })) {
+    if (key.keepMs >= keepMs) continue
+    const until = key.until === undefined ? undefined : expiryOf(key.until, keepMs - key.keepMs)
+    tables.onceKeys.set(id, { ...key, keepMs, until })
   }
 }
 

@@ -1,18 +1,13 @@
 /**
- * What a task has done to the outside world. The rollback, `leftUndone`, the plan of a retry and the removal of a person
- * all ask here, so they cannot disagree.
+ * What a task has done to the outside world. `once`, the rollback, `leftUndone`, the plan of a retry and the removal of
+ * a person all ask here, so they cannot disagree. So does the state machine, which freezes these rules.
  */
-import type { Task } from '../state/records.ts'
-import { parseTaskKey, taskKey } from '../state/task-key.ts'
+import type { CallEffect } from '../../../model/call-effect.ts'
+import type { Task } from './records.ts'
+import { parseTaskKey, taskKey } from './task-key.ts'
 
-export type TaskEffect =
-  /** It has not started, was never sent, or its server answered with an error. */
-  | 'none'
-  /** A call is in flight, or nobody knows what became of one. */
-  | 'possible'
-  | 'certain'
-  /** Its compensation has finished. */
-  | 'undone'
+/** `undone`: its compensation has finished. */
+export type TaskEffect = CallEffect | 'undone'
 
 /** The items, the parts and the child run of a task have effects of their own, which the caller must ask for. */
 export function effectOf(tasks: Pick<ReadonlyMap<string, Task>, 'get'>, key: string): TaskEffect {
@@ -21,7 +16,22 @@ export function effectOf(tasks: Pick<ReadonlyMap<string, Task>, 'get'>, key: str
   const { step, item, isCompensation } = parseTaskKey(key)
   const compensation = isCompensation ? undefined : tasks.get(taskKey(step, item, true))
   if (compensation?.status === 'succeeded' || compensation?.status === 'skipped') return 'undone'
-  if (hasResult(task) || hadOversizedResult(task)) return 'certain'
+  return ownEffectOf(task)
+}
+
+/** Disregards its compensation. */
+export function ownEffectOf(task: Task): CallEffect {
+  return hasResult(task) ? 'certain' : (task.effect ?? inferredEffectOf(task))
+}
+
+/** Whether another run may make the task's call again, whatever has become of it. */
+export function isHarmless(task: Task): boolean {
+  return task.harmlessAs === 'read' || (task.harmlessAs === 'overwrite' && ownEffectOf(task) === 'possible')
+}
+
+/** For a task that has made no attempt from level 9 on. */
+function inferredEffectOf(task: Task): CallEffect {
+  if (hadOversizedResult(task)) return 'certain'
   if (task.isInDoubt || task.isUnjudged || task.attempt !== undefined || wasInterrupted(task)) return 'possible'
   return hasUnreadableResult(task) ? 'certain' : 'none'
 }
