@@ -12,6 +12,7 @@ import { workflowServerName } from '../../model/builtin-server.ts'
 import type { Declaration } from './declarations.ts'
 import type { Move } from './steps.ts'
 import { isOrphanWarning } from '../../features/workflows/memory/core/orphans.ts'
+import { changedKeyWarning } from '../../features/workflows/warnings/webhook-key.ts'
 
 type Run = { readonly moves: readonly Move[]; readonly roles: readonly string[] }
 
@@ -19,7 +20,8 @@ export function lastingWarnings(workflow: Declaration, ofCluster: readonly strin
   const { name, text = '' } = workflow
   if (callsChangedObject(workflow, moves)) {
     const document = parseDocument(text)
-    return workflowWarnings(parseWorkflow(text, { document }), undefined, document)
+    const ofFile = workflowWarnings(parseWorkflow(text, { document }), undefined, document)
+    return [...ofFile, ...ofCluster.filter((warning) => warning === changedKeyWarning)]
   }
   const namesNewRole = (warning: string): boolean => roles.some((role) => warning.includes(undefinedRoleText(role)))
   // The forecast reports the end of a secret, and orphaned memory.

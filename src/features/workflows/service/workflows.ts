@@ -35,6 +35,7 @@ import { planHistory } from '../authoring/history.ts'
 import { memoryUseOf, orphanWarnings, storedMemoryOf } from '../memory/core/orphans.ts'
 import type { Define } from '../state/module.ts'
 import { keepTimesOf } from '../memory/core/keep-time.ts'
+import { changedKeyWarnings } from '../warnings/webhook-key.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
@@ -125,7 +126,9 @@ export class WorkflowService {
     const { name, webhook } = definition
     const isLost = webhook !== undefined && losesSecret(this.#runtime.tables.webhooks.get(name), applier)
     const ofMemory = orphanWarnings(name, storedMemoryOf(this.#runtime.tables, name), memoryUseOf(definition))
-    return isLost ? [lostSecretWarning(name), ...ofMemory] : ofMemory
+    const hasReceived = (this.#runtime.tables.webhooks.get(name)?.secret ?? 'unset') !== 'unset'
+    const ofKey = hasReceived ? changedKeyWarnings(this.#definitionOf(name), definition) : []
+    return [...(isLost ? [lostSecretWarning(name)] : []), ...ofMemory, ...ofKey]
   }
 
   /** As after any pause, a schedule that gets a principal again does not make up for the firings in between. */
@@ -291,11 +294,21 @@ export class WorkflowService {
       hasModel: inspector.hasModel(),
       roles: mayRead ? inspector.roles() : undefined,
       requires: (tool) => (isShown(tool) ? tools.requires(tool).filter(isShown) : []),
+      parentsOf: (name) => (mayRead ? this.#parentsOf(name) : []),
       workflow(name) {
         const text = state.tables.definitions.get(state.tables.workflows.get(name)?.digest ?? '')
         return text === undefined ? undefined : mayRead ? (JSON.parse(text) as Definition) : { name, steps: {} }
       },
     }
+  }
+
+  #parentsOf(child: string): Definition[] {
+    const { workflows, definitions } = this.#runtime.tables
+    const mention = `"workflow":${JSON.stringify(child)}`
+    return workflows
+      .values()
+      .filter(({ name, digest }) => name !== child && definitions.get(digest)?.includes(mention))
+      .flatMap(({ name }) => this.#definitionOf(name) ?? [])
   }
 
   #definitionOf(name: string): Definition | undefined {

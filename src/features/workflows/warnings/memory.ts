@@ -3,13 +3,20 @@ import type { CompiledWorkflow } from '../definition/compile.ts'
 import type { Problem } from '../definition/problems.ts'
 import { withParts, type Step } from '../definition/step.ts'
 import { sourceOf, stepsOf } from '../definition/uses.ts'
-import { enclosingOf, localNameOf, pathIn } from '../state/task-key.ts'
+import { enclosingOf, lineageOf, localNameOf, pathIn } from '../state/task-key.ts'
+import { safeKeepMs } from '../memory/core/keep-time.ts'
+import { Writes, type WriteSurroundings } from './writes.ts'
 
-export function* checkMemory(workflow: CompiledWorkflow, isReadOnly: (tool: string) => boolean): Generator<Problem> {
+export function* checkMemory(workflow: CompiledWorkflow, surroundings: WriteSurroundings): Generator<Problem> {
   if (workflow.memory === null) return
+  const writes = new Writes(workflow, surroundings)
+  const keepTimes = [...workflow.steps.values()].flatMap(({ once }) => once?.keepMs ?? [])
+  const safeMs = keepTimes.length === 0 ? 0 : safeKeepMs(workflow.definition, Math.min(...keepTimes))
   const mayWrite = ({ name }: Step): boolean => {
     const { tool, model, workflow: child } = sourceOf(workflow.definition, name) ?? {}
-    return child !== undefined || [tool ?? [], model?.tools ?? []].flat().some((each) => !isReadOnly(each))
+    return (
+      child !== undefined || [tool ?? [], model?.tools ?? []].flat().some((each) => !surroundings.isReadOnly?.(each))
+    )
   }
   const writesRegardless = (step: Step): boolean =>
     !isConditional(step) && (mayWrite(step) || step.parts.some(writesRegardless))
@@ -21,6 +28,17 @@ export function* checkMemory(workflow: CompiledWorkflow, isReadOnly: (tool: stri
       yield { path: [...path, 'once'], message: 'the key is the same for every item, so only one item runs this step' }
     if (once?.key.variables.has('index'))
       yield { path: [...path, 'once'], message: "an item's position changes between runs; use its id as the key" }
+    if ((once?.keepMs ?? Infinity) < safeMs)
+      yield {
+        path: [...path, 'once', 'keepMs'],
+        message: `a key can expire before the schedule meets its item again; write at least ${roundedUp(safeMs)}, which is twice the schedule's longest gap`,
+      }
+    const stranded = surroundings.isReadOnly && strandedWriteOf(workflow, step, writes)
+    if (stranded !== undefined)
+      yield {
+        path: [...path, 'once'],
+        message: `if one item fails, the others can stop after a write of "${stranded.name}", and later runs skip them; set continueOnError on this step, so that they finish`,
+      }
     const earlier = withParts(step).some(mayWrite) ? skippableBefore(workflow, step) : []
     // The step's own "once" does not help: a second run takes that key while the first one waits for the decision.
     const gate = earlier.find((each) => withParts(each).some(({ action }) => action.kind === 'approval'))
@@ -34,6 +52,24 @@ export function* checkMemory(workflow: CompiledWorkflow, isReadOnly: (tool: stri
     const message = `this step also runs when "once" skips "${skippable.name}"; put both into a block with that "once", or add a "when"`
     yield { path, message }
   }
+}
+
+function roundedUp(ms: number): string {
+  if (ms >= 86_400_000) return `${Math.ceil(ms / 86_400_000)}d`
+  return ms >= 3_600_000 ? `${Math.ceil(ms / 3_600_000)}h` : `${Math.ceil(ms / 1000)}s`
+}
+
+/** A write that stays when the failure of one item stops the others halfway. Only the cluster knows what writes. */
+function strandedWriteOf(workflow: CompiledWorkflow, step: Step, writes: Writes): Step | undefined {
+  if (step.once === null || step.isTolerated || step.isFinally) return undefined
+  const loops = lineageOf(step.once.isPerItem ? step.name : enclosingOf(step.name)).map(
+    (name) => workflow.steps.get(name) as Step,
+  )
+  if (!loops.some(({ forEach, concurrencyMax }) => forEach !== null && concurrencyMax > 1)) return undefined
+  const parts = withParts(step)
+  if (parts.every(({ isTolerated, action }) => isTolerated || action.kind === 'block')) return undefined
+  const hasSeveralCalls = (part: Step): boolean => writes.callsOf(part).filter(({ tool }) => tool).length > 1
+  return parts.find((part) => writes.isLasting(part) && (writes.isAwaited(part, step.name) || hasSeveralCalls(part)))
 }
 
 function isConditional({ when, whenItem, once }: Step): boolean {

@@ -21,9 +21,10 @@ import { checkUnexpanded } from './unexpanded.ts'
 import { checkApprovers, checkExposure } from './waits.ts'
 import { checkWebhookKey } from './webhook-key.ts'
 import { checkPrefill } from './prefill.ts'
+import { checkChildRetries, type RetrySurroundings } from './retries.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
-export type Surroundings = {
+export type Surroundings = RetrySurroundings & {
   /** The caller sees only the tools that its roles allow. */
   readonly mayHideTools?: boolean
   readonly toolNames: () => ReadonlySet<string>
@@ -31,14 +32,12 @@ export type Surroundings = {
   readonly tool: (name: string) => { readonly inputSchema?: unknown; readonly outputSchema?: unknown } | undefined
   /** Whether the tool's server has `isolation: session`. */
   readonly hasSessions?: (tool: string) => boolean
-  readonly isReadOnly?: (tool: string) => boolean
   /** Whether the tool is an exposed workflow. */
   readonly isWorkflow?: (tool: string) => boolean
   readonly hasModel?: boolean
   /** Null while authentication is off. */
   readonly roles?: ReadonlySet<string> | null | undefined
   readonly requires: (tool: string) => readonly string[]
-  readonly workflow: (name: string) => Definition | undefined
 }
 
 type Written = Pick<ParsedDocument, 'lines' | 'spellings' | 'warnings'>
@@ -97,7 +96,8 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   yield* checkUnexpanded(definition)
   yield* checkExposure(definition)
   yield* checkWebhookKey(definition)
-  yield* checkMemory(workflow, surroundings?.isReadOnly ?? (() => false))
+  yield* checkMemory(workflow, surroundings ?? { workflow: () => undefined })
+  if (surroundings !== undefined) yield* checkChildRetries(workflow, surroundings)
   if (surroundings?.roles !== undefined) yield* checkApprovers(definition, surroundings.roles)
   if (definition.expose && workflow.memory !== null && surroundings?.roles)
     yield {

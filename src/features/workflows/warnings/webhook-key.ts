@@ -4,6 +4,7 @@ import { splitTemplate } from '../../../expressions/template-syntax.ts'
 import type { Problem } from '../definition/problems.ts'
 import type { Definition } from '../definition/schema.ts'
 import { schemeOf } from '../webhooks/schemes.ts'
+import { expressionOf } from '../memory/core/orphans.ts'
 
 export function* checkWebhookKey({ webhook }: Definition): Generator<Problem> {
   if (webhook?.key === undefined) return
@@ -27,4 +28,12 @@ export function* checkWebhookKey({ webhook }: Definition): Generator<Problem> {
       message: `the signature does not cover ${what}, so whoever captures a delivery can replay it as a new event`,
     }
   }
+}
+
+export const changedKeyWarning =
+  'webhook.key changes how deliveries are identified, so a resend of an earlier one can start a second run'
+
+export function changedKeyWarnings(stored: Definition | undefined, { webhook }: Definition): string[] {
+  if (stored?.webhook === undefined || webhook === undefined) return []
+  return expressionOf(stored.webhook.key ?? '') === expressionOf(webhook.key ?? '') ? [] : [changedKeyWarning]
 }

@@ -39,7 +39,8 @@ export function renewKeysOfItem(draft: Draft, ref: TaskRef): void {
   const { once, name, parts } = ref.step
   const isKnownYet = ref.item === null ? once?.key.steps.size === 0 && !once.isPerItem : once?.isPerItem
   try {
-    if (once !== null && isKnownYet) renew(draft, draft.ports.memory.keyId(name, keyText(keyOf(draft, ref, once))), once)
+    if (once !== null && isKnownYet)
+      renew(draft, draft.ports.memory.keyId(name, keyText(keyOf(draft, ref, once))), once)
   } catch (error) {
     // The step reports an invalid key, unless its `when` skips the item.
     if (!(error instanceof ValueError)) throw error

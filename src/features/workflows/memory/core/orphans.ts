@@ -15,7 +15,7 @@ export function memoryUseOf(definition: Pick<Definition, 'steps' | 'finally' | '
 }
 
 /** The braces around an expression, and the spaces inside them, make no difference. */
-function expressionOf(once: NonNullable<StepDefinition['once']>): string {
+export function expressionOf(once: NonNullable<StepDefinition['once']>): string {
   const source = (typeof once === 'string' ? once : once.key).trim()
   return (source.includes('${{') ? source : `\${{${source}}}`)
     .split(/\$\{\{|\}\}/)

@@ -1,0 +1,60 @@
+import { expect, it } from 'vitest'
+import { compileWorkflow } from '../../../src/features/workflows/definition/compile.ts'
+import { workflowWarnings } from '../../../src/features/workflows/warnings/warnings.ts'
+
+function warningsOf(definition: object, other?: object): string {
+  const surroundings = {
+    toolNames: () => new Set(),
+    tool: () => ({}),
+    requires: () => [],
+    isReadOnly: (tool) => tool === 'read',
+    workflow: () => other,
+    parentsOf: () => (other ? [other] : []),
+  }
+  return workflowWarnings(compileWorkflow({ name: 'w', ...definition }), surroundings).join('\n')
+}
+
+const write = { tool: 'write' }
+const undone = { ...write, compensate: write }
+const chain = (...steps) =>
+  Object.fromEntries(steps.map((step, at) => [`s${at}`, { ...step, dependsOn: at === 0 ? [] : [`s${at - 1}`] }]))
+
+it.each([
+  [{ steps: chain(write, write), finally: { unlock: write } }, /after its "finally" step "unlock".*"s0"/],
+  [{ steps: chain(undone, write, write) }, /"s1" a second time/],
+  [{ steps: chain(undone, write), finally: { report: write } }, /^$/],
+  [{ steps: chain({ tool: 'read' }, write), finally: { report: write } }, /^$/],
+  [{ steps: chain(write, write) }, /^$/],
+])('judges the retry of the child %j, whichever is applied last', (sections, expected) => {
+  const child = { name: 'child', ...sections }
+  const parent = { name: 'w', steps: { a: { workflow: 'child', retry: {} } } }
+  expect(warningsOf(parent, child)).toMatch(expected)
+  expect(warningsOf(child, parent)).toMatch(expected)
+  expect(warningsOf({ steps: { a: { workflow: 'child' } } }, child)).toBe('')
+})
+
+it.each([
+  [{}, /a write of "a.s0".*continueOnError/],
+  [{ steps: undefined, workflow: 'child' }, /continueOnError/],
+  [{ continueOnError: true }, /^$/],
+  [{ concurrencyMax: 1 }, /^$/],
+  [{ steps: chain(undone, write) }, /^$/],
+  [{ steps: chain({ tool: 'read' }, write) }, /^$/],
+])('says whether one failure strands the other items of a block with %j', (keys, expected) => {
+  const steps = chain(write, write)
+  const a = JSON.parse(JSON.stringify({ forEach: [1, 2], once: 'item', steps, ...keys }))
+  expect(warningsOf({ steps: { a } }, { name: 'child', steps })).toMatch(expected)
+})
+
+it.each([
+  ['0 0 1 * *', '30d', '62d'],
+  ['0 0 31 * *', '90d', '122d'],
+  ['* * * 1-11 *', '30d', '63d'],
+  ['*/5 * * * 1-5', '1h', '5d'],
+  ['0 9-17 * * *', '1d', '2d'],
+  ['0 0 1 * *', '62d', undefined],
+  ['*/10 * * * *', '20m', undefined],
+])('compares the schedule %s with keepMs %s', (schedule, keepMs, advised) => {
+  const warnings = warningsOf({ schedule, steps: { a: { ...write, once: { key: '"k"', keepMs } } } })
+  expect(/at least (\w+)/.exec(warnings)?.[1]).toBe(advised)
+})
