@@ -27,7 +27,7 @@ it('shows what workflows have not done', async () => {
 
   const page = await open(`${url}/#/workflows`, keyOf('admin'))
   for (const [route, title, text] of [
-    ['workflows', 'Definitions', 'schedule skipped'],
+    ['workflows', 'Definitions', 'schedule stalled'],
     ['workflows/orders', 'Record', 'Delivery lost (bad-request)'],
     ['workflows/blocked', 'Record', 'the previous run had not ended'],
     ['runs', 'Recent runs', '2 failures'],

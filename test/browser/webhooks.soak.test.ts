@@ -26,7 +26,7 @@ it('sets the secret of a webhook, shows its deliveries, and lets an approver dec
   await expectAccessible(page, 'webhook')
 
   const approver = await open(`${url}/#/approvals`, keyOf('client'))
-  await link(approver, 'ship / review').click()
+  await row(approver, 'ship / review').getByRole('link').first().click()
   await expectText(card(approver, 'Request'), 'Ship it?')
   await act(approver, 'Approve')
   await expectText(card(approver, 'Decisions'), 'approve key:client')

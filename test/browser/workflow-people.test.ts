@@ -83,7 +83,7 @@ it('lets a client start a workflow, and an approver edit its draft and find the 
 
   const page = await visit('', 'support')
   await link(page, 'Open the inbox').click()
-  await link(page, 'answer / review').click()
+  await row(page, 'answer / review').getByRole('link').first().click()
   expect(await card(page, 'Request').innerText()).toContain('asks:\n\nWhere')
   await expectAccessible(page, 'step-approval')
   await button(page, 'Approve').click()

@@ -2,12 +2,20 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { objectOf, parseField, printJson } from '../core/json.ts'
-import { entriesOf, plainFieldsOf, startingEntries, valueOf, type SchemaField } from '../core/schema-fields.ts'
+import {
+  entriesOf,
+  plainFieldsOf,
+  startingEntries,
+  valueOf,
+  withoutFallbacks,
+  type SchemaField,
+} from '../core/schema-fields.ts'
 import { useAction } from '../client/query.ts'
 import { Dialog, Field, type FormValues } from './forms.tsx'
 import { Code } from './layout.tsx'
 import { Fields } from './schema-form.tsx'
 import { ErrorNotice } from './status.tsx'
+import { LinkedText } from './linked-text.tsx'
 
 type DataDialogProps = {
   label: string
@@ -22,7 +30,7 @@ type DataDialogProps = {
 
 /** Data that is not an object with declared members is entered in one field. */
 function formOf(schema: unknown, prefill: unknown): { fields: SchemaField[]; given: unknown; isSingle: boolean } {
-  const fields = plainFieldsOf(schema, prefill)
+  const fields = withoutFallbacks(plainFieldsOf(schema, prefill), prefill)
   if (fields.length > 0 || schema === undefined) return { fields, given: prefill, isSingle: false }
   const { $defs, definitions } = objectOf(schema)
   const given = { Data: prefill }
@@ -51,7 +59,11 @@ export function DataDialog({ label, subject, message, schema, prefill, onSubmit,
       isEdited={entries !== initial || Boolean(json)}
       onSubmit={async (values) => onSubmit(data(), values)}
     >
-      {message && <p class="lines">{message}</p>}
+      {message && (
+        <p class="lines">
+          <LinkedText text={message} />
+        </p>
+      )}
       {json === null && fields.length > 0 && <Fields fields={fields} entries={entries} isNeeded onEnter={enter} />}
       {json !== null && (
         <Field label="Data" note="JSON" hint="Later steps can read it.">

@@ -10,6 +10,8 @@ export type SchemaField = {
   readonly kind: 'text' | 'number' | 'choice' | 'group' | 'json' | 'lines' | 'choices'
   readonly type: string
   readonly isRequired: boolean
+  /** An empty control means an empty text or list, and not the default. */
+  readonly submitsEmpty?: boolean
   readonly schema: JsonObject
   readonly choices: readonly unknown[]
   readonly fields: readonly SchemaField[]
@@ -62,6 +64,26 @@ export function plainFieldsOf(
   })
 }
 
+/**
+ * Someone who clears a prefilled control wants no value there, but a value that is left out gets its default. So a text
+ * or a list is then submitted as empty, and any other control must be filled. A choice names its default as an option.
+ */
+export function withoutFallbacks(fields: readonly SchemaField[], prefill: unknown): SchemaField[] {
+  return fields.map((field): SchemaField => {
+    const { name, kind } = field
+    const given = memberOf(prefill, name)
+    const { default: fallback, ...schema } = field.schema
+    const hasDefault = (fallback ?? null) !== null
+    if (given === undefined || given === null) return field
+    if (kind === 'group')
+      return { ...field, isRequired: field.isRequired || hasDefault, fields: withoutFallbacks(field.fields, given) }
+    if (!hasDefault || kind === 'choice' || kind === 'choices') return field
+    return kind === 'text' || kind === 'lines'
+      ? { ...field, schema, submitsEmpty: true }
+      : { ...field, schema, isRequired: true }
+  })
+}
+
 /** A value that its control cannot show is left out, so that nobody submits what they have not seen. */
 export function entriesOf(fields: readonly SchemaField[], value: unknown): Entries {
   const entries = fields.flatMap((field): [string, string][] => {
@@ -105,7 +127,8 @@ export function valueOf(fields: readonly SchemaField[], entries: Entries): JsonO
     if (kind === 'group')
       return field.isRequired || isFilled(field, entries) ? [[name, valueOf(field.fields, entries)]] : []
     const text = entries[field.id] ?? ''
-    if (text === '') return isList(field) && field.isRequired && !('default' in field.schema) ? [[name, []]] : []
+    if (text === '' && !field.submitsEmpty)
+      return isList(field) && field.isRequired && !('default' in field.schema) ? [[name, []]] : []
     if (kind === 'lines') return [[name, text.split('\n').filter((line) => line !== '')]]
     if (kind === 'text') return [[name, text]]
     // Number inputs accept forms such as ".5" and "007", which JSON does not.

@@ -13,6 +13,8 @@ import { isObject, objectOf, printJson, stringOf } from '../core/json.ts'
 import { may } from '../client/session.ts'
 import { call } from '../client/api.ts'
 import { DataDialog } from '../components/data-dialog.tsx'
+import { LinkedText } from '../components/linked-text.tsx'
+import { headlineOf } from '../core/message-text.ts'
 
 type Approval = Output<'approval.show'>
 
@@ -31,6 +33,9 @@ const explanations: Partial<Record<Approval['status'], string>> = {
 }
 
 const subjectOf = ({ tool, workflow, step }: Approval): string => tool ?? `${workflow} / ${step}`
+/** An approver knows a request by its message, and not by its place in the workflow. */
+const titleOf = (approval: Approval): string =>
+  (!approval.message?.startsWith('[withheld:') && headlineOf(approval.message ?? '')) || subjectOf(approval)
 const Status = ({ approval: { kind, status } }: { approval: Approval }): VNode => (
   <Badge state={status} tone={kind === 'step' && status === 'approved' ? 'good' : tones[status]} />
 )
@@ -92,12 +97,12 @@ export function ApprovalsPage(): VNode {
                   Status: (approval) => <Status approval={approval} />,
                   Subject: (approval) => (
                     <a class="name" href={link('approvals', approval.id)}>
-                      {subjectOf(approval)}
+                      {titleOf(approval)}
                     </a>
                   ),
                   Details: (approval) => (
                     <span class="clamp muted">
-                      {approval.message ?? visibleJson(approval.arguments)?.slice(0, 300)}
+                      {approval.kind === 'step' ? subjectOf(approval) : visibleJson(approval.arguments)?.slice(0, 300)}
                     </span>
                   ),
                   Principal: ({ principal }) => principal && <Principal id={principal} names={names} />,
@@ -136,7 +141,7 @@ export function ApprovalPage({ id }: { id: string }): VNode {
   const { data } = query
   return (
     <Page
-      title={data ? subjectOf(data) : 'Approval'}
+      title={data ? titleOf(data) : 'Approval'}
       badge={data && <Status approval={data} />}
       actions={data && <Decisions approval={data} />}
     >
@@ -155,13 +160,18 @@ function Details({ approval }: { approval: Approval }): VNode {
       {explanations[status] && <Notice tone="warn">{explanations[status]}</Notice>}
       {approval.isCallerWaiting === false && <Notice tone="warn">{nobodyWaits}</Notice>}
       <Card title="Request">
-        {message && <p class="lines padded">{message}</p>}
+        {message && (
+          <p class="lines padded">
+            <LinkedText text={message} />
+          </p>
+        )}
         <Facts
           facts={{
             Id: id,
             Principal: principal && <Principal id={principal} names={approval.names} />,
             Caller: callerOf(approval),
             Policies: needs.join(', '),
+            Step: approval.kind === 'step' && subjectOf(approval),
             Run: run && (mayOpenRun(approval) ? <a href={link('runs', run)}>{run}</a> : run),
             Approvers: approval.roles?.join(' or '),
             'Not by': approval.allowSelf === false && principal,
@@ -265,7 +275,7 @@ function ApproveStep({ approval }: { approval: Approval }): VNode {
   return (
     <DataDialog
       label="Approve"
-      subject={subjectOf(approval)}
+      subject={message ? (approval.workflow ?? '') : subjectOf(approval)}
       message={message}
       schema={schema}
       prefill={query.data?.prefill}
@@ -293,6 +303,11 @@ export function Decisions({ approval }: { approval: Approval }): VNode {
           variant="danger"
           done="Rejected"
         >
+          {approval.message && (
+            <p class="lines">
+              <LinkedText text={approval.message} />
+            </p>
+          )}
           <p>
             {kind === 'step'
               ? 'The step fails. The run rolls back, unless its workflow allows for a rejection.'

@@ -302,24 +302,33 @@ export const runRetry = defineOperation({
   }),
 })
 
-export const runApprove = control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data }))
+export const runApprove = defineOperation({
+  ...control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data })),
+  output: run.extend({
+    warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
+  }),
+})
+
 export const runReject = control(
   'reject',
   'Reject a waiting step, which fails it',
   z.strictObject({ id, step, comment }),
 )
 
-export const runResolve = control(
-  'resolve',
-  'Settle a step whose outcome is unknown',
-  z.strictObject({
-    id,
-    step,
-    outcome: z.enum(['succeeded', 'failed', 'retry']),
-    output,
-    all: z.boolean().optional().describe('Resolve every item of the step that has an unknown outcome.'),
-  }),
-)
+export const runResolve = defineOperation({
+  ...control(
+    'resolve',
+    'Settle a step whose outcome is unknown',
+    z.strictObject({
+      id,
+      step,
+      outcome: z.enum(['succeeded', 'failed', 'retry']),
+      output,
+      all: z.boolean().optional().describe('Resolve every item of the step that has an unknown outcome.'),
+    }),
+  ),
+  output: run.extend({ warnings: z.array(z.string()).optional().describe('The items that `all` has resolved.') }),
+})
 
 export const runCancel = defineOperation({
   ...control('cancel', 'Cancel a run and roll back its finished steps', byId),

@@ -66,9 +66,10 @@ export function stepApprovals(
       const target = { id: id.slice(0, id.indexOf(':')), step: id.slice(id.indexOf(':') + 1), comment }
       const { controls } = await load()
       const isNamed = approvals.of(target.id).some((each) => each.id === id && namesRoleOf(each, context.request))
-      if (isNamed) await controls.decide(verdict, { ...target, data }, context)
-      else if (verdict === 'approve') await operations.invoke(runApprove, { ...target, data }, context)
-      else await operations.invoke(runReject, target, context)
+      if (isNamed) return (await controls.decide(verdict, { ...target, data }, context)).warnings
+      if (verdict === 'approve') return (await operations.invoke(runApprove, { ...target, data }, context)).warnings
+      await operations.invoke(runReject, target, context)
+      return undefined
     },
   }
 }

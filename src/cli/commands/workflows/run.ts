@@ -19,6 +19,7 @@ import { jsonArgument } from './workflow-inputs.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { approve, resolve, type DecideOptions, type Target } from './run-decisions.ts'
 
 type ListOptions = NodeOptions &
   RangeOptions & {
@@ -29,9 +30,6 @@ type ListOptions = NodeOptions &
     limit: string
     after?: string
   }
-type DecideOptions = NodeOptions & { comment?: string; data?: string }
-type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string; all?: true }
-type Target = { readonly id: string; readonly step: string | undefined }
 type RunHandler<Options extends NodeOptions> = (
   invocation: Invocation<Options>,
   target: Target,
@@ -116,6 +114,7 @@ export function addRun(program: Command, context: CommandContext): void {
     )
     .option('--output <json>', 'the output that later steps see (- reads stdin)')
     .option('--all', 'resolve every item of the step that has an unknown outcome')
+    .option('--yes', 'do not ask before resolving them all')
   verb('delete <id>', about(operations.runDelete), remove)
 }
 
@@ -183,11 +182,6 @@ function printChanged(terminal: Terminal, changed: Changed): void {
   if (changed.notice !== undefined) say(terminal, changed.notice)
 }
 
-async function approve({ terminal, client, options }: Invocation<DecideOptions>, target: Target): Promise<Changed> {
-  const data = await dataOf(terminal, options)
-  return client.call(operations.runApprove, { ...target, comment: options.comment, data })
-}
-
 function reject({ client, options }: Invocation<DecideOptions>, target: Target): Promise<Changed> {
   return client.call(operations.runReject, { ...target, comment: options.comment })
 }
@@ -198,11 +192,6 @@ async function signal({ terminal, client, options }: Invocation<DecideOptions>, 
 
 async function dataOf(terminal: Terminal, { data }: DecideOptions): Promise<unknown> {
   return data === undefined ? undefined : jsonArgument(terminal, '--data', data)
-}
-
-async function resolve({ terminal, client, options }: Invocation<ResolveOptions>, target: Target): Promise<Changed> {
-  const output = await jsonArgument(terminal, '--output', options.output ?? 'null')
-  return client.call(operations.runResolve, { ...target, outcome: options.outcome, output, all: options.all })
 }
 
 async function remove({ client, report }: Invocation, given: string): Promise<void> {

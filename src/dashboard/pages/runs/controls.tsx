@@ -11,6 +11,7 @@ import { RetryDialog } from './retry.tsx'
 import { call } from '../../client/api.ts'
 import { useQuery } from '../../client/query.ts'
 import { Decisions as ApprovalButtons } from '../approvals.tsx'
+import { LinkedText } from '../../components/linked-text.tsx'
 
 const decisionsShown = 5
 const undoneShown = 20
@@ -110,7 +111,7 @@ function Signal({ id, task }: { id: string; task: RunTask }): VNode {
   )
   return (
     <Notice tone="warn" actions={action}>
-      <strong>Step {titleOf(task)} waits for a signal.</strong> {message}
+      <strong>Step {titleOf(task)} waits for a signal.</strong> <LinkedText text={message} />
     </Notice>
   )
 }
@@ -120,7 +121,10 @@ function Approval({ id, task }: { id: string; task: RunTask }): VNode {
   const { roles = [], allowSelf, principal } = approval ?? {}
   return (
     <Notice tone="warn" actions={approval && <ApprovalButtons approval={approval} />}>
-      <strong>Step {titleOf(task)} needs approval.</strong> <p class="lines">{task.message ?? approval?.message}</p>
+      <strong>Step {titleOf(task)} needs approval.</strong>{' '}
+      <p class="lines">
+        <LinkedText text={task.message ?? approval?.message} />
+      </p>
       {approval?.status === 'pending' && !approval.mayApprove && (
         <small class="block">
           It needs {roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`}

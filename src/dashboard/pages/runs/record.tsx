@@ -14,7 +14,7 @@ const problemLabels: Readonly<Record<WorkflowRecord['problems'][number]['rule'],
   run_failed: 'failed',
   webhook_run_failed: 'webhook runs failed',
   delivery_lost: 'deliveries lost',
-  schedule_skipped: 'schedule skipped',
+  schedule_skipped: 'schedule stalled',
   items_failed: 'items failed',
   keys_failed: 'items partly done',
 }

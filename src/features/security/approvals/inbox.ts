@@ -30,7 +30,12 @@ export type StepApprovals = {
   /** Those that the caller may see. */
   list(request: RequestContext, filter: { readonly isPendingOnly: boolean }): InboxEntry[]
   find(id: string, request: RequestContext): InboxEntry | undefined
-  decide(verdict: 'approve' | 'reject', input: Verdict, context: OperationContext): Promise<void>
+  /** Resolves to its warnings. */
+  decide(
+    verdict: 'approve' | 'reject',
+    input: Verdict,
+    context: OperationContext,
+  ): Promise<readonly string[] | undefined>
 }
 
 export type InboxOptions = {
@@ -72,7 +77,7 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     verdict: 'approve' | 'reject',
     input: Verdict,
     context: OperationContext,
-  ): Promise<ApprovalView> {
+  ): Promise<ApprovalView & { warnings?: readonly string[] | undefined }> {
     const { id, comment = null } = input
     const { request, timeoutMs } = context
     const by = nameOf(request)
@@ -80,9 +85,17 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     if ('kind' in found) {
       if (found.status !== 'pending')
         throw new OperatingError('not-found', `approval ${quoted(id)} no longer waits; its status is ${found.status}`)
-      await steps.decide(verdict, input, context)
+      const warnings = await steps.decide(verdict, input, context)
       const status = verdict === 'approve' ? 'approved' : 'rejected'
-      return { ...found, status, prefill: undefined, isCallerWaiting: null, mayApprove: false, mayReject: false }
+      return {
+        ...found,
+        status,
+        prefill: undefined,
+        isCallerWaiting: null,
+        mayApprove: false,
+        mayReject: false,
+        warnings,
+      }
     }
     if (input.data !== undefined) throw new OperatingError('bad-request', 'only a workflow step takes data')
     const rights = rightsOf(options, found, request)

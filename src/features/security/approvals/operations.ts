@@ -99,7 +99,9 @@ export const approvalApprove = defineOperation({
   method: 'POST',
   path: '/v1/approvals/{id}/approve',
   input: z.strictObject({ id, comment, data: z.unknown().optional().describe('For a step that asks for data.') }),
-  output: approval,
+  output: approval.extend({
+    warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
+  }),
   permission: 'use',
   mutates: true,
   exactNumbers: true,

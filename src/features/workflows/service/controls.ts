@@ -20,6 +20,11 @@ import { repeatWarning, sessionWarning } from '../views/repeats.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 import { rejectionText } from '../core/rejection.ts'
+import { isRunOf } from '../run-owner.ts'
+import { unusedPrefillWarnings } from '../views/unused-prefill.ts'
+import { ApprovalValues } from './approval-values.ts'
+import { isApproverFor } from '../../../model/approvers.ts'
+import { bulkResolutionWarning } from '../views/bulk-resolution.ts'
 
 type Target = { readonly id: string; readonly step?: string | undefined }
 type Retry = {
@@ -34,6 +39,8 @@ type Resolution = Target & {
   readonly output?: unknown
   readonly all?: boolean | undefined
 }
+
+type Warned = RunView & { readonly warnings?: string[] }
 
 const approvalWaitMs = 30_000
 
@@ -107,7 +114,7 @@ export class RunControls {
     return { ...(await this.#runs.show(id, { values: false })), ...preview }
   }
 
-  async decide(kind: 'approve' | 'reject', decision: Decision, context: OperationContext): Promise<RunView> {
+  async decide(kind: 'approve' | 'reject', decision: Decision, context: OperationContext): Promise<Warned> {
     const { id, comment = null } = decision
     await this.#awaitApproval(decision, context)
     const { spec, workflow } = this.#runs.snapshot(id)
@@ -121,13 +128,25 @@ export class RunControls {
       const action = workflow.steps.get(stepNameOf(task))?.action as InputAction
       const output = { approved: true, by, comment, data: checkedData(action, task, decision.data) }
       const result = await this.#runtime.blobs.put(id, stringifyJson(output))
-      return this.request(id, { kind, task, result }, context)
+      const prefill = await this.#prefillOf(waiting.get(task) as WaitingApproval, context)
+      const warnings = unusedPrefillWarnings(prefill, decision.data, output.data)
+      return { ...(await this.request(id, { kind, task, result }, context)), ...(warnings.length > 0 && { warnings }) }
     }
     const message = rejectionText({ by, comment })
     return this.request(id, { kind, task, message }, context)
   }
 
-  async resolve(resolution: Resolution, context: OperationContext): Promise<RunView> {
+  /** As the inbox shows it to this approver. */
+  async #prefillOf(approval: WaitingApproval, { request }: OperationContext): Promise<unknown> {
+    if (approval.schema === undefined) return undefined
+    const isOwn = request.principal !== null && isRunOf(this.#runs.find(approval.run).spec, request.principal) === true
+    const isInReach = isOwn || this.#runtime.options.mayOperate(request)
+    const isNamed = isApproverFor(approval.roles ?? [], request.principal, false)
+    const reader = { request, isNamed, isInReach, mayDecide: true, mayShowRun: false }
+    return (await new ApprovalValues(this.#runtime, this.#runs).of(approval, reader)).prefill
+  }
+
+  async resolve(resolution: Resolution, context: OperationContext): Promise<Warned> {
     const { id, outcome, output = null } = resolution
     checkValue('output', output)
     if (resolution.all && resolution.step === undefined)
@@ -149,7 +168,8 @@ export class RunControls {
       await Promise.all(batch.map((request) => this.#propose(id, request, context, { mayBeDecided: tasks.length > 1 })))
       await this.#awaitRun(id, isRollback && requests.length > 0 ? isFinished : hasNoControls, context)
     }
-    return this.#runs.show(id, { values: false })
+    const warning = resolution.all && !isRollback ? bulkResolutionWarning(tasks, outcome) : null
+    return { ...(await this.#runs.show(id, { values: false })), ...(warning !== null && { warnings: [warning] }) }
   }
 
   async delete(id: string, { timeoutMs }: OperationContext): Promise<{ deleted: boolean }> {

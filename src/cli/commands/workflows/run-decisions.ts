@@ -1,0 +1,74 @@
+/** `quorate run approve` and `run resolve`. On a terminal, they ask before they decide more than the person has seen. */
+import { runApprove, runResolve, runShow } from '../../../features/workflows/operations.ts'
+import type { RunView, StepView, TaskView } from '../../../features/workflows/schemas.ts'
+import { isAddressedBy } from '../../../features/workflows/state/task-key.ts'
+import { bulkResolutionWarning } from '../../../features/workflows/views/bulk-resolution.ts'
+import type { NodeOptions } from '../../command.ts'
+import type { Invocation } from '../../node-command.ts'
+import { warn } from '../../printers/terminal.ts'
+import { canAsk, requireConsent } from '../../question.ts'
+import { askForData, unlessHidden } from '../security/approval.ts'
+import { jsonArgument } from './workflow-inputs.ts'
+
+export type Target = { readonly id: string; readonly step: string | undefined }
+export type DecideOptions = NodeOptions & { comment?: string; data?: string }
+type ResolveOptions = NodeOptions & {
+  outcome: 'succeeded' | 'failed' | 'retry'
+  output?: string
+  all?: true
+  yes?: true
+}
+
+export async function approve(invocation: Invocation<DecideOptions>, target: Target): Promise<RunView> {
+  const { terminal, client, options } = invocation
+  let { step } = target
+  let data: unknown
+  if (options.data === undefined) {
+    const waiting = await tasksToAskAbout(
+      invocation,
+      target,
+      ({ status }, { kind }) => kind === 'approval' && status === 'waiting',
+    )
+    if (waiting.length === 1) {
+      step = waiting[0]
+      data = await askForData(invocation, `${target.id}:${step}`)
+    }
+  } else data = await jsonArgument(terminal, '--data', options.data)
+  const approved = await client.call(runApprove, { id: target.id, step, comment: options.comment, data })
+  for (const warning of approved.warnings ?? []) warn(terminal, warning)
+  return approved
+}
+
+export async function resolve(invocation: Invocation<ResolveOptions>, target: Target): Promise<RunView> {
+  const { terminal, client, options } = invocation
+  const { outcome, all, yes } = options
+  const output = await jsonArgument(terminal, '--output', options.output ?? 'null')
+  const asks = all && !yes && target.step !== undefined
+  const unknown = asks ? await tasksToAskAbout(invocation, target, ({ status }) => status === 'unknown') : []
+  const shown = bulkResolutionWarning(unknown, outcome)
+  if (shown !== null) {
+    warn(terminal, shown)
+    await requireConsent(terminal, options, 'Resolve them all?')
+  }
+  const resolved = await client.call(runResolve, { ...target, outcome, output, all })
+  for (const warning of resolved.warnings ?? []) if (warning !== shown) warn(terminal, warning)
+  return resolved
+}
+
+/** The keys of the tasks that the command means. None if there is nobody to ask. */
+async function tasksToAskAbout(
+  { terminal, client, options }: Invocation,
+  { id, step }: Target,
+  isMeant: (task: TaskView, step: StepView) => boolean,
+): Promise<string[]> {
+  if (options.json === true || !canAsk(terminal)) return []
+  const run = await client.call(runShow, { id, values: false }).catch(unlessHidden)
+  return Object.values(run?.steps ?? {})
+    .flatMap((view) =>
+      (view.items ?? [view])
+        .flatMap((task) => [task, task.compensation ?? []].flat())
+        .filter((task) => isMeant(task, view)),
+    )
+    .map(({ key }) => key)
+    .filter((key) => step === undefined || isAddressedBy(step, key))
+}
