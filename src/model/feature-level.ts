@@ -225,6 +225,10 @@ export const levelOf = {
   recordedEffects: 9,
   /** A definition prolongs the stored keys of `once`. */
   prolongedKeys: 9,
+  /** A run records that an approver has rejected its child. */
+  rejectedChildren: 9,
+  /** A delivery that was lost under `webhook.key` is also known by its request. */
+  lossAliases: 9,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -149,3 +149,62 @@ it('stores no setting of a new rule while an older node may read it', () =>
     expect((await store('run_failed')).status).toBe(200)
     expect((await store('delivery_lost')).body.error.code).toBe('upgrade-required')
   }))
+
+it('names the run behind which a schedule queues, until it goes on', () =>
+  withTeam({}, async ({ cluster, must, reach }) => {
+    const waiting = { a: { approval: {}, when: 'has(inputs.waits)' } }
+    await must('ana', 'PUT /workflows/w', { schedule: '*/10 * * * * *', concurrency: { max: 1 }, steps: waiting })
+    const { id } = await must('ana', 'POST /workflows/w/runs', { inputs: { waits: true } })
+    await reach(id, 'waiting')
+    expect(await notices(cluster, 'schedule_skipped')).toEqual([])
+    expect((await recordOf(cluster)).problems[0].message).toMatch(/has 4 runs queued .* that is waiting/)
+    await must('ana', `POST /runs/${id}/pause`, {})
+    const notice = expect.stringContaining(`behind a run that is paused; see "quorate run show ${id}"`)
+    expect(await notices(cluster, 'schedule_skipped')).toEqual([notice])
+    await must('ana', `POST /runs/${id}/cancel`, {})
+    expect(await notices(cluster, 'schedule_skipped')).toEqual([notice, 'resolved'])
+  }))
+
+it('reports a webhook whose owner was revoked, before any delivery', () =>
+  withTeam({}, async (team) => {
+    const { cluster, must } = team
+    await define(team, { webhook, steps })
+    await cluster.admin('DELETE /keys/ana')
+    const notice = expect.stringContaining('refuses every delivery')
+    expect(await notices(cluster, 'delivery_lost')).toEqual([notice])
+    await must('bo', 'PUT /workflows/w', { webhook, steps })
+    await must('bo', 'POST /workflows/w/webhook-secret', { secret })
+    expect(await notices(cluster, 'delivery_lost')).toEqual([notice, 'resolved'])
+  }))
+
+it.each([
+  ['failed', {}],
+  ['succeeded', { forEach: [1], continueOnError: true }],
+])("counts no undone work in a run that has %s after a descendant's rejection", (status, keys) =>
+  withTeam({}, async (team) => {
+    const { cluster, must, reach } = team
+    await must('ana', 'PUT /workflows/inner', { steps: { a: { approval: {} } } })
+    await must('ana', 'PUT /workflows/child', { steps: { a: { workflow: 'inner' } } })
+    await define(team, { webhook, steps: { a: { workflow: 'child', ...keys } } })
+    const { id } = (await deliver(cluster, { n: 1 })).body
+    await cluster.time.sleep(1000)
+    await must('bo', `POST /runs/${(await must('bo', 'GET /approvals')).approvals[0].run}/reject`, {})
+    await reach(id, status)
+    expect((await recordOf(cluster)).undone).toEqual([])
+  }),
+)
+
+it('settles a loss under webhook.key when that delivery is ignored, and warns of a new key', () =>
+  withTeam({}, async (team) => {
+    const { cluster, must } = team
+    const apply = async (keys) =>
+      (await must('ana', 'PUT /workflows/w', { webhook: { ...webhook, ...keys }, steps })).warnings
+    await define(team, { webhook, steps })
+    expect(await apply({ key: 'body.id' })).toEqual([expect.stringContaining('can start a second run')])
+    expect((await deliver(cluster, { id: 7 })).status).toBe(400)
+    expect(await apply({ key: '${{ body.id }}', when: 'has(body.n)' })).toEqual([])
+    await deliver(cluster, { id: 7, action: 'another' })
+    expect(await notices(cluster, 'delivery_lost')).toHaveLength(1)
+    await deliver(cluster, { id: 7 })
+    expect((await notices(cluster, 'delivery_lost')).at(-1)).toBe('resolved')
+  }))

@@ -94,6 +94,7 @@ export function readingPorts(run: MaskedRun, now: number): EnginePorts {
       keyId: refuse,
       key: refuse,
       refusalOfKey: refuse,
+      defaultKeepMs: refuse,
       hasWrites: refuse,
       tasksOfChild: refuse,
       remembered: refuse,

@@ -36,7 +36,14 @@ function launchChild(draft: Draft, ref: TaskRef<ChildWorkflowAction>): void {
   draft.addChild(action)
   const child = 'spec' in action ? action.spec.id : action.run
   const wakeAt = timeoutMs === null ? undefined : draft.now + timeoutMs
-  draft.update(ref, { status: 'waiting', child, attempts: attempts + 1, wakeAt, isChildStopped: undefined })
+  draft.update(ref, {
+    status: 'waiting',
+    child,
+    attempts: attempts + 1,
+    wakeAt,
+    isChildStopped: undefined,
+    isChildRejected: undefined,
+  })
 }
 
 export function startChildRollback(draft: Draft, ref: TaskRef): void {
@@ -58,6 +65,7 @@ export function recordChildOutcome(draft: Draft, ref: TaskRef, outcome: ChildOut
   const isUnrepeatable = outcome.hasUnrepeatableTask || status === 'cancelled'
   if (isUnrepeatable) draft.update(ref, { isUnrepeatable })
   if (outcome.isInDoubt && !ref.isCompensation) draft.update(ref, { isInDoubt: true })
+  if (outcome.isRejected && draft.ports.supports?.('rejectedChildren')) draft.update(ref, { isChildRejected: true })
   if (status === 'compensation-failed') draft.fail(ref, error)
   else if (ref.isCompensation) draft.finish(ref, status === 'failed' ? 'skipped' : 'succeeded')
   else if (status === 'succeeded')

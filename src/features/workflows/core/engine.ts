@@ -100,6 +100,7 @@ export class RunEngine {
         needsApproval,
         stop,
         error,
+        isChildRejected: error?.step === undefined ? undefined : draft.get(error.step).isChildRejected,
         outputs,
         remembered,
         finishedAt: phase === 'done' && draft.ports.supports?.('runEndTimes') ? now : undefined,

@@ -74,7 +74,8 @@ function fanOut(draft: Draft, ref: TaskRef, items: number, open: Opener): Group 
   const { path, step, isCompensation } = ref
   const tally = new Tally()
   let next = 0
-  const hasKeys = draft.spec.memory !== undefined && !isCompensation && withParts(step).some(({ once }) => once !== null)
+  const hasKeys =
+    draft.spec.memory !== undefined && !isCompensation && withParts(step).some(({ once }) => once !== null)
   let renewed = hasKeys ? 0 : items
   return {
     advance() {

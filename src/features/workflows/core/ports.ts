@@ -169,6 +169,7 @@ export type ChildOutcome = {
   readonly error: Failure | undefined
   readonly hasUnrepeatableTask: boolean
   readonly isInDoubt: boolean
+  readonly isRejected?: boolean
 } | null
 
 export type RunEvent = { readonly task: string } & (

@@ -276,7 +276,8 @@ function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { k
   if (!isIdempotent && action.onUnknown === 'pause') return draft.update(ref, { status: 'unknown', error })
   draft.update(ref, { isInDoubt: true })
   // A compensation that is still owed would undo the write of a later run.
-  if (isIdempotent && outcome.isOverwrite && ref.step.compensate === null) draft.update(ref, { harmlessAs: 'overwrite' })
+  if (isIdempotent && outcome.isOverwrite && ref.step.compensate === null)
+    draft.update(ref, { harmlessAs: 'overwrite' })
   if (!isIdempotent) draft.fail(ref, error, { isUnrepeatable: true })
   else if (outcome.isOutage && (action.idempotent === true || draft.workflow.memory !== null))
     waitOutOutage(draft, ref, error, blockedBy === 'unavailable' ? blockedSince : undefined)

@@ -104,7 +104,11 @@ const approval = z.strictObject({
 
 const once = z.strictObject({
   key: expression,
-  keepMs: duration(1).optional().describe('A key expires this long after a run has last met it. Default: 30d, or twice the longest gap of the schedule.'),
+  keepMs: duration(1)
+    .optional()
+    .describe(
+      'A key expires this long after a run has last met it. Default: 30d, or twice the longest gap of the schedule.',
+    ),
 })
 
 const flatStep = call.partial().extend({

@@ -16,7 +16,16 @@ import { ItemPacer, unpaced, type PacedTarget, type Slot } from './item-pacer.ts
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import { takeModelTurn } from './model-turns.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
-import { callEndOf, failure, failureFactsOf, hasMaskedSetting, lost, notSent, timingOf, toAttemptOutcome } from './outcomes.ts'
+import {
+  callEndOf,
+  failure,
+  failureFactsOf,
+  hasMaskedSetting,
+  lost,
+  notSent,
+  timingOf,
+  toAttemptOutcome,
+} from './outcomes.ts'
 import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
 import { holdsCallsBack, withdrawn } from './withdrawal.ts'

@@ -22,6 +22,7 @@ import {
   canRetry,
   isFinished,
   tasksOf,
+  wasRejected,
   type NewRun,
   type Payload,
   type Run,
@@ -393,6 +394,7 @@ export class OwnedRun {
     const tasks = tasksOf(tables, id)
     const isInDoubt = isRunInDoubt(child.progress, tasks)
     const hasUnrepeatableTask = [...tasks.values()].some((task) => task.isUnrepeatable)
-    return { status, error, hasUnrepeatableTask, isInDoubt, outputs: await blobs.text(id, outputs) }
+    const isRejected = wasRejected(child.progress) && status !== 'compensation-failed'
+    return { status, error, hasUnrepeatableTask, isInDoubt, isRejected, outputs: await blobs.text(id, outputs) }
   }
 }

@@ -3,6 +3,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import { lossOf, lostKeysMax, type Losses } from './state/triggers.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 
 type Ports = Pick<RuntimeOptions, 'state' | 'clock' | 'random' | 'traffic'> & { readonly stopped: Signal }
 
@@ -18,19 +19,28 @@ export class LostDeliveries {
     this.#ports = ports
   }
 
-  add(workflow: string, key: string | undefined, code: string): void {
+  add(workflow: string, key: string | undefined, code: string, alias?: string): void {
     if (!this.#ports.state.supports('recordLosses')) return
     const losses = { ...this.#pendingOf(workflow), code }
     if (key !== undefined && losses.keys.includes(key)) return
     if (key === undefined || losses.keys.length === lostKeysMax) this.#queue({ ...losses, others: losses.others + 1 })
-    else this.#queue({ ...losses, keys: [...losses.keys, key] })
+    else {
+      const hasAlias = alias !== undefined && alias !== key && this.#ports.state.featureLevel >= levelOf.lossAliases
+      const aliases = hasAlias && { aliases: { ...losses.aliases, [key]: alias } }
+      this.#queue({ ...losses, keys: [...losses.keys, key], ...aliases })
+    }
+  }
+
+  hasLosses(workflow: string): boolean {
+    return this.#pending.has(workflow) || (this.#ports.state.tables.records.get(workflow)?.lostKeys?.length ?? 0) > 0
   }
 
   /** The start of a run settles its own key. This covers a repeat that `when` ignores, or that `webhook.key` renames. */
   accepted(workflow: string, key: string): void {
     const losses = this.#pendingOf(workflow)
     const wasLost =
-      losses.keys.includes(key) || lossOf(this.#ports.state.tables.records.get(workflow), key) !== undefined
+      [...losses.keys, ...Object.values(losses.aliases ?? {})].includes(key) ||
+      lossOf(this.#ports.state.tables.records.get(workflow), key) !== undefined
     if (wasLost && !losses.accepted.includes(key)) this.#queue({ ...losses, accepted: [...losses.accepted, key] })
   }
 

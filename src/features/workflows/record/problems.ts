@@ -3,6 +3,8 @@ import { unreachable } from '../../../std/assert.ts'
 import type { WorkflowTables } from '../state/records.ts'
 import type { ProblemRule } from './schema.ts'
 import { merged, unsettledIn, type Burst, type Cause, type WorkflowRecord } from './state/record.ts'
+import { rotateCommand } from '../webhooks/secrets.ts'
+import { backlogOf } from './backlog.ts'
 
 export type Thresholds = {
   readonly run_failed: { readonly windowMs: number; readonly failuresMin: number }
@@ -29,8 +31,8 @@ export function problemsOf(subject: Subject, thresholds: Thresholds): Problem[] 
   return [
     failedRuns(subject, thresholds.run_failed),
     failedWebhookRuns(subject, thresholds.webhook_run_failed),
-    lostDeliveries(subject, thresholds.delivery_lost),
-    stalledSchedule(subject, thresholds.schedule_skipped),
+    closedWebhook(subject) ?? lostDeliveries(subject, thresholds.delivery_lost),
+    stalledSchedule(subject, thresholds.schedule_skipped) ?? blockedSchedule(subject, thresholds.schedule_skipped),
     failedItems(subject),
     failedKeys(subject),
   ].filter((problem) => problem !== null)
@@ -54,6 +56,14 @@ function failedWebhookRuns(subject: Subject, { windowMs }: Thresholds['webhook_r
   const pointer = burst.count === 1 ? pointerTo(subject, burst) : `see "quorate run list --workflow ${name}"`
   const message = `${counted(unsettledIn(burst), 'run')} of the webhook of workflow ${name} failed or had failed items since ${timeText(burst.firstAt)}${causeText(burst, burst.count)}; later runs do not make up for that; ${pointer}`
   return { rule: 'webhook_run_failed', message, burstAt: burst.burstAt }
+}
+
+/** Its deliveries cannot be verified, so the record counts none of them. */
+function closedWebhook({ tables, name }: Subject): Problem | null {
+  const webhook = tables.webhooks.get(name)
+  if (webhook?.secret !== 'ended' || webhook.isPaused) return null
+  const message = `the webhook of workflow ${name} refuses every delivery, because its secret was revoked; apply the workflow again if its principal is gone, run "quorate ${rotateCommand(name, webhook.verify)}", and have the sender deliver again`
+  return { rule: 'delivery_lost', message }
 }
 
 function lostDeliveries({ name, record, now }: Subject, { windowMs }: Thresholds['delivery_lost']): Problem | null {
@@ -92,6 +102,19 @@ function stalledSchedule(
     default:
       return unreachable(reason)
   }
+}
+
+function blockedSchedule(
+  { tables, name, now }: Subject,
+  { thresholdMs, skipsMin }: Thresholds['schedule_skipped'],
+): Problem | null {
+  const backlog = backlogOf(tables, name)
+  if (backlog === null) return null
+  const { count, since, blocker } = backlog
+  // A paused run does not end by itself.
+  if (blocker.status !== 'paused' && count < skipsMin && now - since < thresholdMs) return null
+  const message = `the schedule of workflow ${name} has ${counted(count, 'run')} queued since ${timeText(since)} behind a run that is ${blocker.status}; see "quorate run show ${blocker.id}"`
+  return { rule: 'schedule_skipped', message }
 }
 
 function failedItems(subject: Subject): Problem | null {

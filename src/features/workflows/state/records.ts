@@ -201,6 +201,8 @@ export type Progress = {
   readonly remembered?: RememberedValues | { readonly failed: string } | undefined
   /** Level 8. By the owner's clock, like the times of its tasks. Log time can be a Raft tick behind those. */
   readonly finishedAt?: number | undefined
+  /** Level 9. Its error is that of a task with `isChildRejected`. */
+  readonly isChildRejected?: true | undefined
   /** Level 3. */
   readonly isTerminated?: true | undefined
 }
@@ -400,6 +402,8 @@ type TaskFields = {
   knownItems: string
   child: string
   isChildStopped: true
+  /** Level 9. Its child has failed, because an approver has rejected it or a descendant. */
+  isChildRejected: true
 }
 
 /** What one turn of an owner changed in a run. It is applied atomically. */
@@ -423,6 +427,9 @@ export const isFinished = (run: Run): boolean => run.progress.phase === 'done'
 
 /** It only stands for its items or parts. */
 export const isGroup = ({ items, hasParts }: Task): boolean => items !== undefined || hasParts === true
+
+export const wasRejected = ({ error, isChildRejected }: Progress): boolean =>
+  error?.code === 'rejected' || isChildRejected === true
 
 export const canRetry = ({ progress: { status } }: Run): boolean =>
   status === 'failed' || status === 'compensated' || status === 'compensation-failed'

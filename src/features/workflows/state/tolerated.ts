@@ -24,7 +24,8 @@ export function toleratedFailuresOf(tables: Pick<WorkflowTables, 'tasks'>, run: 
     const around = lineageWithSteps(step)
     const isInItem = around.some((key) => tables.tasks.get(prefix + key)?.items !== undefined)
     for (const key of around) explained.add(key)
-    if (ofChild.length === 0) failures.push({ step, code: task.error?.code, isOfItem: isInItem })
+    if (ofChild.length === 0 && !task.isChildRejected)
+      failures.push({ step, code: task.error?.code, isOfItem: isInItem })
     for (const { code, isOfItem } of ofChild) failures.push({ step, code, isOfItem: isOfItem || isInItem })
   }
   return failures.toReversed()

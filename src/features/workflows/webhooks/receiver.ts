@@ -30,6 +30,7 @@ import { deliveryKey, isCertificateCheck, schemeOf } from './schemes.ts'
 import { hasSecretEnded, openSecret, rotateAdvice } from './secrets.ts'
 import type { VerifiedDelivery } from './start.ts'
 import { LostDeliveries } from '../record/lost-deliveries.ts'
+import { sha256Hex } from '../../../std/hash.ts'
 
 export type ReceiverPorts = Pick<RuntimeOptions, 'state' | 'sealer' | 'bounds' | 'clock' | 'random' | 'traffic'> & {
   readonly recent: RecentDeliveries
@@ -67,6 +68,8 @@ export class WebhookReceiver {
     // A node that is stopping answers a verified delivery first.
     const holdsDrain = !('refusal' in delivery)
     if (holdsDrain) traffic.begin()
+    let keyOfScheme: string | undefined
+    const keyOfRequest = (): string => keyOfScheme ?? sha256Hex(request.body)
     try {
       if ('refusal' in delivery) await this.#sharedRead()
       else await acrossElection(() => state.barrier(invocation.context.timeoutMs), this.#ports)
@@ -74,7 +77,7 @@ export class WebhookReceiver {
         if (this.#isOutdated(name, delivery)) delivery = await this.#verify(name, request)
         if ('refusal' in delivery) throw unauthenticated
         this.#verified.set(request, delivery)
-        const keyOfScheme = deliveryKey(name, delivery.identity)
+        keyOfScheme = deliveryKey(name, delivery.identity)
         // The run is no part of the trace in which its workflow was applied.
         const {
           traceparent: _parent,
@@ -85,7 +88,8 @@ export class WebhookReceiver {
           const started = (await next(withContext(invocation, { request: { ...applier, address } }))) as DeliveryAnswer
           const answer = { ...started, [answerForm]: schemeOf(delivery.webhook.verify).answer }
           recent.add(name, { address, id: delivery.id, ...outcomeOfAnswer(delivery, answer) })
-          if (keyOfScheme !== undefined) this.#lost.accepted(name, keyOfScheme)
+          const mayMakeUp = keyOfScheme !== undefined || (answer.id === undefined && this.#lost.hasLosses(name))
+          if (mayMakeUp) this.#lost.accepted(name, keyOfRequest())
           return answer
         } catch (error) {
           if ((error as OperatingError).code !== 'change-under-way' || tries === triesMax) throw error
@@ -100,6 +104,7 @@ export class WebhookReceiver {
           name,
           deliveryKey(name, delivery.identity),
           error instanceof OperatingError ? error.code : 'internal',
+          keyOfRequest(),
         )
       throw error
     } finally {

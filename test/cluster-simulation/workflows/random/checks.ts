@@ -112,7 +112,8 @@ function* droppedItems(history: History) {
     const isTolerated = failed.some((failure) => {
       if (!isWithin(path, failure.path)) return false
       const [own, ...around] = definitions.along(failure.path).toReversed()
-      const isFinal = around.some(({ source }) => source.once) || (failure.code === 'rejected' && definitions.workflows.main.remember)
+      const isFinal =
+        around.some(({ source }) => source.once) || (failure.code === 'rejected' && definitions.workflows.main.remember)
       return own.source.model || (own.source.continueOnError && isFinal)
     })
     if (!isTolerated) yield `dropped: ${path} is not written, and nothing reports it`

@@ -108,7 +108,11 @@ export class Definitions {
     const path = `${place.prefix}${name}${isLoop ? `[\${{ ${item} }}]` : ''}`
     const source = { ...this.#action(path, place), ...some({ continueOnError: true }, 30), ...some({ when: false }, 4) }
     if (isLoop)
-      Object.assign(source, { forEach: isTop ? 'inputs.ids' : [0, 1], as: item }, some({ concurrencyMax: pick([1, 2]) }))
+      Object.assign(
+        source,
+        { forEach: isTop ? 'inputs.ids' : [0, 1], as: item },
+        some({ concurrencyMax: pick([1, 2]) }),
+      )
     if (isLoop && isTop && has('remember', 20)) source.when = `memory.seen == null || ${item} >= memory.seen`
     if (has('once', 85) && chance(isLoop ? 75 : 15)) source.once = pick([path, { key: path, keepMs: '90d' }])
     return this.#note(name, source, place)
@@ -141,7 +145,11 @@ export class Definitions {
     }
     if (uses('steps without a call', 20)) {
       const request = some({ message: 'Go on?', schema: anyObject })
-      const approval = { ...request, schema: anyObject, ...some({ data: { n: 1 }, roles: ['operator'], allowSelf: false }) }
+      const approval = {
+        ...request,
+        schema: anyObject,
+        ...some({ data: { n: 1 }, roles: ['operator'], allowSelf: false }),
+      }
       return pick([{ approval }, { approval }, { signal: request }, { sleepMs: pick([10, 1500]) }, { value: 1 }])
     }
     if (uses('reads', 20)) {
@@ -180,7 +188,12 @@ export class Definitions {
       onUnknown: 'fail',
       failWhen: 'text.contains("declined")',
     })
-    return { tool, arguments: { body: { ...body, ...forPolicies } }, ...options, ...some({ resources: { gpu: 1 } }, 10) }
+    return {
+      tool,
+      arguments: { body: { ...body, ...forPolicies } },
+      ...options,
+      ...some({ resources: { gpu: 1 } }, 10),
+    }
   }
 
   #retry(): object {

@@ -77,7 +77,10 @@ export class Operator {
     })
     const answer = await Promise.race([asked, time.sleep(3000).then(() => null)])
     if (name in commands && !input.dryRun)
-      note(answer === null ? `failed ${name}` : name, JSON.stringify({ id: answer?.id, ...input, definition: undefined }))
+      note(
+        answer === null ? `failed ${name}` : name,
+        JSON.stringify({ id: answer?.id, ...input, definition: undefined }),
+      )
     return answer
   }
 
@@ -137,7 +140,9 @@ export class Operator {
   async retry(): Promise<void> {
     const { choices, isCalm } = this.#world
     if (!isCalm()) return
-    const run = choices.pick((await this.look()).filter((each) => isRoot(each) && /failed|compensated/.test(each.status)))
+    const run = choices.pick(
+      (await this.look()).filter((each) => isRoot(each) && /failed|compensated/.test(each.status)),
+    )
     if (run === undefined) return
     const request = { id: run.id, ...choices.some({ version: 'latest' }, 70) }
     const preview = async () => (await this.ask('run.retry', { ...request, dryRun: true }))?.repeats

@@ -25,7 +25,8 @@ export async function play(seed: number, reached: Map<string, number>) {
   await cluster.play(() => disturb(world, operator))
   const violations = await cluster.play(() => recover(world, operator))
   const failedKeys = await cluster.play(() => operator.failedKeys())
-  for (const { id, status, error } of operator.runs.values()) note(`run ${status}`, `${id} ${JSON.stringify(error) ?? ''}`)
+  for (const { id, status, error } of operator.runs.values())
+    note(`run ${status}`, `${id} ${JSON.stringify(error) ?? ''}`)
   for (const { path, run } of failedKeys) note('failed key', `${path} of ${run}`)
   const { ids, consents, retries, settled, warnings, runs, seen } = operator
   const observed = { ids, consents, retries, settled, warnings, runs, seen, failedKeys }

@@ -1,6 +1,6 @@
 /** Adds the end of a top-level run to its workflow's record. */
 import { isRestrictedRun } from '../../run-owner.ts'
-import type { Context, Run, RunSpec, WorkflowTables } from '../../state/records.ts'
+import { wasRejected, type Context, type Run, type RunSpec, type WorkflowTables } from '../../state/records.ts'
 import { toleratedFailuresOf } from '../../state/tolerated.ts'
 import { withSettled, withUndone, type Cause, type Ending, type WorkflowRecord } from './record.ts'
 import { extended } from '../../../../std/extended.ts'
@@ -13,7 +13,7 @@ const sampledMax = 1000 + sampleStep
 /** Returns the run, marked if the record counts it as undone work. */
 export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run {
   const before = spec.parent === undefined ? tables.records.get(spec.workflow) : undefined
-  const { status, error, remembered } = run.progress
+  const { status, remembered } = run.progress
   if (before === undefined || status === 'cancelled') return run
   const hasSucceeded = status === 'succeeded'
   const tolerated = hasSucceeded ? toleratedFailuresOf(tables, spec.id) : []
@@ -27,7 +27,7 @@ export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run 
   if (isIncomplete) record = { ...record, incomplete: ending }
   if (isComplete && record.incomplete !== undefined) record = { ...record, incomplete: undefined }
 
-  const isDeclined = error?.code === 'rejected' || run.progress.stop === 'cancelled'
+  const isDeclined = wasRejected(run.progress) || run.progress.stop === 'cancelled'
   const isUndone = spec.isFromWebhook ? !isComplete && !isDeclined : isIncomplete
   const kind = spec.isFromWebhook ? 'webhook-run' : 'items'
   const { at, step, code } = ending

@@ -22,7 +22,7 @@ export type WorkflowRecord = {
   /** Oldest first. */
   readonly undone?: { readonly [Kind in UndoneKind]?: readonly Burst[] }
   /** The latest lost deliveries that a repeat can be recognized for. */
-  readonly lostKeys?: readonly { readonly key: string; readonly at: number }[] | undefined
+  readonly lostKeys?: readonly { readonly key: string; readonly at: number; readonly alias?: string }[] | undefined
 }
 
 export type Cause = {

@@ -47,6 +47,8 @@ export type Losses = {
   readonly workflow: string
   /** The idempotency keys that their runs would have had. */
   readonly keys: readonly string[]
+  /** Level 9. By key, what identifies a repeat for which `webhook.key` is not evaluated. */
+  readonly aliases?: Readonly<Record<string, string>>
   /** How many further deliveries were lost. */
   readonly others: number
   /** The keys of earlier losses whose repeat was accepted, but has started no run under that key. */
@@ -61,13 +63,17 @@ const shortKey = (key: string): string => key.slice(0, 16)
 /** A delivery counts once however often it is sent, and not at all if a repeat has started its run. */
 export function recordLosses(context: Context, batch: readonly Losses[]): void {
   const { tables, time: at } = context
-  for (const { workflow, keys, others, accepted, code } of batch) {
+  for (const { workflow, keys, aliases = {}, others, accepted, code } of batch) {
     updateRecord(context, workflow, (record) => {
       const { lostKeys = [] } = record
       const added = keys
         .filter((key) => !tables.runKeys.has(key) && !tables.expiredRuns.has(key))
         .filter((key) => lossOf(record, key) === undefined)
-        .map((key) => ({ key: shortKey(key), at }))
+        .map((key) => ({
+          key: shortKey(key),
+          at,
+          ...(aliases[key] !== undefined && { alias: shortKey(aliases[key]) }),
+        }))
       const count = added.length + others
       if (count === 0) return record
       const counted = withUndone(record, 'delivery', { count, firstAt: at, lastAt: at, code })
@@ -78,7 +84,7 @@ export function recordLosses(context: Context, batch: readonly Losses[]): void {
 }
 
 export const lossOf = (record: WorkflowRecord | undefined, key: string): { readonly at: number } | undefined =>
-  record?.lostKeys?.find((lost) => lost.key === shortKey(key))
+  record?.lostKeys?.find((lost) => lost.key === shortKey(key) || lost.alias === shortKey(key))
 
 export function settleLoss(context: Context, workflow: string, key: string): void {
   updateRecord(context, workflow, (record) => {
