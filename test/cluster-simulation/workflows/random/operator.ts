@@ -68,10 +68,10 @@ export class Operator {
 
   /** Null if the operation fails or its node does not answer. It may still take effect. */
   async ask(name: string, input: object, who = 'admin') {
-    const { cluster, choices, time, note } = this.#world
+    const { cluster, choices, time, note, principals } = this.#world
     const node = choices.pick(runningMachines(cluster.cluster))
     if (node === undefined) return null
-    const asked = cluster.invoke(name, input, { node, ...cluster.as(who) }).catch((error) => {
+    const asked = cluster.invoke(name, input, { node, principal: principals[who] }).catch((error) => {
       if (error.code === undefined || error.code === 'internal') cluster.cluster.violate('workflow', error.stack)
       return null
     })

@@ -7,6 +7,7 @@ import { Choices } from './choices.ts'
 import { Definitions, inputsFor } from './definitions.ts'
 import { commands, Operator } from './operator.ts'
 import { Servers } from './servers.ts'
+import { principalOf } from '../../../../src/features/security/access/core/policy.ts'
 
 export const faults = ['kill', 'restart', 'cut', 'freeze', 'losses']
 
@@ -64,9 +65,11 @@ async function worldOf(seed: number, reached: Map<string, number>) {
   servers.time = time
   network.services['api.test'] = servers.api
   cluster.useModel(servers.model)
+  const { keys } = cluster.parts().access.policies.current
+  const principals = Object.fromEntries(keys.map((key) => [key.name, principalOf(key)]))
   const losses = injectLosses(cluster.cluster)
   const isCalm = (): boolean => time.elapsed >= world.calmAt
-  const world = { choices, definitions, servers, policies, cluster, time, losses, events, note, isCalm, calmAt: 0 }
+  const world = { choices, definitions, servers, policies, principals, cluster, time, losses, events, note, isCalm, calmAt: 0 }
   return world
 }
 
