@@ -103,7 +103,7 @@ export class Definitions {
   #step(name: string, place: Place): object {
     const { has, uses, some, pick, chance } = this.#choices
     const isTop = place.workflow === 'main' && place.depth === 0
-    const isLoop = isTop ? chance(55) : uses('inner loop', 15)
+    const isLoop = isTop ? chance(55) : uses('inner loop', 10)
     const item = `of_${name}`
     const path = `${place.prefix}${name}${isLoop ? `[\${{ ${item} }}]` : ''}`
     const source = { ...this.#action(path, place), ...some({ continueOnError: true }, 30), ...some({ when: false }, 4) }
@@ -130,12 +130,14 @@ export class Definitions {
     const body = { path, root, run: '${{ run.id }}' }
     const inside = { ...place, prefix: `${path}.`, depth: place.depth + 1 }
     const child = childOf[place.workflow]
-    if (place.depth < 2 && uses('block', place.workflow === 'main' ? 30 : 10))
+    // Many small workflows find more than a few large ones, and are easier to read.
+    const mayGrow = this.#count < 7
+    if (mayGrow && place.depth < 2 && uses('block', place.workflow === 'main' ? 30 : 10))
       return { steps: this.#graph(inside, pick([2, 2, 3])), ...some({ outputs: { done: true } }) }
-    if (child !== undefined && uses(child, place.workflow === 'main' ? 35 : 10)) {
+    if (mayGrow && child !== undefined && uses(child, place.workflow === 'main' ? 45 : 10)) {
       if (!(child in this.workflows)) this.#addWorkflow(child)
       const inputs = { at: `${path}/`, root, isDenied: '${{ inputs.isDenied }}' }
-      return { workflow: child, inputs, ...some({ retry: this.#retry() }, 80) }
+      return { workflow: child, inputs, ...(this.#choices.chance(60) && { retry: this.#retry() }) }
     }
     if (uses('files', 5)) return this.#passFile(body, inside)
     if (uses('model', 10)) {

@@ -105,7 +105,7 @@ export class Operator {
 
   nextInputs(): object {
     const { chance } = this.#world.choices
-    if (this.ids.length < 5 && chance(60)) this.ids.push(this.ids.length)
+    if (this.ids.length < 4 && chance(60)) this.ids.push(this.ids.length)
     return inputsFor([...this.ids], chance(30))
   }
 

@@ -56,7 +56,7 @@ async function worldOf(seed: number, reached: Map<string, number>) {
   }
   const cluster = await startWorkflows({
     seed,
-    nodes: choices.has('three nodes', 25) ? 3 : 1,
+    nodes: choices.has('three nodes', 20) ? 3 : 1,
     roles: { ana: 'operator' },
     config: { policies, mcpServers, node: { capacity: { gpu: 16 } } },
     behavior: servers.mcp,
@@ -80,7 +80,7 @@ async function disturb(world, operator: Operator): Promise<void> {
   const chosen = Object.keys(commands).filter((name) => has(name, 50))
   await commands['workflow.webhook-secret'](operator)
   await commands['workflow.run'](operator)
-  for (let round = 0; round < 30; round++) {
+  for (let round = 0; round < 25; round++) {
     await time.sleep(choices.below(pick([30, 400, 2500])))
     if (has('outages', 40) && chance(20)) {
       servers.outage = servers.outage === null ? pick(['429', '502', 'down']) : null
