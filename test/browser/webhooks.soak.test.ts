@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { act, card, expectAccessible, expectText, link, open } from './browser.ts'
+import { act, card, expectAccessible, expectText, link, open, row } from './browser.ts'
 import { keyOf } from './cluster.ts'
 
 it('sets the secret of a webhook, shows its deliveries, and lets an approver decide without the run', async () => {

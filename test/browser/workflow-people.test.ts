@@ -7,7 +7,7 @@ import { files, keyOf, request, serversReady } from './cluster.ts'
 const text = { type: 'string' }
 const write = (content) => ({ tool: 'files__write', arguments: { path: 'reply.txt', content, overwrite: true } })
 const approval = {
-  message: 'A customer asks:\n\n${{ inputs.question }}',
+  message: 'A customer asks:\n\n${{ inputs.question }} (https://shop.test/orders/7)',
   roles: ['support'],
   schema: {
     required: ['reply'],
@@ -16,12 +16,14 @@ const approval = {
       refund: { type: 'number' },
       copies: { type: 'array', items: text },
       labels: { type: 'array', items: { enum: ['late', 'damaged'] } },
+      cc: { ...text, default: 'everybody' },
       pin: text,
     },
   },
   data: {
     reply: 'Dear Ada,\nit ships today.',
     refund: 5,
+    cc: 'di',
     copies: ['bo', 'cy'],
     labels: ['late'],
     pin: '${{ inputs.pin }}',
@@ -85,6 +87,8 @@ it('lets a client start a workflow, and an approver edit its draft and find the 
   await link(page, 'Open the inbox').click()
   await row(page, 'answer / review').getByRole('link').first().click()
   expect(await card(page, 'Request').innerText()).toContain('asks:\n\nWhere')
+  await expectText(page.locator('h1'), 'A customer asks: Where is my order?')
+  expect(await card(page, 'Request').getByRole('link').getAttribute('href')).toBe('https://shop.test/orders/7')
   await expectAccessible(page, 'step-approval')
   await button(page, 'Approve').click()
   const dialog = page.getByRole('dialog')
@@ -93,6 +97,7 @@ it('lets a client start a workflow, and an approver edit its draft and find the 
   await expectAccessible(page, 'step-form')
   await dialog.getByLabel('Reply').fill('It ships on Monday.')
   await dialog.getByLabel('refund').clear()
+  await dialog.getByLabel(/^cc/).clear()
   await dialog.getByLabel('damaged').check()
   await dialog.getByLabel('Comment').fill('new date')
   await button(dialog, 'Approve').click()
@@ -107,6 +112,7 @@ it('lets a client start a workflow, and an approver edit its draft and find the 
   const { steps } = await api(`runs/${client.url().split('/').at(-1)}`)
   expect(steps.review.output.data).toEqual({
     reply: 'It ships on Monday.',
+    cc: '',
     copies: ['bo', 'cy'],
     labels: ['late', 'damaged'],
   })

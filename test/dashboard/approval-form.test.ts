@@ -28,7 +28,7 @@ it.each([
   expect(parts.map(({ text }) => text).join('')).toBe(message)
 })
 
-it('takes the first line of a message as its title', () => {
-  expect(headlineOf('\nPay Bo?\nDetails')).toBe('Pay Bo?')
+it('takes the beginning of a message as its title', () => {
+  expect(headlineOf('\nPay Bo?\nDetails')).toBe('Pay Bo? Details')
   expect(headlineOf('word '.repeat(50))).toMatch(/^(word ){19}word…$/)
 })

@@ -28,8 +28,8 @@ function withoutPunctuation(url: string): string {
   return isOutside ? withoutPunctuation(url.slice(0, -1)) : url
 }
 
-/** Its first line, as a title. */
+/** Its beginning, as a title. */
 export function headlineOf(message: string): string {
-  const line = message.trim().split('\n', 1).join('').trim()
+  const line = message.trim().replaceAll(/\s+/g, ' ')
   return line.length > headlineLengthMax ? `${line.slice(0, headlineLengthMax).replace(/\s+\S*$/, '')}…` : line
 }

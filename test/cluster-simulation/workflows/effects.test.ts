@@ -14,7 +14,10 @@ describe.each([
 ])('a write whose guard %s', (_, verdict) => {
   async function guarded() {
     const policies = [{ name: 'p', tools: ['s__pay', 's__quote'], check: { tool: 's__check', on: 'result' } }]
-    const cluster = await startWorkflows({ config: { policies, mcp: { naming: 'never', builtinTools: 'all' } }, behavior: reading })
+    const cluster = await startWorkflows({
+      config: { policies, mcp: { naming: 'never', builtinTools: 'all' } },
+      behavior: reading,
+    })
     cluster.serve = ({ tool, args }) => (tool === 'check' ? verdict : { content: [], isError: args.fail === true })
     return cluster
   }
@@ -77,6 +80,19 @@ it.each([
   const { keys, failed } = await memoryOf(cluster)
   expect([keys, failed.length]).toEqual([kept, kept])
   expect(failed.map(({ task }) => task)).toContain('each[0]')
+})
+
+it('keeps the doubt of an attempt from level 8 when a later one fails at level 9', async () => {
+  const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 8 } } })
+  cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })
+  const a = { tool: 'pay', once: '"k"', idempotent: true, retry: { maxAttempts: 2, delayMs: 20_000 } }
+  const id = await cluster.start({ steps: { a } })
+  await cluster.advance(1000)
+  expect(cluster.tables.tasks.get(`${id}/a`).effect).toBeUndefined()
+  cluster.node('n1').config.cluster.featureLevelMax = 9
+  cluster.restart('n1')
+  await cluster.reach(id)
+  expect([cluster.tables.tasks.get(`${id}/a`).effect, (await memoryOf(cluster)).failed.length]).toEqual(['possible', 1])
 })
 
 it('names the items that are resolved together', async () => {

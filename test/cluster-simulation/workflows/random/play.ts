@@ -69,7 +69,20 @@ async function worldOf(seed: number, reached: Map<string, number>) {
   const principals = Object.fromEntries(keys.map((key) => [key.name, principalOf(key)]))
   const losses = injectLosses(cluster.cluster)
   const isCalm = (): boolean => time.elapsed >= world.calmAt
-  const world = { choices, definitions, servers, policies, principals, cluster, time, losses, events, note, isCalm, calmAt: 0 }
+  const world = {
+    choices,
+    definitions,
+    servers,
+    policies,
+    principals,
+    cluster,
+    time,
+    losses,
+    events,
+    note,
+    isCalm,
+    calmAt: 0,
+  }
   return world
 }
 
