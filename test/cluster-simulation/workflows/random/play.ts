@@ -89,11 +89,11 @@ async function worldOf(seed: number, reached: Map<string, number>) {
 async function disturb(world, operator: Operator): Promise<void> {
   const { choices, servers, cluster, time, note } = world
   const { has, pick, chance } = choices
-  const usual = ['workflow.run', 'run.retry', 'run.resolve', 'approval.approve']
+  const usual = ['workflow.run', 'run.retry', 'run.retry', 'run.resolve', 'approval.approve']
   const chosen = Object.keys(commands).filter((name) => has(name, 50))
   await commands['workflow.webhook-secret'](operator)
   await commands['workflow.run'](operator)
-  for (let round = 0; round < 25; round++) {
+  for (let round = 0; round < 22; round++) {
     await time.sleep(choices.below(pick([30, 400, 2500])))
     if (has('outages', 40) && chance(20)) {
       servers.outage = servers.outage === null ? pick(['429', '502', 'down']) : null
@@ -101,6 +101,12 @@ async function disturb(world, operator: Operator): Promise<void> {
     }
     if (world.calmAt === Infinity && chance(35)) heal(world)
     else if (has('faults', cluster.nodes.length > 1 ? 90 : 15) && chance(10)) injectFault(world)
+    // Many runs are short, so a command at a random time would seldom find one at work.
+    if (chance(15)) {
+      await commands['workflow.run'](operator)
+      await time.sleep(choices.below(400))
+      await commands[pick(['run.pause', 'run.cancel', 'run.terminate'].filter((name) => has(name))) ?? 'run.resolve'](operator)
+    }
     await commands[pick(chance(45) ? usual : [...chosen, 'workflow.run'])](operator)
   }
 }

@@ -52,7 +52,7 @@ export class Servers {
     this.#choices = choices
     this.#definitions = definitions
     this.#note = note
-    this.#percent = choices.pick([5, 15, 35])
+    this.#percent = choices.pick([10, 25, 45])
   }
 
   policies(): object[] {
