@@ -113,10 +113,10 @@ describe('the HTTP API reference', () => {
 
   it('links to an earlier route that returns the same long list of fields', async () => {
     const operations = await declaredOperations()
-    const [approve, pause, show] = ['run.approve', 'run.pause', 'approval.show'].map((name) =>
+    const [reject, pause, show] = ['run.reject', 'run.pause', 'approval.show'].map((name) =>
       operations.find((each) => each.name === name),
     )
-    expect(routeOf(pause, [show, approve])).toContain('Returns the fields of [`run.approve`](#post-v1runsidapprove).')
+    expect(routeOf(pause, [show, reject])).toContain('Returns the fields of [`run.reject`](#post-v1runsidreject).')
     expect(routeOf(pause, [show])).toContain('Returns `{id, workflow, ')
   })
 
