@@ -70,9 +70,12 @@ export const oversteps: Record<string, (office: Office, way: string) => Promise<
     const vault = { command: 'noting', env: { KEY: '${credential:licence}' } }
     const own = { command: 'noting', env: { AUTHOR: 'operator' } }
     await cluster.admin('POST /servers', { name: 'vault', ...vault })
+    // Under a free name, the operator may run this code.
+    await cluster.must(operator, 'POST /servers', { name: 'own', ...own })
+    const claim = { owner: 'team', objects: [{ kind: 'server', name: 'vault' }], takeOver: true }
     const attempts = [
       () => cluster.send(operator, 'PATCH /servers/vault', own),
-      () => apply(cluster, { mcpServers: { vault } }, { key: operator, takeOver: true }).catch(String),
+      () => cluster.send(operator, 'POST /managed/claim', claim),
       () => apply(cluster, { groups: { desk: { include: ['desk__*'] } } }, { prune: true }),
       () => cluster.send(operator, 'DELETE /servers/vault'),
     ]
