@@ -7,6 +7,10 @@
  * a ping, which a node with a slow tool answers at once. If that is overdue too, the link is in doubt until something
  * arrives. Overdue means twice the measured round trip, so a distant or busy node gets more time.
  *
+ * That alone would cost each sender its first call. So a call that must not run twice asks first: unless something has
+ * arrived within the same allowance, it waits for the answer to a ping. A busy link never waits. The wait is no doubt,
+ * and becomes one no sooner than an unanswered request would.
+ *
  * A link has at most one timer and one ping, however many requests it carries. An idle link has neither, once
  * it is calibrated.
  */
@@ -20,8 +24,10 @@ export type LinkDoubtOptions = {
   readonly remeasureMs: number
   /** Calls `ended` once, when the ping is answered or has failed. */
   ping(ended: (isAnswered: boolean) => void): void
-  /** The doubt has ended. */
+  /** The other end has answered, after a doubt or after `ask`. */
   cleared(): void
+  /** A doubt has begun. */
+  doubted?(): void
 }
 
 /** Until the first measurement, the link may span continents. */
@@ -38,6 +44,8 @@ export class LinkDoubt {
   #calibration: Timer | null = null
   #roundTripMs: number | null = null
   #pingedAt = -Infinity
+  #heardAt = -Infinity
+  #isAsking = false
   #isPinging = false
 
   constructor(options: LinkDoubtOptions) {
@@ -46,6 +54,19 @@ export class LinkDoubt {
 
   get isDoubted(): boolean {
     return this.#state === 'doubted'
+  }
+
+  /** Whether a call that must not run twice has to `ask` first. */
+  get isQuiet(): boolean {
+    if (this.#state === 'stopped') return false
+    return this.#isAsking || this.isDoubted || this.#options.clock.monotonic() - this.#heardAt > this.#allowanceMs
+  }
+
+  /** Asks for a sign of life. `cleared` follows when it arrives. */
+  ask(): void {
+    this.#isAsking = true
+    this.expectAnswer()
+    this.#ping()
   }
 
   /**
@@ -71,9 +92,11 @@ export class LinkDoubt {
   /** Something has arrived. */
   heard(): void {
     if (this.#state === 'stopped') return
-    const { isDoubted } = this
+    const isAwaited = this.isDoubted || this.#isAsking
     this.#state = 'settled'
-    if (isDoubted) this.#options.cleared()
+    this.#isAsking = false
+    this.#heardAt = this.#options.clock.monotonic()
+    if (isAwaited) this.#options.cleared()
   }
 
   /** A request was answered in this time, so the round trip is no longer. */
@@ -117,7 +140,10 @@ export class LinkDoubt {
     } else if (this.#state === 'pinged') {
       // After a stall of this process, timers run before the sockets are read. The answer may be there already.
       this.#enter('confirming', Math.max(1, Math.min(lateMs, this.#allowanceMs)))
-    } else this.#state = 'doubted'
+    } else {
+      this.#state = 'doubted'
+      this.#options.doubted?.()
+    }
   }
 
   #ping(): void {

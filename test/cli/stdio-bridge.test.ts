@@ -421,6 +421,21 @@ describe('failover', () => {
     expect([first, frozen, ready].map((node) => named(node, 'tools/call').length)).toEqual([1, 0, 1])
   })
 
+  it('writes no call to a node that froze while the bridge was idle', async () => {
+    let isFrozen = false
+    const first = await startNode(() => isFrozen)
+    const ready = await startNode(({ path, response }) => path === '/readyz' && !!response.end('{}'))
+    const under = await open([first, ready], 3000, { ...patient, headLateMs: 300 })
+    await under.bridge.take(call('1'))
+    await answered(under)
+    isFrozen = true
+    // Longer than the allowance of a link on a busy machine.
+    await new Promise((resolve) => setTimeout(resolve, 1500))
+    await under.bridge.take(call('2'))
+    expect((await answered(under, 2))[1]).toMatchObject({ id: 2, result: {} })
+    expect(named(first, 'tools/call').map(({ id }) => id)).not.toContain(2)
+  })
+
   it('stays with a node that has a slow call and answers a probe', async () => {
     const first = await startNode(({ id, path, response }) => id === 1 || (path === '/readyz' && !!response.end('{}')))
     const unready = await startNode(({ response }) => !!response.writeHead(503).end())

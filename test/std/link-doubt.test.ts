@@ -37,6 +37,21 @@ function linkOf(roundTripMs: number, { isNew = false } = {}) {
   return { link, peer, msUntilDoubt }
 }
 
+it('is quiet after its allowance, and any number of askers share one ping that raises no doubt', () => {
+  const { link, peer } = linkOf(1)
+  link.heard()
+  vi.advanceTimersByTime(25)
+  expect(link.isQuiet).toBe(false)
+  vi.advanceTimersByTime(1)
+  expect(link.isQuiet).toBe(true)
+  peer.roundTripMs = 50
+  for (let count = 0; count < 3; count += 1) link.ask()
+  vi.advanceTimersByTime(49)
+  expect([link.isQuiet, link.isDoubted]).toEqual([true, false])
+  vi.advanceTimersByTime(1)
+  expect([link.isQuiet, peer.pings]).toEqual([false, 1])
+})
+
 it('spends few timers and no ping on answered calls, and nothing on an idle link', () => {
   const { link, peer } = linkOf(1)
   for (let count = 0; count < 1000; count += 1) {

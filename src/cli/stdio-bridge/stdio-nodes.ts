@@ -27,7 +27,7 @@ import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
  *
  * A message that must not run twice is written only to a connection that the node has answered on. Until then it waits
  * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused. It
- * also waits while its node is in doubt (see `LinkDoubt`), until that node answers or is left.
+ * also waits while its node is quiet or in doubt (see `LinkDoubt`), until that node answers or is left.
  */
 export type NodeRequest = {
   readonly method: 'POST' | 'GET' | 'DELETE'
@@ -89,7 +89,7 @@ type Node = {
   readonly probe: NodeProbe
   /** Null for the only address. Its messages have nowhere else to go, and it may be a load balancer. */
   readonly doubt: LinkDoubt | null
-  /** The exchanges that wait for the doubt to end, oldest first, each with the function that sends it. */
+  /** The exchanges that wait for the node to answer, oldest first, each with the function that sends it. */
   readonly delayed: Map<HttpExchange, () => void>
   heardAtMs: number
   /** Whether its URL has a choice of servers that it has not been seen to ignore. */
@@ -173,8 +173,9 @@ export class BridgedNodes {
         if (greeting !== undefined && !isSlow) doubt?.expectAnswer()
         target.pool.dispatch({ ...outgoing, greeting }, handler)
       }
-      if (greeting !== undefined && doubt?.isDoubted === true) delayed.set(exchange, send)
-      else send()
+      if (greeting === undefined || doubt?.isQuiet !== true) return send()
+      delayed.set(exchange, send)
+      doubt.ask()
     }
     const pool = new SilenceWatch({ dispatch }, this.#options.silence, {
       heard: () => {

@@ -67,6 +67,17 @@ export class Attempts implements RouteRequest {
     return this.demand !== null || this.policy.concurrencyMax < defaultRoutingPolicy.concurrencyMax
   }
 
+  /** Whether another attempt would follow if the node froze with this one. */
+  get survivesLoss(): boolean {
+    const hasAttemptsLeft = this.failed.length + 1 < this.policy.retry.maxAttempts
+    return this.#isRepeatable && hasAttemptsLeft && this.only === null && this.affinity?.isOnConnection !== true
+  }
+
+  /** Whether the attempt needs the admission of its replica's breaker. */
+  get isGuarded(): boolean {
+    return !this.isFollowUp && (this.affinity?.pin === undefined || !this.affinity.keepsState)
+  }
+
   /** A call looks for a free slot on the other replicas before it joins a queue. */
   skipsQueueOn(node: NodeId): boolean {
     const isFree = this.only === null && this.affinity?.pin === undefined && this.affinity?.keepsState !== true

@@ -8,8 +8,8 @@ import type { ClientEnvelope } from '../protocol/modern.ts'
 import type { Continuation, StreamAddress } from './stateless.ts'
 import type { ResultOutcome } from '../protocol/results.ts'
 import type { LargeJson } from '../../std/large-json.ts'
-import type { DoubtWait, DoubtWaitEnd } from './doubts.ts'
 import type { CallEffect } from '../../model/call-effect.ts'
+import type { Doubts, DoubtWait, DoubtWaitEnd } from './doubts.ts'
 
 /** One MCP request, addressed to one server. */
 export type Call = {
@@ -202,6 +202,7 @@ export type Resumable = {
 /** Executes calls on other nodes over the peer link, with the same contract. A call is forwarded at most once. */
 export type Peers = {
   call(node: NodeId, call: Call, caller: Caller): Promise<Outcome>
+  readonly ask?: Doubts['ask']
   /** Waits for a node that is in doubt, and sends nothing. The call counts in the link's limits, which may refuse it. */
   delay(node: NodeId, call: Call, wait: DoubtWait): Promise<DoubtWaitEnd | OperatingError>
   resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome>

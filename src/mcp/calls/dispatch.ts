@@ -67,7 +67,8 @@ const noAffinity = { affinity: 'none', isolation: 'auto' } as const
 /**
  * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that
  * node, and repeats it where `Attempts` allows. A call hops at most once. Every attempt feeds the replica's latency
- * average and breaker. A call whose node is in doubt waits unsent and is then routed afresh, which is no attempt.
+ * average and breaker. A call whose node is in doubt waits unsent and is then routed afresh, which is no attempt. One
+ * whose node is only quiet waits for a ping, and keeps its replica.
  */
 export class Dispatch implements Calls {
   readonly router: Router
@@ -244,6 +245,17 @@ export class Dispatch implements Calls {
         continue
       } else {
         const { node, replica } = target
+        const asked = attempts.survivesLoss ? null : this.#options.peers.ask?.(node)
+        if (asked) {
+          const end = await waiting.beforeAttempt(call, caller, (signal) =>
+            this.#awaitPing(target, call, attempts, { asked, signal }),
+          )
+          if (end === 'silent') {
+            if (isFirst) timedFrom = nowMs
+            continue
+          }
+          if (end !== null) return end.kind !== 'cancelled' && failure?.kind === 'unknown' ? failure : end
+        }
         const whole = withAffinity(call, affinity)
         let sent = isFirst || leftMs === Infinity ? whole : { ...whole, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
         if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
@@ -271,6 +283,20 @@ export class Dispatch implements Calls {
       if (isCancelled) break
     }
     return { kind: 'cancelled' }
+  }
+
+  /** Null: the call may be sent. It holds its place at the replica meanwhile, so that a burst is balanced as usual. */
+  async #awaitPing(
+    target: NodeTarget,
+    call: Call,
+    { route, policy, isGuarded }: Attempts,
+    { asked, signal }: { asked: Promise<boolean>; signal: Signal },
+  ): Promise<Outcome | 'silent' | null> {
+    const ticket = route.pool.begin(target, isGuarded)
+    const isAnswered = await asked
+    route.pool.withdraw(target, policy.circuitBreaker, { ticket, nowMs: this.#options.clock.monotonic() })
+    const outcome = await this.#afterWait(target.node, call, isAnswered ? 'answered' : 'given-up', signal)
+    return outcome ?? (isAnswered ? null : 'silent')
   }
 
   /** Waits for a node that is in doubt. Returns the call's outcome, or null if routing may proceed. */
@@ -316,9 +342,9 @@ export class Dispatch implements Calls {
     // A stream is no load, and would never end its turn as the probe of a breaker.
     if (isEventStream(call)) return () => undefined
     const { clock, view } = this.#options
-    const { route, policy, affinity, tool, configuredMs, isFollowUp } = attempts
+    const { route, policy, tool, configuredMs, isGuarded } = attempts
     const begunAt = clock.monotonic()
-    const ticket = route.pool.begin(target, !isFollowUp && (affinity?.pin === undefined || !affinity.keepsState))
+    const ticket = route.pool.begin(target, isGuarded)
     return (outcome) => {
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt

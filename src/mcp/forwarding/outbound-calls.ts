@@ -58,6 +58,10 @@ export class OutboundCalls implements Peers {
     return this.#track(node, sent, { caller, bytes: frameBytes(frame) })
   }
 
+  ask(node: NodeId): Promise<boolean> | null {
+    return this.#options.doubts.ask(node)
+  }
+
   async delay(node: NodeId, call: Call, wait: DoubtWait): Promise<DoubtWaitEnd | OperatingError> {
     const { sender, doubts } = this.#options
     const bytes = frameBytes(sender.encode({ kind: 'call-start', call }))

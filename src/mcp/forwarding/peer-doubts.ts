@@ -8,6 +8,7 @@ import { callsLane } from '../../net/peers/lane-sender.ts'
 import { LinkDoubt } from '../../std/link-doubt.ts'
 import type { Transport } from '../../net/transport/transport.ts'
 import type { Clock } from '../../std/clock.ts'
+import { deferred, type Deferred } from '../../std/deferred.ts'
 import { LightSignal } from '../../std/signal.ts'
 import type { Doubts, DoubtWait, DoubtWaitEnd } from '../calls/doubts.ts'
 import { LinkWaits, type LinkWaitsOptions } from './link-waits.ts'
@@ -28,6 +29,8 @@ export class PeerDoubts implements Doubts {
   readonly #options: PeerDoubtsOptions
   readonly #links = new Map<NodeId, LinkDoubt>()
   readonly #waiters = new Set<Waiter>()
+  /** All who ask a peer share one ping and its answer. */
+  readonly #asks = new Map<NodeId, Deferred<boolean>>()
   readonly #reconnects: LinkWaits
 
   constructor(options: PeerDoubtsOptions) {
@@ -45,6 +48,16 @@ export class PeerDoubts implements Doubts {
 
   heard(peer: NodeId): void {
     this.#links.get(peer)?.heard()
+  }
+
+  ask(peer: NodeId): Promise<boolean> | null {
+    const link = this.#links.get(peer)
+    if (link?.isQuiet !== true) return null
+    if (link.isDoubted) return Promise.resolve(false)
+    const answer = this.#asks.get(peer) ?? deferred<boolean>()
+    this.#asks.set(peer, answer)
+    link.ask()
+    return answer.promise
   }
 
   wait(peer: NodeId, wait: DoubtWait): Promise<DoubtWaitEnd> {
@@ -74,6 +87,7 @@ export class PeerDoubts implements Doubts {
       remeasureMs,
       ping: (ended) => (transport.probe ? transport.probe(peer, callsLane, waitMaxMs, ended) : ended(false)),
       cleared: () => this.#release(peer),
+      doubted: () => this.#endAsk(peer, false),
     })
     this.#links.get(peer)?.stop()
     this.#links.set(peer, link)
@@ -84,11 +98,13 @@ export class PeerDoubts implements Doubts {
   peerClosed(peer: NodeId): void {
     this.#links.get(peer)?.stop()
     this.#links.delete(peer)
+    this.#endAsk(peer, false)
     for (const waiter of this.#waiters) if (waiter.peer === peer) void this.#awaitReconnect(waiter)
   }
 
   stop(): void {
     for (const link of this.#links.values()) link.stop()
+    for (const peer of this.#asks.keys()) this.#endAsk(peer, false)
     for (const waiter of this.#waiters) waiter.end('given-up')
   }
 
@@ -99,7 +115,13 @@ export class PeerDoubts implements Doubts {
     waiter.end('given-up')
   }
 
+  #endAsk(peer: NodeId, isAnswered: boolean): void {
+    this.#asks.get(peer)?.resolve(isAnswered)
+    this.#asks.delete(peer)
+  }
+
   #release(peer: NodeId): void {
+    this.#endAsk(peer, true)
     for (const waiter of this.#waiters)
       if (waiter.peer === peer || waiter.alternatives?.includes(peer) === true) waiter.end('answered')
   }

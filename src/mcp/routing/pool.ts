@@ -85,6 +85,12 @@ export class Balancer<T extends Target> {
     return isGuarded ? target.breaker.begin() : unguarded
   }
 
+  /** Undoes `begin` for a call that has not been sent. */
+  withdraw(target: T, policy: CircuitBreakerPolicy, { ticket, nowMs }: Pick<AttemptEnd, 'ticket' | 'nowMs'>): void {
+    target.attempts -= 1
+    this.end(target, policy, { ticket, verdict: 'neutral', durationMs: 0, nowMs })
+  }
+
   end(target: T, policy: CircuitBreakerPolicy, { ticket, verdict, durationMs, nowMs }: AttemptEnd): void {
     target.active -= 1
     // A replica must not attract calls by failing fast.

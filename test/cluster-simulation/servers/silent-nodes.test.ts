@@ -76,6 +76,8 @@ function withServer(entry, scenario, seed = 1) {
       const [{ node }] = await load(200, send, 50)
       if (leaderOf(cluster) !== front) await cluster.admin('POST /raft/transfer', { to: 'n1', forward: true })
       await time.sleep(500)
+      // Only a link that has just been heard takes the next call at once.
+      await send()
       const thaw = cluster.machine(node).freeze()
       void send()
       await time.sleep(100)
@@ -95,23 +97,52 @@ const failed = (results) => results.filter(({ error }) => error !== undefined)
 const processesOf = (results) => new Set(results.map(({ node, pid }) => `${node} ${pid}`))
 const slowestMs = (results) => Math.max(...results.map(({ tookMs }) => tookMs))
 
+describe('the ping before a call', () => {
+  const countOn = (results, node) => results.filter((result) => result.node === node).length
+
+  it.each(['round_robin', 'least_connections'])('does not change how %s spreads calls', (balancing) =>
+    withServer({ ...stateless, balancing }, async ({ call, load, time }) => {
+      await time.sleep(300)
+      expect(countOn(await Promise.all(Array.from({ length: 20 }, () => call({ ms: 100 }))), 'n2')).toBe(10)
+      expect(countOn(await load(3000, call, 300), 'n2')).toBe(5)
+    }),
+  )
+
+  it.each([
+    ['one round trip on a quiet link', {}, 1],
+    ['nothing if the call is safe to repeat', { tools: { act: { readOnly: true } } }, 0],
+  ])('costs %s', (_, marks, roundTrips) =>
+    withServer({ ...stateless, affinity: 'principal', ...marks }, async ({ cluster, call, time }) => {
+      await call()
+      await time.sleep(1300)
+      const [quiet, busy] = [await call(), await call()]
+      expect(quiet.tookMs - busy.tookMs).toBe(roundTrips * 2 * cluster.network.latencyMs)
+    }),
+  )
+
+  it('does not fail a call with a short timeout', () =>
+    withServer(stateless, async ({ call }) => expect((await call({ timeoutMs: 20 })).error).toBeUndefined()))
+})
+
 describe('a frozen node', () => {
-  it('costs at most 4 of 100 calls a second, and the others go elsewhere at once', () =>
+  it('costs at most 2 of 100 calls a second, delays 2 more, and the others go elsewhere at once', () =>
     withServer(stateless, async ({ load, pause, time }) => {
       for (const node of ['n2', 'n3', 'n2']) {
         await load(300)
         pause(node, 6000)
         const results = await load(3000)
-        expect(failed(results).length).toBeLessThanOrEqual(4)
-        expect(slowestMs(results.filter(({ error }) => !error))).toBeLessThan(25)
+        expect(failed(results).length).toBeLessThanOrEqual(2)
+        // Those that wait for a ping go elsewhere when the doubt begins.
+        expect(results.filter(({ error, tookMs }) => error || tookMs >= 25).length).toBeLessThanOrEqual(4)
+        expect(slowestMs(results.filter(({ error }) => !error))).toBeLessThan(75)
         await time.sleep(10_000)
       }
     }))
 
-  it('costs no more on a link that has carried no call yet', () =>
+  it('costs no call on a quiet link', () =>
     withServer(stateless, async ({ load, pause }) => {
       pause('n3', 6000)
-      expect(failed(await load(3000)).length).toBeLessThanOrEqual(4)
+      expect(failed(await load(3000))).toEqual([])
     }))
 
   it('passes its waiting calls on once it is given up, even if they have one attempt', () =>

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { startWorkflows } from './workflow-cluster.ts'
 
-/** Starts a run whose second step becomes due just after the node of its first step has come into doubt. */
+/** Starts a run whose second step becomes due just after the node of its first step has frozen. */
 async function runIntoSilence(server, second = {}) {
   const workflows = await startWorkflows({ nodes: 3, server })
   const owner = workflows.leader
@@ -23,8 +23,6 @@ async function runIntoSilence(server, second = {}) {
     const [{ node: host }] = workflows.effects
     await workflows.advance(350)
     workflows.freeze(host)
-    // As any other request to that node would.
-    owner.parts.peers.doubts.expectAnswer(host)
     await workflows.advance(300)
     const nodesOfB = () => workflows.effects.filter(({ tool }) => tool === 'b').map(({ node }) => node)
     return { workflows, id, host, nodesOfB }

@@ -38,7 +38,7 @@ export class Attempts {
   readonly #liveness: Liveness
   readonly #unreported = new ChurningMap<number, FollowedAttempt>()
   #lastHandle = 0
-  /** The number of attempts that wait unsent for a node that is in doubt. */
+  /** The number of attempts that wait unsent for a node that is quiet or in doubt. */
   #delayed = 0
 
   constructor(options: RuntimeOptions, blobs: RunBlobs, liveness: Liveness) {
@@ -53,9 +53,10 @@ export class Attempts {
 
   async follow(followed: FollowedAttempt): Promise<void> {
     const { attempt, call } = followed.effect
-    if (call !== null && this.#options.doubts.isDoubted(attempt.node)) {
+    const asked = call && this.#options.doubts.ask(attempt.node)
+    if (call !== null && asked !== null) {
       this.#delayed += 1
-      const unsent = await this.#delay(followed, call)
+      const unsent = await this.#delay(followed, call, asked)
       this.#delayed -= 1
       if (unsent !== null) return followed.report(unsent)
     }
@@ -80,14 +81,21 @@ export class Attempts {
   }
 
   /**
-   * Waits for a node that is in doubt. Null: the attempt may be sent, if this node still owns the run. The executing
+   * Waits for a quiet node to answer. Null: the attempt may be sent, if this node still owns the run. The executing
    * node then checks its lease and the run's rights, as it does for every attempt.
    */
-  async #delay({ spec, effect: { task, attempt } }: FollowedAttempt, call: StepCall): Promise<AttemptOutcome | null> {
+  async #delay(
+    { spec, effect: { task, attempt } }: FollowedAttempt,
+    call: StepCall,
+    asked: Promise<boolean>,
+  ): Promise<AttemptOutcome | null> {
     const { doubts, tools, state } = this.#options
-    if (tools.canAvoidDoubt({ ...call, context: this.#contextOf(spec, task) }, spec.id)) return withdrawn()
-    const end = await doubts.wait(attempt.node, { limitMs: call.timeoutMs ?? Infinity, reconnectMs: lostAfterMs })
-    if (end !== 'answered') return notSent(silentPeerError(attempt.node))
+    await asked
+    if (doubts.isDoubted(attempt.node)) {
+      if (tools.canAvoidDoubt({ ...call, context: this.#contextOf(spec, task) }, spec.id)) return withdrawn()
+      const end = await doubts.wait(attempt.node, { limitMs: call.timeoutMs ?? Infinity, reconnectMs: lostAfterMs })
+      if (end !== 'answered') return notSent(silentPeerError(attempt.node))
+    }
     return holdsCallsBack(state.tables, spec.id, task) ? withdrawn() : null
   }
 
