@@ -38,7 +38,7 @@ export class Denials {
   readonly #removed: () => void
   readonly #by = new Set<NodeId>()
   #status: RaftStatus | null = null
-  /** The last configuration that this process knew to be committed. */
+  /** The last configuration that this node knows to be committed. */
   #members: Configuration | null = null
   /** The node expects to be denied until it first hears from a leader. */
   #awaitsAdmission: boolean
@@ -66,7 +66,8 @@ export class Denials {
 
   raftChanged(status: RaftStatus): void {
     this.#status = status
-    if (status.isConfigurationCommitted) this.#members = status.configuration
+    // A node that has left may have stopped before it stored that its removal was committed.
+    this.#members = status.committedConfiguration ?? status.configuration
     if (status.leader === null) return
     this.#by.clear()
     this.#awaitsAdmission = false

@@ -116,6 +116,8 @@ export type RaftStatus = {
   readonly configuration: Configuration
   /** Whether the newest configuration is committed. */
   readonly isConfigurationCommitted: boolean
+  /** While `configuration` is not known to be committed: the last one that is. */
+  readonly committedConfiguration?: Configuration
   /** Size of the in-memory log. */
   readonly logBytes: number
   /** This node may have lost acknowledged state, and counts toward no quorum. */

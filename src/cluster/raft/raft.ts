@@ -209,6 +209,7 @@ export class Raft {
       firstIndex: log.baseIndex + 1,
       configuration: log.configuration,
       isConfigurationCommitted: log.configurationIndex <= commitIndex,
+      ...(log.configurationIndex > commitIndex && { committedConfiguration: log.configurationAt(commitIndex) }),
       logBytes: log.bytes,
       isRecovering: core.isRecovering,
       progress: memberProgress(core),

@@ -8,16 +8,18 @@ type StatusFields = {
   voters?: readonly string[]
   learners?: readonly string[]
   recovering?: boolean
-  committed?: boolean
+  /** The last committed configuration, if this one is not. */
+  after?: StatusFields
 }
 
 function status(fields: StatusFields): RaftStatus {
-  const { leader, voters = ['n1', 'n2', 'n3', 'n4'], learners = [], recovering = false, committed = true } = fields
+  const { leader, voters = ['n1', 'n2', 'n3', 'n4'], learners = [], recovering = false, after } = fields
   return {
     id: 'n4',
     leader: leader ?? null,
     configuration: { voters, votersOutgoing: [], learners },
-    isConfigurationCommitted: committed,
+    isConfigurationCommitted: after === undefined,
+    committedConfiguration: after && status(after).configuration,
     isRecovering: recovering,
   } as unknown as RaftStatus
 }
@@ -73,7 +75,9 @@ describe('a node considers itself removed', () => {
   it('but not with too few denials from the last committed configuration', () => {
     const { denials, deny, removed } = makeDenials({ voters: ['n1', 'n2', 'n3'], learners: ['n4'] })
     // n3 is being removed, and n1 has been down since before n4 joined.
-    denials.raftChanged(status({ voters: ['n1', 'n2'], learners: ['n4'], committed: false }))
+    denials.raftChanged(
+      status({ voters: ['n1', 'n2'], learners: ['n4'], after: { voters: ['n1', 'n2', 'n3'], learners: ['n4'] } }),
+    )
     deny('n1')
     expect(removed()).toBe(0)
     deny('n3')
@@ -82,7 +86,7 @@ describe('a node considers itself removed', () => {
 
   it('but not until its own addition is known to be committed', () => {
     const { denials, deny, removed } = makeDenials({ voters: ['n1', 'n2', 'n3'] })
-    denials.raftChanged(status({ voters: ['n1', 'n2', 'n3'], learners: ['n4'], committed: false }))
+    denials.raftChanged(status({ voters: ['n1', 'n2', 'n3'], learners: ['n4'], after: { voters: ['n1', 'n2', 'n3'] } }))
     deny('n1', 'n2', 'n3')
     expect(removed()).toBe(0)
   })
@@ -90,6 +94,12 @@ describe('a node considers itself removed', () => {
   it('also when it knows that its removal is committed', () => {
     const { denials, deny, removed } = makeDenials()
     denials.raftChanged(status({ voters: ['n1', 'n2', 'n3'] }))
+    deny('n1', 'n2')
+    expect(removed()).toBe(1)
+  })
+
+  it('also when it starts with a removal that it does not know to be committed', () => {
+    const { deny, removed } = makeDenials({ voters: ['n1', 'n2', 'n3'], after: {} })
     deny('n1', 'n2')
     expect(removed()).toBe(1)
   })
