@@ -54,6 +54,7 @@ export const pathsOf = {
     'mcp/protocol/large-messages',
     'mcp/upstream',
     'net/http-client/direct-pool',
+    'net/transport/relays',
     'net/transport/websocket-transport',
     'net/wire/fuzz',
     'node',

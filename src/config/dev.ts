@@ -67,7 +67,13 @@ export function deriveDevNodes(options: DevOptions): DevNode[] {
     const http = shifted(listen.http, index)
     const derived = {
       ...base.written,
-      cluster: { name: base.config.cluster.name, join: count === 1 ? [] : peers, bootstrapExpect: count, secretFile },
+      cluster: {
+        name: base.config.cluster.name,
+        join: count === 1 ? [] : peers,
+        bootstrapExpect: count,
+        secretFile,
+        ...(!base.config.cluster.relay && { relay: false }),
+      },
       node: { ...section(base, 'node'), id, dataDir: nodeDir, privatePaths },
       ...(Object.keys(guards).length > 0 && { registry: { ...section(base, 'registry'), ...guards } }),
       ...(adminKey !== undefined && { auth: withAdminKey(section(base, 'auth'), adminKey) }),

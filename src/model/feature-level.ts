@@ -229,6 +229,8 @@ export const levelOf = {
   rejectedChildren: 9,
   /** A delivery that was lost under `webhook.key` is also known by its request. */
   lossAliases: 9,
+  /** Members relay links for each other, and gossip their broken ones. The alert `link_down`. */
+  linkRelays: 9,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -156,6 +156,7 @@ function nodeStatus(
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),
     sandboxLimitations: (other) => parts.servers.registry.sandboxLimitationsOf(other),
     caughtUp: () => catchUp.isDone && publisher.isDone,
+    linkFaults: () => peers.linkReports.faults(),
     awaitedLinks: () => peers.awaitedLinks(),
     isStopping: () => stops.isRunning,
   })

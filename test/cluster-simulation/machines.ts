@@ -80,6 +80,28 @@ export async function partition(context: EventContext) {
   heal()
 }
 
+/**
+ * Cuts the wire between two nodes before the users come, and waits for a relay. This excuses nothing until the faults
+ * begin. A quiet seed gets its wire back during its changes, and any other during or after its faults.
+ */
+export async function relayOneLink(stage: Stage): Promise<{ readonly repaired: Promise<void> }> {
+  const { cluster, troubles, plan } = stage
+  const { random, time } = cluster
+  const first = random.pick(cluster.machines)
+  const pair = [first.id, random.pick(cluster.machines.filter((each) => each !== first)).id]
+  const repair = cluster.network.cut([pair[0]], [pair[1]])
+  await time.sleep(relaySettlesMs)
+  const wait = async (): Promise<void> => {
+    if (plan.isQuiet) return time.sleep(random.below(10_000))
+    await time.until(() => stage.hasHadFaults, Infinity, 50)
+    await troubles.during('cut', pair, () => time.sleep(random.pick([10_000, 30_000, 50_000])))
+  }
+  return { repaired: wait().then(repair) }
+}
+
+/** Until the replicas that the cut has displaced are back. */
+const relaySettlesMs = 30_000
+
 export async function freeze(context: EventContext) {
   const machine = pickHost(context)
   const { stage, random } = context

@@ -56,7 +56,9 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   const { planned, mixed } = isQuiet ? drawQuietEvents(random) : drawEvents(random, { seed, heldAt, servers, hasSagas })
   // Faults that overlap mostly take the quorum, and then nothing fails over.
   const hasSingleFaults = oneIn(2)
-  return { seed, isQuiet, nodes, heldAt, hasSagas, hasKeys, hasSingleFaults, servers, users, planned, mixed }
+  // A relay that leaves takes the calls in flight with it, which only a fault may do.
+  const hasRelay = oneIn(3) && heldAt === null && planned.every(({ name }) => name !== 'shrink')
+  return { seed, isQuiet, nodes, heldAt, hasRelay, hasSagas, hasKeys, hasSingleFaults, servers, users, planned, mixed }
 }
 
 const some = <Value>(random: SeededRandom, count: number, values: readonly Value[]): Value[] =>

@@ -17,6 +17,7 @@ import { safetyChecks } from './checks/safety.ts'
 import { watchStatus } from './checks/status.ts'
 import { pairsOf } from './coverage.ts'
 import { events, faultNames } from './events.ts'
+import { relayOneLink } from './machines.ts'
 import { aimAt } from './moments.ts'
 import type { Plan } from './plan.ts'
 import { Stage } from './stage.ts'
@@ -69,6 +70,7 @@ export async function play(plan: Plan) {
     'simulated s': cluster.time.elapsed / 1000,
     events: plan.planned.length + plan.mixed.length,
     'aimed faults': cluster.lines.filter(({ event }) => event === 'moment-hit').length,
+    tunnels: cluster.network.tunnelsOpened,
     calls: calls.length,
     'failed calls': calls.filter(({ error }) => error).length,
   }
@@ -85,6 +87,7 @@ export async function play(plan: Plan) {
 async function act(stage: Stage): Promise<void> {
   const { cluster, plan } = stage
   await stage.setUp()
+  const wire = plan.hasRelay ? await relayOneLink(stage) : null
   const stopWatching = watchStatus(stage)
   const stopUsers = startUsers(stage)
   const seats = plan.users.flatMap(({ clients }) => clients).length
@@ -104,6 +107,7 @@ async function act(stage: Stage): Promise<void> {
     await happen(stage, plan.mixed)
     stage.areFlawsOn = false
   }
+  await wire?.repaired
   await checkRecovery(stage)
   stage.recoveredAt = cluster.time.elapsed
   await lookAround(stage)

@@ -29,6 +29,12 @@ describe('cluster.example.yaml', () => {
     expect(Object.keys(example.config.mcpServers)).toEqual(['files', 'sql', 'remote'])
   })
 
+  it('gives its cluster.relay to the nodes of dev', () => {
+    const base = loadConfig({ file, env: { QUORATE_CLUSTER_RELAY: 'false' }, flags: [] })
+    const [{ configFile }] = deriveDevNodes({ base, count: 3, dataDir: `${dataDir}-without-relays` })
+    expect(loadConfig({ file: configFile, env: {}, flags: [] }).config.cluster.relay).toBe(false)
+  })
+
   it('sets every node key to its default, except the secret and the built-in tools', () => {
     const others = configKeys.filter(
       ({ path: [section, key], note }) => section !== 'mcpServers' && key !== 'builtinTools' && note.default !== null,

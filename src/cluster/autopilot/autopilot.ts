@@ -2,6 +2,7 @@ import { changeConfiguration, isJoint } from '../raft/configuration.ts'
 import type { Configuration } from '../raft/configuration.ts'
 import { tallyVotes } from '../raft/quorum.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { failureToleranceOf, wholeLinks } from './failure-tolerance.ts'
 import { HealthHistory } from './health.ts'
 import type { Health } from './health.ts'
 import { deadLearnerMs, votersLeftMin } from './limits.ts'
@@ -56,8 +57,8 @@ class Evaluation {
   verdict(): Verdict {
     const decision = this.#canDecide() ? this.#decide() : null
     const { voters } = this.#configuration
-    const healthy = voters.filter((voter) => this.#healthOf(voter).problem === null).length
-    const failureTolerance = Math.max(0, healthy - majorityOf(voters.length))
+    const healthy = [...this.#healths].flatMap(([node, { problem }]) => (problem === null ? node : []))
+    const failureTolerance = failureToleranceOf(voters, healthy, this.#observation.links ?? wholeLinks)
     // Autopilot never demotes, so the target is never below the current count.
     const voterTarget = Math.max(this.#target, oddUpTo(voters.length))
     return { voterTarget, failureTolerance, decision, holds: this.#holds }

@@ -1,6 +1,7 @@
 import type { MemberStatus } from '../gossip/messages.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 import type { NodeId } from '../../model/ids.ts'
+import type { RaftLinks } from './failure-tolerance.ts'
 
 /** The leader's view of the cluster at one moment. */
 export type Observation = {
@@ -16,13 +17,15 @@ export type Observation = {
   readonly draining: ReadonlyMap<NodeId, 'drain' | 'leave'>
   /** Learners that are still fetching the data that the log refers to. */
   readonly fetching?: ReadonlySet<NodeId>
+  /** Default: every link is direct. */
+  readonly links?: RaftLinks | undefined
 }
 
 /** Autopilot's conclusion from one observation. */
 export type Verdict = {
   /** The desired number of voters: odd, and at most the eligible nodes unless more already vote. */
   readonly voterTarget: number
-  /** How many more healthy voters may fail without losing the quorum. */
+  /** How many more healthy voters or relays may fail without losing the quorum. */
   readonly failureTolerance: number
   /** The change to make now, if any. */
   readonly decision: Decision | null

@@ -7,6 +7,7 @@ import type { RaftStatus, SnapshotMeta } from '../raft/effects.ts'
 import type { Quarantine } from '../storage/log-store.ts'
 import type { ClusterTimeStatus } from './cluster-time.ts'
 import type { Secrets } from '../../model/handshake.ts'
+import type { BrokenLink } from '../../model/links.ts'
 
 /**
  * The asynchronous interface between consensus and the rest of a node. thread.ts implements it with a worker thread.
@@ -93,6 +94,8 @@ export type ConsensusOptions = {
   readonly votersMax: number
   /** See `RaftOptions`. */
   readonly defersPromotion?: boolean
+  /** `cluster.relay`. Default: false. */
+  readonly usesRelays?: boolean
   readonly leaseReads: boolean
   readonly version: string
 }
@@ -117,6 +120,10 @@ export type ConsensusStatus = {
   readonly connected: readonly NodeId[]
   /** Peers with at least one open lane, whose processes are therefore alive. */
   readonly reached: readonly NodeId[]
+  /** The members without a direct link to this node's Raft listener. */
+  readonly brokenLinks: readonly BrokenLink[]
+  /** The members of the last configuration that this node knows to be committed, voters first. */
+  readonly committedMembers: readonly NodeId[]
   /** A quarantine that is in progress or ended during this process, if any. */
   readonly quarantine: QuarantineStatus | null
   /** Free disk space is down to the reserve. */

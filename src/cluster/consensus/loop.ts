@@ -2,6 +2,7 @@ import type { Configuration } from '../raft/configuration.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 import type { Index } from '../raft/entry.ts'
 import type { ProposalContent } from '../raft/messages.ts'
+import { isVoter, memberIdsOf } from '../raft/quorum.ts'
 import type { StoredNode } from '../storage/log-store.ts'
 import type { PeerHello, Transport } from '../../net/transport/transport.ts'
 import { formatAddress } from '../../model/addresses.ts'
@@ -25,7 +26,7 @@ import { Denials, removedError, Removals } from './removals.ts'
 import { StallWatch } from './stall-watch.ts'
 import { StatusReport, newCounters } from './status-report.ts'
 import { Ticker } from './ticker.ts'
-import { refuseOutdated, supportedFeatureLevel } from '../../model/feature-level.ts'
+import { levelOf, refuseOutdated, supportedFeatureLevel } from '../../model/feature-level.ts'
 
 /**
  * Wires up consensus for one node: bootstrap until there is a log, then Raft, over one store and one transport. After a
@@ -53,6 +54,7 @@ export class ConsensusLoop implements Consensus {
   #raft: RaftDriver | undefined
   #raftStatus: RaftStatus | null = null
   #raftAddress: string
+  #committedMembers: readonly NodeId[] = []
   #ticks = 0
   #featureLevel = 1
   #stopping: Promise<void> | undefined
@@ -118,6 +120,12 @@ export class ConsensusLoop implements Consensus {
     this.#transport = ports.makeTransport({
       hello: () => this.#hello(),
       admit: (hello) => refuseOutdated(hello, this.#featureLevel) ?? this.#admit(hello),
+      relayPolicy: {
+        isEnabled: options.usesRelays === true,
+        isSupported: () => this.#featureLevel >= levelOf.linkRelays,
+        members: () => this.#committedMembers,
+        addressOf: (member) => (this.#needsLinkTo(member) ? this.#links.addressOf(member) : undefined),
+      },
       frameRejected: () => void (this.#counters.framesRejected += 1),
     })
     this.#links = new PeerLinks(this.#transport, {
@@ -306,6 +314,8 @@ export class ConsensusLoop implements Consensus {
     this.#stalls.raftChanged(before, status)
     this.#quarantine.raftChanged(status)
     this.#raft?.rollbacks.raftChanged(status)
+    this.#committedMembers = memberIdsOf(status.committedConfiguration ?? status.configuration)
+    this.#transport.relays?.review()
     this.#removals.raftChanged(status)
     this.#denials.raftChanged(status)
     this.#bootstrap.updateWaitingFor()
@@ -342,6 +352,12 @@ export class ConsensusLoop implements Consensus {
   #configuration(): Configuration | null {
     const newest = this.#raftStatus?.configuration ?? this.#bootstrap.formed
     return newest === null || newest.voters.length === 0 ? null : newest
+  }
+
+  /** Learners do not talk to each other. */
+  #needsLinkTo(member: NodeId): boolean {
+    const configuration = this.#configuration()
+    return configuration !== null && [this.#stored.nodeId, member].some((node) => isVoter(configuration, node))
   }
 
   #hello(): PeerHello {
@@ -384,6 +400,8 @@ export class ConsensusLoop implements Consensus {
       waitingFor: this.#bootstrap.waitingFor,
       connected: this.#links.connected(),
       reached: this.#links.reached(),
+      brokenLinks: this.#transport.relays?.broken() ?? [],
+      committedMembers: this.#committedMembers,
       quarantine: this.#quarantine.status,
       isDiskFull: this.#disk.isFull,
       time: this.#time.status,

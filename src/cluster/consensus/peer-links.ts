@@ -115,6 +115,10 @@ export class PeerLinks implements TransportEvents {
     if (!dialled.has(address)) this.#transport.dial(address)
   }
 
+  addressOf(peer: NodeId): string | undefined {
+    return this.#addresses.get(peer)
+  }
+
   opened(peer: PeerHello, lane: string, wire: number): void {
     const { lanes } = this.#peers.get(peer.node) ?? { lanes: new Set() }
     this.#peers.set(peer.node, { lanes: lanes.add(lane), clusterId: peer.clusterId, level: peer.featureLevel ?? 1 })

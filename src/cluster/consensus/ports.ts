@@ -3,12 +3,18 @@ import type { LogStore } from '../storage/log-store.ts'
 import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import type { AdmitPeer, PeerHello, Transport } from '../../net/transport/transport.ts'
 import type { ClusterId } from '../../model/ids.ts'
+import type { RelayPolicy } from '../../net/transport/relay/ports.ts'
 
 /** The loop's external dependencies: disk, network, time and randomness. */
 export type ConsensusPorts = {
   readonly store: LogStore
   readonly snapshots: SnapshotStore
-  readonly makeTransport: (link: { hello: () => PeerHello; admit: AdmitPeer; frameRejected: () => void }) => Transport
+  readonly makeTransport: (link: {
+    hello: () => PeerHello
+    admit: AdmitPeer
+    relayPolicy: RelayPolicy
+    frameRejected: () => void
+  }) => Transport
   readonly clock: Clock
   /** Runs the callback after pending I/O has been read, like `setImmediate`. */
   readonly afterIo: (run: () => void) => void

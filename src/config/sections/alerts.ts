@@ -68,6 +68,7 @@ const undoneWork = z.strictObject({
 const rules = z.strictObject({
   no_quorum: z.strictObject(commonKeys(5000)).prefault({}),
   node_down: z.strictObject(commonKeys(10_000)).prefault({}),
+  link_down: z.strictObject(commonKeys(30_000)).prefault({}),
   server_down: z.strictObject(commonKeys(10_000)).prefault({}),
   data_at_risk: z.strictObject(commonKeys(30_000)).prefault({}),
   high_latency: highLatency.prefault({}),

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { parseAddress } from '../../model/addresses.ts'
 import { isNodeId } from '../../model/ids.ts'
-import { filled, optionalText, optionalWholeNumber, text, textList } from '../keys.ts'
+import { filled, flag, optionalText, optionalWholeNumber, text, textList } from '../keys.ts'
 
 export const clusterSection = z.strictObject({
   name: text({
@@ -37,6 +37,7 @@ export const clusterSection = z.strictObject({
     max: 1000,
     about: 'holds the feature level during an upgrade, so that nodes can be downgraded',
   }),
+  relay: flag({ default: true, about: 'use and serve relays for links that cannot be made directly' }),
   secret: optionalText({
     about: 'shared secret that authenticates peers',
     expected: 'a string of at least 32 bytes, identical on all nodes',

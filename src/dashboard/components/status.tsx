@@ -28,6 +28,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
       'rolled-back',
       'rate-limited',
       'unreachable',
+      'relayed',
       'unavailable',
     ],
   ],

@@ -56,6 +56,7 @@ function subjectLink({ rule, subject }: Alert): string {
   return {
     no_quorum: link('nodes'),
     node_down: link('nodes', subject),
+    link_down: link('nodes', subject.split('/')[0]),
     data_at_risk: link('nodes', subject),
     reload_failed: link('nodes', subject),
     node_overloaded: link('nodes', subject),

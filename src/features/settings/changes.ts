@@ -83,6 +83,8 @@ async function requireKnownRules(
   const rules = isObject(alerts) ? alerts['rules'] : undefined
   const rule = workflowRules.find((name) => isObject(rules) && name in rules)
   if (rule !== undefined) await stored.state.requireLevel(levelOf.workflowRecords, `alerts.rules.${rule}`, timeoutMs)
+  if (isObject(rules) && 'link_down' in rules)
+    await stored.state.requireLevel(levelOf.linkRelays, 'alerts.rules.link_down', timeoutMs)
 }
 
 function differencesOf(

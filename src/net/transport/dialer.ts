@@ -117,11 +117,10 @@ const immediateIntervalMs = 1000
 
 /**
  * Failures that only an operator can fix. `wiped-node` is not listed: a node that really was wiped stops, and one that
- * was just about to bootstrap succeeds on its next attempt.
+ * was just about to bootstrap succeeds on its next attempt. Nor is `duplicate-node`: one of the two processes stops.
  */
 const permanentCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'wrong-cluster',
   'wrong-secret',
   'incompatible-version',
-  'duplicate-node',
 ])

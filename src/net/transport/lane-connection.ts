@@ -5,9 +5,10 @@ import type { Handshake, HandshakeEnd, HandshakeRole, HandshakeStep } from '../i
 import type { HandshakeMessage, PeerHello } from '../../model/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
-import { decodeFrame, encodeFrame, nextSeq } from '../wire/frame.ts'
+import { decodeFrame, encodeFrame, nextSeq, type Frame } from '../wire/frame.ts'
 import { decodeHandshakeMessage, encodeHandshakeMessage } from '../wire/handshake-codec.ts'
 import type { LaneLimits } from '../wire/limits.ts'
+import type { LanePath } from './lane-path.ts'
 
 /**
  * The WebSocket of one lane. It runs the handshake, carries frames, checks their sequence and detects a silent peer. It
@@ -18,6 +19,7 @@ export class LaneConnection {
   readonly lane: string
   readonly role: HandshakeRole
   readonly address: string
+  readonly path: LanePath
   readonly #options: LaneConnectionOptions
   readonly #socket: WebSocket
   #raw: Socket | null
@@ -25,6 +27,7 @@ export class LaneConnection {
   #peer: PeerHello | null = null
   #end: HandshakeEnd | null = null
   #failure: Error | null = null
+  #wasSilent = false
   #seqIn = 0
   #seqOut = 0
   #timer: Timer | null
@@ -34,6 +37,8 @@ export class LaneConnection {
   #sinceReadMs = 0
   /** No frame or pong has arrived since the last frame was sent. */
   #isUnanswered = false
+  /** The frames that were read before `hold` took effect. Null unless the connection is held. */
+  #held: Frame[] | null = null
   #probes = 0
   readonly #probing = new Map<string, { timer: Timer; done: (alive: boolean) => void }>()
 
@@ -41,10 +46,11 @@ export class LaneConnection {
     this.lane = options.lane
     this.role = options.role
     this.address = options.address
+    this.path = options.path
     this.#options = options
     this.#socket = options.socket
     this.#raw = options.raw
-    this.#timer = options.clock.after(options.handshakeTimeoutMs, () => this.#fail('handshake timed out'))
+    this.#timer = options.clock.after(options.handshakeTimeoutMs, () => this.giveUp('handshake timed out'))
     if (options.role === 'dialer') {
       this.#socket.on('upgrade', (response) => (this.#raw = response.socket))
       this.#socket.on('open', () => this.#applyStep(options.handshake.start()))
@@ -86,6 +92,11 @@ export class LaneConnection {
     return this.#failure
   }
 
+  /** Whether it was closed because the peer did not answer. */
+  get wasSilent(): boolean {
+    return this.#wasSilent
+  }
+
   admit(): void {
     this.#applyStep(this.#options.handshake.admit())
   }
@@ -103,6 +114,25 @@ export class LaneConnection {
     if (this.#state !== 'open' || this.#socket.bufferedAmount > this.#options.limits.sendBufferBytesMax) return false
     this.#isUnanswered = true
     return this.#write(type, payload)
+  }
+
+  /** Sends an empty frame, however full the send buffer is. */
+  sendMark(type: number): void {
+    this.#isUnanswered = true
+    this.#write(type, new Uint8Array(0))
+  }
+
+  /** Stops reading, and delivers no frame until `release`. */
+  hold(): void {
+    this.#held = []
+    this.#socket.pause()
+  }
+
+  release(): void {
+    const held = this.#held ?? []
+    this.#held = null
+    for (const { type, payload } of held) if (this.#state === 'open') this.#options.events.frame(this, type, payload)
+    this.#socket.resume()
   }
 
   /** Checks liveness with a ping. `done` is called exactly once. */
@@ -123,6 +153,8 @@ export class LaneConnection {
   beat(sibling?: LaneConnection): void {
     const peer = this.#peer
     if (this.#state !== 'open' || peer === null) return
+    // A held connection hears nothing and answers no ping, so it only shows the peer that this node is alive.
+    if (this.#held !== null) return this.#socket.ping()
     const { heartbeatMs } = this.#options
     const bytesRead = this.#raw?.bytesRead ?? 0
     this.#silentMs += heartbeatMs
@@ -139,8 +171,16 @@ export class LaneConnection {
       this.#silentMs = Math.min(this.#silentMs, sibling.#silentMs)
       if (2 * this.#silentMs < livenessMs) return
     }
-    if (this.#silentMs > livenessMs) this.#fail(`no data received for ${livenessMs} ms`)
+    if (this.#silentMs > livenessMs) this.giveUp(`no data received for ${livenessMs} ms`)
     else if (5 * this.#silentMs >= livenessMs || hasFewBeats) this.#socket.ping()
+  }
+
+  /** Closes the connection to a silent peer. */
+  giveUp(why: string): void {
+    if (this.#state === 'closed') return
+    this.#wasSilent = true
+    this.#failure ??= new Error(why)
+    this.terminate()
   }
 
   /** Closes immediately, without a closing handshake. */
@@ -166,11 +206,6 @@ export class LaneConnection {
     for (const token of this.#probing.keys()) this.#settleProbe(token, false)
   }
 
-  #fail(why: string): void {
-    this.#failure ??= new Error(why)
-    this.terminate()
-  }
-
   /** `ws` closes the socket itself after an error. `WS_ERR_` codes are protocol violations by the peer. */
   #socketFailed(error: Error): void {
     this.#failure ??= error
@@ -186,6 +221,7 @@ export class LaneConnection {
     this.#seqIn = nextSeq(this.#seqIn)
     this.#isUnanswered = false
     this.#options.counters.framesIn += 1
+    if (this.#held !== null) return void this.#held.push(frame)
     if (this.#state === 'open') return this.#options.events.frame(this, frame.type, frame.payload)
     const message = decodeHandshakeMessage(frame.type, frame.payload)
     if ('malformed' in message) return this.#reject(1002, message.malformed)
@@ -250,6 +286,7 @@ export type LaneConnectionOptions = {
   /** The `HOST:PORT` that was dialed, or the remote address of an accepted connection. */
   readonly address: string
   readonly lane: string
+  readonly path: LanePath
   readonly limits: LaneLimits
   readonly handshake: Handshake
   readonly clock: Clock

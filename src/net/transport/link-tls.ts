@@ -3,6 +3,7 @@
  * involved, and recorded traffic stays private if the key leaks later.
  */
 import { constants } from 'node:crypto'
+import type { Socket } from 'node:net'
 import { connect, createSecureContext, createServer } from 'node:tls'
 import type { SecureContextOptions, Server, TLSSocket } from 'node:tls'
 import { parseAddress } from '../../model/addresses.ts'
@@ -21,10 +22,11 @@ const settings: SecureContextOptions = {
 /** Holds no key, so all outgoing links can share it. */
 const secureContext = createSecureContext(settings)
 
-export function connectLink(address: string, key: LinkKey): TLSSocket {
+/** `to` is an address, or a tunnel to a listener. */
+export function connectLink(to: string | Socket, key: LinkKey): TLSSocket {
   return connect({
     secureContext,
-    ...parseAddress(address),
+    ...(typeof to === 'string' ? parseAddress(to) : { socket: to }),
     lookup: sharedLookup,
     pskCallback: () => key,
     rejectUnauthorized: true,

@@ -1,8 +1,9 @@
 import type { PeerHello } from '../../model/handshake.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { OperatingError } from '../../model/operating-error.ts'
+import { duplicateError, type IdReservations } from './duplicates.ts'
 import type { LaneConnection } from './lane-connection.ts'
+import { LaneMove } from './relay/lane-move.ts'
 
 /**
  * Maintains at most one open connection per lane and peer, and chooses between competing connections.
@@ -11,13 +12,17 @@ import type { LaneConnection } from './lane-connection.ts'
  * and otherwise claims the lane. A proof therefore implies that its sender has no open connection, and the acceptor
  * admits it. The exception is when both nodes have claimed the lane: the connection dialed by the smaller id wins, and
  * that node refuses the other. Both nodes apply the same rule to the same facts, so neither closes the connection that
- * the other keeps.
+ * the other keeps. A direct connection that takes over a relayed lane claims it in the same way.
  */
 export class OpenLanes {
   readonly #options: OpenLanesOptions
   readonly #open = new Map<NodeId, Map<string, Contender>>()
   /** Outgoing attempts that have sent their proof, by node and lane. */
   readonly #claims = new Map<string, Contender>()
+  /** The relayed connection that each admitted move replaces. */
+  readonly #replaced = new WeakMap<Contender, Contender | undefined>()
+  /** The moves whose old connection still delivers frames. */
+  readonly #moves = new Set<LaneMove>()
 
   constructor(options: OpenLanesOptions) {
     this.#options = options
@@ -36,8 +41,10 @@ export class OpenLanes {
     if (connection.isClosed) return
     const older = [...(this.#open.get(peer.node)?.values() ?? [])].filter((open) => open.peer?.boot !== peer.boot)
     if (older.length > 0) return this.#probeOlder(connection, peer, older)
+    if (this.#options.reservations.defers(peer, () => this.decide(connection, peer))) return
     if (this.#givesWay(connection, peer)) return connection.giveWay()
     if (connection.role === 'dialer') this.#claims.set(claimKey(peer.node, connection.lane), connection)
+    if (connection.path.isMove) this.#replaced.set(connection, this.find(peer.node, connection.lane))
     connection.admit()
   }
 
@@ -47,22 +54,55 @@ export class OpenLanes {
     this.find(peer.node, connection.lane)?.terminate()
     const lanes = this.#open.get(peer.node) ?? new Map<string, Contender>()
     this.#open.set(peer.node, lanes.set(connection.lane, connection))
+    this.#options.reservations.end(peer.node)
+  }
+
+  /** Like `opened`, for a connection that takes over a relayed lane. */
+  beginMove(connection: Contender, peer: PeerHello): void {
+    const relayed = this.#replaced.get(connection)
+    this.#replaced.delete(connection)
+    if (relayed === undefined || relayed.isClosed) return connection.terminate()
+    this.#releaseClaim(connection, peer.node)
+    this.#open.get(peer.node)?.set(connection.lane, connection)
+    const move = new LaneMove(relayed, connection)
+    this.#moves.add(move)
+    move.begin()
+  }
+
+  /** The peer has sent its last frame on this connection. */
+  finishMove(relayed: Contender): void {
+    const move = this.#takeMove(relayed)
+    if (move === undefined) relayed.terminate()
+    else move.finish()
   }
 
   /** Frees the lane of a closed connection. */
   release(connection: Contender): void {
-    const node = connection.peer?.node
-    if (node === undefined) return
+    if (connection.peer === null) return
+    const { node } = connection.peer
     this.#releaseClaim(connection, node)
+    this.#takeMove(connection)?.abort()
     const lanes = this.#open.get(node)
     if (lanes?.get(connection.lane) !== connection) return
     lanes.delete(connection.lane)
     if (lanes.size === 0) this.#open.delete(node)
+    if (connection.wasSilent) this.#options.reservations.reserve(connection.peer)
     this.#options.closed(node, connection.lane)
+  }
+
+  #takeMove(connection: Contender): LaneMove | undefined {
+    const move = [...this.#moves].find(({ from, to }) => from === connection || to === connection)
+    if (move !== undefined) this.#moves.delete(move)
+    return move
   }
 
   #givesWay(connection: Contender, peer: PeerHello): boolean {
     const open = this.find(peer.node, connection.lane)
+    if (connection.path.isMove) {
+      if (open === undefined || open.path.relay === null) return true
+      const winsTie = connection.role === 'acceptor' && compareIds(this.#options.node, peer.node) > 0
+      return !winsTie && this.#claims.has(claimKey(peer.node, connection.lane))
+    }
     if (connection.role === 'dialer') return this.isTaken(peer.node, connection.lane)
     if (compareIds(this.#options.node, peer.node) > 0) return false
     if (this.#claims.has(claimKey(peer.node, connection.lane))) return true
@@ -81,13 +121,12 @@ export class OpenLanes {
     let alive = false
     for (const open of older) {
       open.probe(this.#options.probeTimeoutMs, (answered) => {
-        if (!answered) open.terminate()
+        if (!answered) open.giveUp('no answer to a probe')
         alive ||= answered
         waiting -= 1
         if (waiting > 0 || connection.isClosed) return
         if (!alive) return this.decide(connection, peer)
-        const message = `a live process with the node id ${peer.node} is already connected; stop one of the two or change its node.id`
-        connection.refuse(new OperatingError('duplicate-node', message))
+        connection.refuse(duplicateError(peer.node))
       })
     }
   }
@@ -101,12 +140,29 @@ export class OpenLanes {
 /** The part of a connection that OpenLanes uses. */
 export type Contender = Pick<
   LaneConnection,
-  'lane' | 'role' | 'peer' | 'isOpen' | 'isClosed' | 'send' | 'probe' | 'terminate' | 'admit' | 'refuse' | 'giveWay'
+  | 'lane'
+  | 'role'
+  | 'peer'
+  | 'isOpen'
+  | 'isClosed'
+  | 'send'
+  | 'probe'
+  | 'terminate'
+  | 'admit'
+  | 'refuse'
+  | 'giveWay'
+  | 'path'
+  | 'wasSilent'
+  | 'giveUp'
+  | 'sendMark'
+  | 'hold'
+  | 'release'
 >
 
 export type OpenLanesOptions = {
   readonly node: NodeId
   readonly probeTimeoutMs: number
+  readonly reservations: IdReservations
   readonly closed: (node: NodeId, lane: string) => void
 }
 

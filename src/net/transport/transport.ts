@@ -2,6 +2,7 @@ import type { Address } from '../../model/addresses.ts'
 import type { PeerHello } from '../../model/handshake.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
+import type { Relays } from './relay/relays.ts'
 
 export type { AdmitPeer, PeerHello } from '../../model/handshake.ts'
 
@@ -32,6 +33,8 @@ export type Transport = {
   disconnect(peer: NodeId, lane?: string): void
   /** Whether the lane to the peer is open. False as soon as it starts closing. */
   isOpen(peer: NodeId, lane: string): boolean
+  /** Absent if the transport has only direct links. */
+  readonly relays?: Pick<Relays, 'review' | 'broken'> | undefined
   /** Closes the listener and all connections, and cancels all timers. */
   close(): Promise<void>
 }
@@ -43,7 +46,7 @@ export type TransportEvents = {
   frame(peer: NodeId, lane: string, type: number, payload: Uint8Array): void
   /**
    * A hint that the peer's process has exited: its lanes closed, and its host refused the immediate redial. Emitted
-   * once until a lane reopens, and never for a host that does not respond.
+   * once until a lane reopens, and never for a host that does not respond or after a relayed lane.
    */
   gone?(peer: NodeId): void
   /**

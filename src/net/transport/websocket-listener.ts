@@ -16,9 +16,12 @@ import type { PlainPostsOptions } from './plain-posts.ts'
 import { createLinkServer } from './link-tls.ts'
 import { detectTls } from '../../std/detect-tls.ts'
 import { openFiles } from '../../std/open-files.ts'
+import { isNodeId } from '../../model/ids.ts'
+import { pathOfHeaders, type LanePath } from './lane-path.ts'
+import { ticketHeader, type TunnelRequest } from './relay/relay-sockets.ts'
 
 /**
- * Accepts WebSocket upgrades on `/{kind}/{lane}` and an optional plain POST, and rejects everything else.
+ * Accepts WebSocket upgrades on `/{kind}/{lane}`, tunnels and an optional plain POST, and rejects everything else.
  * Unauthenticated connections are limited in number, time and bytes, so that they cannot exhaust memory. TLS and
  * plaintext share the port, so that nodes of the first release can still connect.
  */
@@ -55,6 +58,7 @@ export class WebSocketListener {
       response.end('this port only accepts WebSocket connections from other cluster nodes\n')
     })
     http.on('upgrade', (request, socket, head) => this.#upgrade(request, socket as Socket, head))
+    http.on('connect', (request, socket) => this.#tunnel(request, socket as Socket))
     http.on('clientError', (_, socket) => socket.destroy())
     const tls = createLinkServer(
       (identity, socket) => options.keyOf(identity, addressOf(socket)),
@@ -136,10 +140,18 @@ export class WebSocketListener {
     })
   }
 
+  #tunnel({ url: target = '', headers }: IncomingMessage, socket: Socket): void {
+    const { credential = 'plaintext' } = this.#secured.get(socket) ?? {}
+    const hasSecret = credential !== 'plaintext' && credential !== 'join-token'
+    const ticket = headers[ticketHeader]
+    const isValid = hasSecret && isNodeId(target) && typeof ticket === 'string'
+    if (isValid && this.#options.serveTunnel?.({ socket, target, ticket }) === true) this.proven(socket)
+    else socket.end(forbidden)
+  }
+
   #upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
     const { tcp = socket, credential = 'plaintext' } = this.#secured.get(socket) ?? {}
-    if (isFromBrowser(request) || credential === 'join-token')
-      return void socket.end('HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n')
+    if (isFromBrowser(request) || credential === 'join-token') return void socket.end(forbidden)
     const lane = this.#lanes.get(request.url ?? '')
     if (lane === undefined) return void socket.end('HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n')
     lane.upgrades.handleUpgrade(request, socket, head, (webSocket) => {
@@ -151,7 +163,8 @@ export class WebSocketListener {
         socket.on('data', count)
         unproven.stopCounting = () => socket.off('data', count)
       }
-      this.#accept({ socket: webSocket, raw: socket, lane: lane.lane, address: addressOf(socket), credential })
+      const path = pathOfHeaders(request.headers)
+      this.#accept({ socket: webSocket, raw: socket, lane: lane.lane, path, address: addressOf(socket), credential })
     })
   }
 }
@@ -160,6 +173,7 @@ export class WebSocketListener {
  * So many may authenticate at once even while descriptors are scarce, so that a peer's lanes do not evict each other.
  */
 const unprovenMin = 8
+const forbidden = 'HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n'
 
 type Unproven = { timer: Timer; stopCounting?: () => void }
 
@@ -167,6 +181,7 @@ export type AcceptSocket = (accepted: {
   socket: WebSocket
   raw: Socket
   lane: string
+  path: LanePath
   address: string
   credential: Exclude<Credential, 'join-token'>
 }) => void
@@ -188,6 +203,8 @@ export type WebSocketListenerOptions = {
   readonly onEvicted: (limit: number) => void
   /** Maximum bytes that an unauthenticated connection may send. */
   readonly unprovenBytesMax: number
+  /** Takes over the socket, or returns false. */
+  readonly serveTunnel?: (request: TunnelRequest) => boolean
   /** The plain POST endpoint, if any. */
   readonly posts?: Pick<PlainPostsOptions, 'path' | 'answer' | 'answerMs'>
 }

@@ -19,6 +19,7 @@ import { payloadBytesMax } from '../wire/limits.ts'
 import type { LaneLimits } from '../wire/limits.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
 import { Dialer } from './dialer.ts'
+import { DuplicateRefusals, IdReservations } from './duplicates.ts'
 import { LaneConnection } from './lane-connection.ts'
 import type { FrameCounters, LaneConnectionEvents } from './lane-connection.ts'
 import { OpenLanes } from './open-lanes.ts'
@@ -29,6 +30,12 @@ import type { WebSocketListenerOptions } from './websocket-listener.ts'
 import { findKey, memberKey } from '../identity/link-keys.ts'
 import { connectLink, tlsFailureOf } from './link-tls.ts'
 import { LinkAuthentication, type Link } from './link-authentication.ts'
+import { frameTypes, isRelayFrame } from '../wire/frame-types.ts'
+import { decodeRelayMessage } from '../wire/relay-codec.ts'
+import { directPath, headersOfPath, type LanePath } from './lane-path.ts'
+import type { RelayPolicy } from './relay/ports.ts'
+import { RelayDriver } from './relay/relay-driver.ts'
+import type { Relays } from './relay/relays.ts'
 
 /**
  * A Transport over WebSockets, with one accepted or dialed connection per lane and peer. OpenLanes chooses between
@@ -38,13 +45,16 @@ export class WebSocketTransport implements Transport {
   readonly #options: WebSocketTransportOptions
   readonly #listener: WebSocketListener
   readonly #lanes: OpenLanes
+  readonly #relayDriver: RelayDriver | undefined
+  readonly #reservations: IdReservations
+  readonly #duplicateRefusals: DuplicateRefusals
   readonly #refusals = new RefusalReports()
   /** By address and lane. */
   readonly #dialled = new Map<string, Map<string, Dialer>>()
   /** The node that each dialer's last attempt reached, or null if it failed. */
   readonly #reached = new WeakMap<Dialer, NodeId | null>()
   readonly #connections = new Map<LaneConnection, ConnectionContext>()
-  /** Peers reported as `gone` since they last had an open lane. */
+  /** Peers that are not reported as `gone` until a lane opens: they have been, or their lane was relayed. */
   readonly #gone = new Set<NodeId>()
   readonly #counters: FrameCounters = { framesIn: 0, framesOut: 0, framesRejected: 0 }
   #events: TransportEvents | null = null
@@ -66,12 +76,28 @@ export class WebSocketTransport implements Transport {
       if (key === null) this.#refused({ address, role: 'acceptor' }, keyRefusal('us'))
       return key
     }
-    this.#listener = new WebSocketListener({ ...options, keyOf, unprovenMax, unprovenBytesMax, onEvicted })
+    this.#listener = new WebSocketListener({
+      ...options,
+      keyOf,
+      unprovenMax,
+      unprovenBytesMax,
+      onEvicted,
+      serveTunnel: (request) => this.#relayDriver?.serve(request) === true,
+    })
+    this.#reservations = new IdReservations(options.clock, Math.min(2 * options.livenessMs, probeTimeoutMsMax))
+    // Time for one more dial.
+    this.#duplicateRefusals = new DuplicateRefusals(options.clock, options.backoff.maxMs + options.handshakeTimeoutMs)
     this.#lanes = new OpenLanes({
+      reservations: this.#reservations,
       node: options.hello().node,
       probeTimeoutMs: Math.min(options.livenessMs, probeTimeoutMsMax),
       closed: (peer, lane) => this.#events?.closed(peer, lane),
     })
+    this.#relayDriver = options.relayPolicy && this.#driveRelays(options.relayPolicy)
+  }
+
+  get relays(): Relays | undefined {
+    return this.#relayDriver?.relays
   }
 
   get counters(): Readonly<FrameCounters> {
@@ -111,6 +137,7 @@ export class WebSocketTransport implements Transport {
       dialers.set(each, dialer)
       dialer.dialNow()
     }
+    this.relays?.review()
   }
 
   undial(address: string, lane?: string): void {
@@ -172,9 +199,12 @@ export class WebSocketTransport implements Transport {
     this.#closed = true
     this.#retirement?.cancel()
     this.#beat?.cancel()
+    this.#relayDriver?.stop()
     for (const address of this.#dialled.keys()) this.undial(address)
     await this.#opening?.catch(() => undefined)
     for (const connection of this.#connections.keys()) connection.terminate()
+    this.#reservations.stop()
+    this.#duplicateRefusals.stop()
     await this.#listener.close()
     if (this.#connections.size > 0) await this.#allGone.promise
   }
@@ -182,11 +212,31 @@ export class WebSocketTransport implements Transport {
   async #listen(): Promise<Address> {
     const bound = await this.#listener.open(({ credential, ...accepted }) => {
       const secret = this.#secrets.find(({ id }) => credential === 'plaintext' || id === credential.id)
-      if (this.#closed || secret === undefined) return accepted.socket.terminate()
+      const isUnwanted = accepted.path.relay !== null && this.#options.relayPolicy?.isEnabled !== true
+      if (this.#closed || secret === undefined || isUnwanted) return accepted.socket.terminate()
       this.#connect({ ...accepted, role: 'acceptor', secret, dialer: null })
     })
     if (!this.#closed) this.#armBeat()
     return bound
+  }
+
+  #driveRelays(policy: RelayPolicy): RelayDriver {
+    const { hello, kind, clock, lanes } = this.#options
+    return new RelayDriver({
+      self: hello().node,
+      kind,
+      clock,
+      policy,
+      lanes: Object.keys(lanes),
+      open: this.#lanes,
+      isDialled: (address, lane) => this.#dialled.get(address)?.has(lane) === true,
+      secrets: () => this.#secrets,
+      sharedSecret: (connection) => {
+        const authentication = this.#connections.get(connection as LaneConnection)?.authentication
+        return this.#secrets.findLast((secret) => authentication?.hasProven(secret)) ?? this.#secrets[0]
+      },
+      connect: (dial) => new Promise((settled) => this.#upgrade({ ...dial, dialer: null, settled })),
+    })
   }
 
   /** One timer serves all connections, so that an idle node wakes once per heartbeat. */
@@ -211,18 +261,24 @@ export class WebSocketTransport implements Transport {
   }
 
   #attempt(dialer: Dialer, { secret = this.#secrets[0], isPlaintext = false } = {}): void {
-    const limits = this.#options.lanes[dialer.lane]
+    const { address, lane } = dialer
+    const raw = isPlaintext ? null : connectLink(address, memberKey(secret, this.#options.hello().node))
+    this.#upgrade({ raw, secret, lane, address, dialer, path: directPath })
+  }
+
+  #upgrade(dial: Omit<ConnectionInit, 'role' | 'socket'>): void {
+    const { raw, address, lane, path } = dial
+    const limits = this.#options.lanes[lane]
     assert(limits !== undefined, 'only known lanes are dialled')
-    const raw = isPlaintext ? null : connectLink(dialer.address, memberKey(secret, this.#options.hello().node))
-    const socket = new WebSocket(`ws://${dialer.address}${lanePath(this.#options.kind, dialer.lane)}`, {
+    const socket = new WebSocket(`ws://${address}${lanePath(this.#options.kind, lane)}`, {
+      headers: headersOfPath(path),
       ...(raw === null ? { lookup: sharedLookup } : { createConnection: () => raw }),
       perMessageDeflate: false,
       maxPayload: limits.frameBytesMax,
       // Masking protects caches between a browser and a server. A zero mask disables it and costs nothing.
       generateMask: (mask) => mask.fill(0),
     })
-    const { address, lane } = dialer
-    this.#connect({ role: 'dialer', socket, raw, secret, lane, address, dialer })
+    this.#connect({ ...dial, role: 'dialer', socket })
   }
 
   #connect(init: ConnectionInit): void {
@@ -246,6 +302,7 @@ export class WebSocketTransport implements Transport {
       role,
       address,
       lane,
+      path: init.path,
       limits,
       handshake,
       clock,
@@ -266,7 +323,9 @@ export class WebSocketTransport implements Transport {
     },
     opened: (connection, peer, version) => this.#opened(connection, peer, version),
     frame: (connection, type, payload) => {
-      if (connection.peer !== null) this.#events?.frame(connection.peer.node, connection.lane, type, payload)
+      if (connection.peer === null) return
+      if (isRelayFrame(type)) this.#relayFrame(connection, connection.peer.node, type, payload)
+      else this.#events?.frame(connection.peer.node, connection.lane, type, payload)
     },
     rejected: (connection, why) => {
       this.#counters.framesRejected += 1
@@ -281,6 +340,13 @@ export class WebSocketTransport implements Transport {
     },
   }
 
+  #relayFrame(connection: LaneConnection, peer: NodeId, type: number, payload: Uint8Array): void {
+    if (type === frameTypes['lane-moved']) return this.#lanes.finishMove(connection)
+    const message = decodeRelayMessage(type, payload)
+    if ('malformed' in message) this.#connectionEvents.rejected(connection, message.malformed)
+    else this.relays?.receive(peer, message)
+  }
+
   #opened(connection: LaneConnection, peer: PeerHello, version: number): void {
     const context = this.#connections.get(connection)
     if (context !== undefined) context.openedAt = this.#options.clock.monotonic()
@@ -290,7 +356,11 @@ export class WebSocketTransport implements Transport {
     this.#refusals.forget(`${connection.address} ${connection.lane}`)
     this.#refusals.forget(unauthenticated)
     this.#gone.delete(peer.node)
+    this.#duplicateRefusals.admitted(peer.node)
+    context?.settled?.({ isKeyRefused: false })
+    if (connection.path.isMove) return this.#lanes.beginMove(connection, peer)
     this.#lanes.opened(connection, peer)
+    this.relays?.review()
     this.#events?.opened(peer, connection.lane, version)
   }
 
@@ -298,7 +368,13 @@ export class WebSocketTransport implements Transport {
     const { end } = connection
     const context = this.#connections.get(connection)
     if (end?.why === 'refused') this.#refused(connection, end)
+    const { peer: hello, lane, path } = connection
+    // A firewall that rejects the redial looks like a host whose process has exited.
+    if (hello !== null && path.relay !== null && this.#lanes.find(hello.node, lane) === connection)
+      this.#gone.add(hello.node)
     this.#lanes.release(connection)
+    this.relays?.review()
+    context?.settled?.({ isKeyRefused: tlsFailureOf(connection.failure) === 'wrong-key' })
     if (connection.peer !== null) this.#wake(connection.peer.node, connection.lane)
     const dialer = context?.dialer
     if (!dialer || dialer.isStopped) return
@@ -357,8 +433,14 @@ export class WebSocketTransport implements Transport {
     if (end.by === 'peer' && peer !== null && end.error.code === 'denied') this.#events?.denied?.(peer, end.clusterId)
     // An incoming connection's port changes with every attempt, so identify it by node id or host.
     const from = role === 'dialer' ? address : (peer ?? address.slice(0, address.lastIndexOf(':')))
-    const report = this.#refusals.report({ from, address, role, peer, error: end.error, fatal: end.fatal })
-    if (report !== null) this.#events?.refused(report)
+    const emit = (fatal: boolean): void => {
+      const report = this.#refusals.report({ from, address, role, peer, error: end.error, fatal })
+      if (report !== null) this.#events?.refused(report)
+    }
+    // Two processes with one id that meet each other agree on which of them stops.
+    const isByThirdNode = peer !== null && peer !== this.#options.hello().node
+    const isCalledDuplicate = end.fatal && end.error.code === 'duplicate-node' && isByThirdNode
+    emit(isCalledDuplicate ? !this.#duplicateRefusals.tolerates(peer, () => emit(true)) : end.fatal)
   }
 
   /** Logs a failure once until it changes. */
@@ -379,6 +461,8 @@ export type WebSocketTransportOptions = Secrets<ClusterSecret> & {
   /** Whether the cluster may still have nodes without TLS. Default: no. */
   readonly dialsPlaintext?: () => boolean
   readonly admit: AdmitPeer
+  /** Without it, the transport neither uses nor serves relays. */
+  readonly relayPolicy?: RelayPolicy
   /** The plain POST endpoint, if any. */
   readonly posts?: NonNullable<WebSocketListenerOptions['posts']>
   /** Called when a frame is dropped for violating the protocol. It has already been logged. */
@@ -415,7 +499,10 @@ type ConnectionContext = ConnectionInit & {
 type ConnectionInit = Link & {
   readonly lane: string
   readonly address: string
+  readonly path: LanePath
   readonly dialer: Dialer | null
+  /** For a dial without a dialer: called when the connection opens or fails. */
+  readonly settled?: (result: { readonly isKeyRefused: boolean }) => void
 }
 
 type Refused = HandshakeEnd & { why: 'refused' }
@@ -440,5 +527,5 @@ const unauthenticated = 'strangers'
 const unprovenMax = 320
 const unprovenBytesMax = 64 * 1024
 
-/** How long an older process with the same node id has to answer a probe. */
+/** How long an older process with the same node id has to answer a probe, and then to reconnect. */
 const probeTimeoutMsMax = 2000

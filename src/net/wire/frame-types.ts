@@ -1,6 +1,7 @@
 /**
  * All frame types: 1-15 handshake, 16-39 Raft, 40-47 snapshots, 48-63 bootstrap, 64-79 calls, 80-83 client control
- * messages, 84-87 handoffs, 88-95 notifications, 96-111 gossip, 112-119 RPC. Numbers are never reused.
+ * messages, 84-87 handoffs, 88-95 notifications, 96-111 gossip, 112-119 RPC, 120-127 relays. Numbers are never
+ * reused.
  */
 export const frameTypes = {
   'dialer-hello': 1,
@@ -82,7 +83,18 @@ export const frameTypes = {
   'rpc-result': 113,
   'rpc-error': 114,
   'rpc-cancel': 115,
+
+  'relay-wanted': 120,
+  'relay-check': 121,
+  'relay-accepted': 122,
+  'relay-offer': 123,
+  'lane-moved': 124,
 } as const
+
+/** True for the frames that the transport handles itself. */
+export function isRelayFrame(type: number): boolean {
+  return type >= 120 && type < 128
+}
 
 /** True for requests and responses between the features of two nodes. */
 export function isRpcFrame(type: number): boolean {

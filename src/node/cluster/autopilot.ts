@@ -31,7 +31,7 @@ export function startAutopilot({ config, consensus, gossip, ...ports }: StartAut
 
 export type StartAutopilotOptions = Pick<
   AutopilotDriverOptions,
-  'change' | 'isFetching' | 'events' | 'clock' | 'random' | 'log'
+  'change' | 'isFetching' | 'links' | 'events' | 'clock' | 'random' | 'log'
 > & {
   readonly config: Config
   readonly consensus: ConsensusHandle

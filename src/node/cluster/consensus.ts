@@ -137,6 +137,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
       ...timing,
       votersMax,
       defersPromotion: true,
+      usesRelays: settings.relay,
       version,
     },
     {
@@ -257,6 +258,8 @@ const startingStatus: ConsensusStatus = {
   waitingFor: 'consensus is starting',
   connected: [],
   reached: [],
+  brokenLinks: [],
+  committedMembers: [],
   quarantine: null,
   isDiskFull: false,
   time: null,

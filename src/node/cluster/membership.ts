@@ -6,7 +6,7 @@ import { Directory } from '../../features/cluster/membership/directory.ts'
 import { NamingDifferences } from '../../features/cluster/membership/naming-differences.ts'
 import { NodeCommands } from '../../features/cluster/membership/node-commands.ts'
 import { Publisher } from '../../features/servers/registry/publisher.ts'
-import { evictedByGossip } from '../../features/cluster/membership/removal.ts'
+import { evictedByGossip, watchOwnRecord } from '../../features/cluster/membership/removal.ts'
 import { RequestedPromotions } from '../../features/cluster/membership/requested-promotions.ts'
 import { SelfReport } from '../../features/cluster/membership/self-report.ts'
 import type { MembershipParts, Parts } from '../parts.ts'
@@ -89,6 +89,7 @@ export function wireMembership(
     consensus,
     gossip: peers.gossip,
     change: changeMembers,
+    links: () => peers.linkReports.raftLinks(),
     isFetching: (learner) => missingCopies.isFetching(learner),
     events,
     clock,
@@ -109,11 +110,13 @@ export function wireMembership(
   promotions.reconcile()
   drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
   peers.gossip.onEnded((phase) => failed(evictedByGossip(node, phase)))
+  consensus.onNews(watchOwnRecord({ node, generation }, () => cluster.state.members(), failed))
   const nodeCommands = new NodeCommands({
     self: node,
     raft: () => consensus.status().raft,
     state: cluster.state,
     gossip: peers.gossip,
+    links: () => peers.linkReports.raftLinks(),
     newestConfiguration: (timeoutMs) => cluster.newestConfiguration(timeoutMs),
     propose: (...proposal) => cluster.propose(...proposal),
     changeConfiguration: changeMembers,

@@ -29,6 +29,7 @@ import { startGossip } from './gossip.ts'
 import { listenAddress } from './consensus.ts'
 import type { ConsensusHandle } from './consensus.ts'
 import { joinAnswerMs, Joins } from '../../features/cluster/membership/joins.ts'
+import { LinkReports } from '../../features/cluster/membership/link-reports.ts'
 import { PeerAddresses } from '../../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../../features/cluster/membership/version-mismatch.ts'
 import { levelOf, refuseOutdated } from '../../model/feature-level.ts'
@@ -51,6 +52,7 @@ export type PeerNetwork = {
   readonly notifications: NotificationSource
   readonly handoffs: LinkedHandoffs
   readonly gossip: GossipDriver
+  readonly linkReports: LinkReports
   /** The advertised addresses of all three listeners. */
   readonly addresses: Addresses
   reachable(node: NodeId): boolean
@@ -100,6 +102,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     log,
   })
   const linkTimeouts = new LinkTimeouts({ self: node, clock })
+  const members = (): readonly NodeId[] => consensus.status().committedMembers
+  const supportsRelays = (): boolean => levels.current >= levelOf.linkRelays
   const transport = await options.network.peerTransport({
     ...transportDefaults,
     heartbeatMs: peerHeartbeatMs,
@@ -125,6 +129,12 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     ...parseSecrets(secrets.texts),
     dialsPlaintext: () => levels.current < levelOf.peerTls,
     admit: (hello) => refuseOutdated(hello, levels.current),
+    relayPolicy: {
+      isEnabled: cluster.relay,
+      isSupported: supportsRelays,
+      members,
+      addressOf: (member): string | undefined => others.peerAddressOf(member),
+    },
     posts: { path: joinPath, answer: joins.answer, answerMs: joinAnswerMs },
     log,
     clock,
@@ -204,14 +214,20 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     dial: (peers) => links.setDirectory(peers),
     learn: (peer, raft) => thread.learnPeer(peer, raft),
   })
+  const linkReports = new LinkReports({ self: node, usesRelays: cluster.relay, gossip: driver, members, clock })
   let voters = ''
+  let memberList = ''
   const followStatus = (): void => {
-    const { raft, reached } = consensus.status()
+    const { raft, reached, brokenLinks } = consensus.status()
     mismatch.status(raft)
     linkTimeouts.update(raft?.configuration ?? null, reached)
     const votersNow = `${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
     if (votersNow !== voters) others.follow()
     voters = votersNow
+    const membersNow = members().join()
+    if (membersNow !== memberList) transport.relays?.review()
+    memberList = membersNow
+    if (supportsRelays()) linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
   }
   consensus.onStatus(followStatus)
   followStatus()
@@ -234,6 +250,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     control: new ControlRouter({ self: node, here: control, links: lane.control }),
     notifications: lane.notifications,
     handoffs: lane.handoffs,
+    linkReports,
     gossip: driver,
     addresses,
     reachable: (other) => links.reachable(other),

@@ -4,6 +4,7 @@ import type { AlertsConfig } from '../../config/sections/alerts.ts'
 import { Alerts } from '../../features/observability/alerts/alerts.ts'
 import {
   highLatency,
+  linksDown,
   nodeOverloaded,
   nodesDown,
   noQuorum,
@@ -198,6 +199,7 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | '
       node,
       memberIds(parts).map((id) => ({ id, isReachable: reachable(id), isDrained: drains.has(id) })),
     ),
+    ...linksDown(peers.linkReports.faults()),
     ...clockSkews(time?.skews ?? []),
     ...dataAtRisk(parts.missingCopies.byNode().map((each) => ({ ...each, isDrained: drains.has(each.node) }))),
   ]

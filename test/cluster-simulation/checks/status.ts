@@ -68,13 +68,25 @@ function checkServer(stage: Stage, view, explainedAt: Map<string, number>): void
   }
 }
 
-function checkClaims(stage: Stage, { node, alerts = [], warnings = [] }): void {
+function checkClaims(stage: Stage, { node, alerts = [], warnings = [], links = [] }): void {
+  for (const { from, to, message } of links)
+    if (!mayBeListedAsCut(stage, from, to)) stage.cluster.violate('false-alert', `${node} says: ${message}`)
   for (const alert of alerts)
     if (!(alertCauses[alert.rule]?.(stage, alert.subject, node) ?? false))
       stage.cluster.violate('false-alert', `${node} shows the alert ${alert.rule}: ${alert.message}`)
   for (const warning of warnings)
     if (!warningCauses.some(([pattern, holds]) => pattern.test(warning) && holds(stage)))
       stage.cluster.violate('false-alert', `${node} warns: ${String(warning)}`)
+}
+
+/** A node that is down or frozen explains no broken link. It only delays the news of a repair. */
+function mayBeListedAsCut({ cluster, troubles }: Stage, from: string, to: string): boolean {
+  const since = cluster.time.elapsed - lagMs
+  return cluster.network.wasCutSince(
+    from,
+    to,
+    troubles.between(since, Infinity, ['down', 'freeze']) ? since - lagMs : since,
+  )
 }
 
 const after =
@@ -115,6 +127,7 @@ const alertCauses = {
   no_quorum: after(...outages),
   node_down: (stage, subject, observer) =>
     [subject, observer].some((node) => stage.troubles.hasBegun(outages, node)) || wasJoinDelayed(stage, subject),
+  link_down: (stage, subject) => mayBeListedAsCut(stage, subject.split('/')[0], subject.split('/')[1]),
   data_at_risk: after(...outages, 'members'),
   clock_skew: after('clock'),
   server_down: mayBeDown,

@@ -19,7 +19,9 @@ export class Network {
   bytesPerMs = Infinity
   /** What the nodes have sent each other. */
   bytesSent = 0
+  tunnelsOpened = 0
   readonly #cuts = new Map<string, number>()
+  readonly #repairedAt = new Map<string, number>()
 
   constructor(time: Time, latencyMs: number) {
     this.time = time
@@ -31,6 +33,7 @@ export class Network {
     const change = (by: number): void => {
       for (const key of side.flatMap((a) => other.flatMap((b) => [`${a} ${b}`, `${b} ${a}`]))) {
         const count = (this.#cuts.get(key) ?? 0) + by
+        if (by < 0) this.#repairedAt.set(key, this.time.elapsed)
         if (count === 0) this.#cuts.delete(key)
         else this.#cuts.set(key, count)
       }
@@ -38,6 +41,10 @@ export class Network {
     }
     change(1)
     return () => change(-1)
+  }
+
+  wasCutSince(a: string, b: string, since: number): boolean {
+    return this.#cuts.has(`${a} ${b}`) || this.#repairedAt.get(`${a} ${b}`) >= since
   }
 
   changed(): void {

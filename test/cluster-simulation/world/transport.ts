@@ -1,7 +1,7 @@
 /**
  * The links between nodes on the simulated network, with the real dialer and the real timeouts, but without sockets,
  * TLS or proofs. Each lane is a connection of its own. Its frames wait while the wire is cut, and are lost when an end
- * gives up.
+ * gives up. The real `Relays` chooses the paths. A relayed frame crosses two wires and the relay's process.
  */
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
@@ -11,15 +11,34 @@ import type { Transport, TransportEvents } from '../../../src/net/transport/tran
 import type { WebSocketTransportOptions } from '../../../src/net/transport/websocket-transport.ts'
 import { wireVersions } from '../../../src/net/wire/handshake-codec.ts'
 import { payloadBytesMax } from '../../../src/net/wire/limits.ts'
+import { Relays } from '../../../src/net/transport/relay/relays.ts'
+import { isRelayFrame } from '../../../src/net/wire/frame-types.ts'
+import { decodeRelayMessage } from '../../../src/net/wire/relay-codec.ts'
 import type { Host, Network } from './network.ts'
 import type { NodeProcess } from './node-process.ts'
 
 /** One end of a connection. `unsent` is what waits for the wire, which is busy until `freeAt`. */
-type End = { owner: SimulatedTransport; other: End; peer; lane; dialer; openedAt; isOpen; unsent; freeAt; watch }
+type End = {
+  owner: SimulatedTransport
+  other: End
+  peer
+  lane
+  dialer
+  openedAt
+  isOpen
+  unsent
+  freeAt
+  watch
+  tunnel: Tunnel | null
+  relayed
+}
+/** Both ends of a relayed connection share it. Each end's `relayed` holds its frames that have not left the relay. */
+type Tunnel = { relay: SimulatedTransport; ends: End[]; isOpen: boolean; release: () => void }
 
 export class SimulatedTransport implements Transport {
   readonly counters = { framesIn: 0, framesOut: 0, framesRejected: 0 }
   readonly options: WebSocketTransportOptions
+  readonly relays: Relays
   readonly #network: Network
   readonly #host: Host
   readonly #process: NodeProcess
@@ -39,6 +58,23 @@ export class SimulatedTransport implements Transport {
     this.#host = host
     this.#process = host.process
     this.options = options
+    let tickets = 0
+    this.relays = new Relays({
+      self: host.id as never,
+      policy: options.relayPolicy,
+      clock: options.clock,
+      lanes: Object.keys(options.lanes),
+      relayOf: (peer, lane) => {
+        const end = this.#ends.get(`${peer} ${lane}`)
+        return end && end.tunnel && (end.tunnel.relay.#host.id as never)
+      },
+      isDialled: (address, lane) => this.#dialers.has(`${address} ${lane}`),
+      send: (...frame) => void this.send(...frame),
+      probe: async (address, timeoutMs) => (await this.#connect(host, address, timeoutMs)) !== null,
+      tunnel: (offer, lane) => this.#tunnel(offer, lane),
+      move: (peer, address, lane) => this.#move(this.#ends.get(`${peer} ${lane}`), address),
+      newTicket: () => `${options.hello().generation}-${(tickets += 1)}`,
+    })
   }
 
   get isDialing(): boolean {
@@ -65,6 +101,7 @@ export class SimulatedTransport implements Transport {
       this.#dialers.set(`${address} ${lane}`, dialer)
       dialer.dialNow()
     }
+    this.relays.review()
   }
 
   undial(address: string, only?: string): void {
@@ -84,7 +121,8 @@ export class SimulatedTransport implements Transport {
       () => {
         if (!other.isOpen) return
         other.owner.counters.framesIn += 1
-        other.owner.#events.frame(other.peer, lane, type, copy)
+        if (isRelayFrame(type)) other.owner.relays.receive(other.peer, decodeRelayMessage(type, copy) as never)
+        else other.owner.#events.frame(other.peer, lane, type, copy)
       },
       payload.length,
     )
@@ -113,6 +151,7 @@ export class SimulatedTransport implements Transport {
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
+    this.relays.stop()
     for (const dialer of this.#dialers.values()) dialer.stop()
     if (this.#events !== undefined) this.#network.listeners.delete(formatAddress(this.options.listen))
     this.#network.watchers.delete(this.#onNetwork)
@@ -125,19 +164,84 @@ export class SimulatedTransport implements Transport {
 
   #transmit(end: End, arrive?: () => void, bytes = 0): void {
     if (arrive !== undefined) end.unsent.push({ arrive, bytes })
-    const { owner: to } = end.other
+    const { tunnel } = end
+    const to = tunnel?.relay ?? end.other.owner
     if (!this.#network.isWired(this.#host, to.#host)) return
     const { time, latencyMs, bytesPerMs } = this.#network
     for (const frame of end.unsent.splice(0)) {
       this.#network.bytesSent += frame.bytes
       end.freeAt = Math.max(end.freeAt, time.elapsed) + frame.bytes / bytesPerMs
-      to.#process.later(Math.floor(end.freeAt - time.elapsed) + latencyMs, frame.arrive)
+      const atRelay = (): void => {
+        frame.isAtRelay = true
+        this.#forward(end)
+      }
+      if (tunnel) end.relayed.push(frame)
+      to.#process.later(Math.floor(end.freeAt - time.elapsed) + latencyMs, tunnel ? atRelay : frame.arrive)
+    }
+  }
+
+  /** The relay passes on what has reached it from this end. */
+  #forward({ tunnel, relayed, other: { owner: to } }: End): void {
+    if (!tunnel?.isOpen || !this.#network.isWired(tunnel.relay.#host, to.#host)) return
+    while (relayed[0]?.isAtRelay) to.#process.later(this.#network.latencyMs, relayed.shift().arrive)
+  }
+
+  #hears(other: SimulatedTransport): boolean {
+    return this.#network.isWired(this.#host, other.#host) && other.#host.process?.state !== 'frozen'
+  }
+
+  /** The listener that a new connection from this host reaches in time, or null. */
+  async #connect(from: Host, address: string, timeoutMs: number): Promise<SimulatedTransport | null> {
+    await this.#process.sleep(4 * this.#network.latencyMs)
+    for (let leftMs = timeoutMs; leftMs > 0 && !this.#isClosed; leftMs -= retransmitMs) {
+      const target = this.#network.reach(from, address)
+      if (target !== 'silent') return target === 'refused' ? null : target
+      await this.#process.sleep(Math.min(leftMs, retransmitMs))
+    }
+    return null
+  }
+
+  async #tunnel(offer, lane: string): Promise<void> {
+    const { port } = this.options.listen
+    const address = `${offer.target}:${port}`
+    const relay = await this.#connect(this.#host, `${offer.relay}:${port}`, 2500)
+    const target = relay && (await this.#connect(relay.#host, address, 2500))
+    if (target === null || !this.#hears(relay)) return
+    const tunnel: Tunnel = { relay, ends: [], isOpen: true, release: null }
+    tunnel.release = relay.relays.grants.admit(offer.target, offer.ticket, { close: () => relay.#closeTunnel(tunnel) })
+    if (tunnel.release === null) return
+    this.#network.tunnelsOpened += 1
+    if (this.#refusal(address, target) !== null || this.#open(target, lane, null, tunnel) !== 'opened') tunnel.release()
+  }
+
+  /** An end that the reset does not reach finds the lane silent. */
+  #closeTunnel(tunnel: Tunnel): void {
+    tunnel.isOpen = false
+    for (const end of tunnel.ends) {
+      const { owner } = end
+      if (this.#network.isWired(this.#host, owner.#host))
+        owner.#process.later(this.#network.latencyMs, () => owner.#close(end))
+      else if (end.watch === null) owner.#watch(end, 0)
+    }
+  }
+
+  /** Both ends change paths at once, and keep the order of their frames. `LaneMove` is tested on real sockets. */
+  async #move(end: End, address: string): Promise<void> {
+    const target = await this.#connect(this.#host, address, this.options.handshakeTimeoutMs)
+    const { tunnel, other } = end
+    if (target !== other.owner || !tunnel?.isOpen || !end.isOpen || !other.isOpen) return
+    tunnel.release()
+    for (const each of tunnel.ends) {
+      each.tunnel = null
+      each.unsent.unshift(...each.relayed.splice(0))
+      each.owner.#transmit(each)
     }
   }
 
   readonly #onNetwork = (): void => {
     for (const end of this.#ends.values()) {
       this.#transmit(end)
+      this.#forward(end)
       if (end.watch === null) this.#watch(end, 0)
     }
   }
@@ -147,7 +251,8 @@ export class SimulatedTransport implements Transport {
     const { heartbeatMs, livenessMs, livenessMsOf = () => livenessMs } = this.options
     const { owner: to, isOpen } = end.other
     end.watch = null
-    const isHeard = this.#network.isWired(this.#host, to.#host) && to.#host.process?.state !== 'frozen'
+    const { tunnel } = end
+    const isHeard = tunnel ? tunnel.isOpen && this.#hears(tunnel.relay) && tunnel.relay.#hears(to) : this.#hears(to)
     if (!end.isOpen || (isHeard && isOpen)) return
     if (silentMs > (isHeard ? 0 : livenessMsOf(end.peer))) return this.#close(end)
     end.watch = this.#process.later(heartbeatMs, () => this.#watch(end, silentMs + heartbeatMs))
@@ -161,6 +266,9 @@ export class SimulatedTransport implements Transport {
     this.#ends.delete(`${peer} ${lane}`)
     this.#transmit(end, () => other.owner.#close(other))
     end.unsent = []
+    if (end.tunnel) this.#gone.add(peer)
+    if (!other.isOpen) end.tunnel?.release()
+    this.relays.review()
     queueMicrotask(() => this.#process.deliver(() => this.#events.closed(peer, lane)))
     for (const each of this.#dialers.values()) if (each.lane === lane) each.wake(peer)
     dialer?.closed(peer, this.options.clock.monotonic() - end.openedAt)
@@ -184,31 +292,43 @@ export class SimulatedTransport implements Transport {
   }
 
   #shakeHands(dialer: Dialer, target: SimulatedTransport): void {
-    const [own, peer] = [this.options.hello(), target.options.hello()]
-    if (own.boot === peer.boot) return dialer.stop()
-    const byUs = clusterError(own, peer) ?? this.options.admit(peer)
-    const error = byUs ?? target.options.admit(own)
+    const peer = target.options.hello()
+    if (this.options.hello().boot === peer.boot) return dialer.stop()
+    const error = this.#refusal(dialer.address, target)
     this.#reached.set(dialer, error === null ? peer.node : null)
-    if (error !== null) {
-      this.#refused({ address: dialer.address, role: 'dialer', error }, peer, byUs === null)
-      target.#refused({ address: formatAddress(this.options.listen), role: 'acceptor', error }, own, byUs !== null)
-      return dialer.ended({ why: 'refused', error } as never)
-    }
-    const { lane } = dialer
-    if (this.#ends.get(`${peer.node} ${lane}`)?.other.isOpen) return dialer.park(peer.node)
-    // A connection that one end has given up yields to the new one, which opens once both have said so.
-    const stale = [this.#ends.get(`${peer.node} ${lane}`), target.#ends.get(`${own.node} ${lane}`)]
-    if (stale.some(Boolean)) {
-      for (const end of stale) end?.owner.#close(end)
-      return this.#attempt(dialer, 0)
-    }
-    const [here, there] = [this.#newEnd(peer.node, lane, dialer), target.#newEnd(own.node, lane, null)]
-    ;[here.other, there.other] = [there, here]
-    target.#events.opened(own, lane, wireVersions.max)
-    this.#events.opened(peer, lane, wireVersions.max)
+    if (error !== null) return dialer.ended({ why: 'refused', error } as never)
+    const result = this.#open(target, dialer.lane, dialer, null)
+    if (result === 'taken') dialer.park(peer.node)
+    if (result === 'stale') this.#attempt(dialer, 0)
   }
 
-  #newEnd(peer: string, lane: string, dialer: Dialer | null): End {
+  /** Runs the admission of both ends, and tells them of a refusal. */
+  #refusal(address: string, target: SimulatedTransport): OperatingError | null {
+    const [own, peer] = [this.options.hello(), target.options.hello()]
+    const byUs = clusterError(own, peer) ?? this.options.admit(peer)
+    const error = byUs ?? target.options.admit(own)
+    if (error === null) return null
+    this.#refused({ address, role: 'dialer', error }, peer, byUs === null)
+    target.#refused({ address: formatAddress(this.options.listen), role: 'acceptor', error }, own, byUs !== null)
+    return error
+  }
+
+  #open(target: SimulatedTransport, lane: string, dialer: Dialer | null, tunnel: Tunnel | null) {
+    const [own, peer] = [this.options.hello(), target.options.hello()]
+    if (this.#ends.get(`${peer.node} ${lane}`)?.other.isOpen) return 'taken'
+    // A connection that one end has given up yields to the new one, which opens once both have said so.
+    const stale = [this.#ends.get(`${peer.node} ${lane}`), target.#ends.get(`${own.node} ${lane}`)]
+    for (const end of stale) end?.owner.#close(end)
+    if (stale.some(Boolean)) return 'stale'
+    const [here, there] = [this.#newEnd(peer.node, lane, dialer, tunnel), target.#newEnd(own.node, lane, null, tunnel)]
+    ;[here.other, there.other] = [there, here]
+    tunnel?.ends.push(here, there)
+    target.#events.opened(own, lane, wireVersions.max)
+    this.#events.opened(peer, lane, wireVersions.max)
+    return 'opened'
+  }
+
+  #newEnd(peer: string, lane: string, dialer: Dialer | null, tunnel: Tunnel | null): End {
     const openedAt = this.options.clock.monotonic()
     const end = {
       owner: this,
@@ -221,9 +341,12 @@ export class SimulatedTransport implements Transport {
       unsent: [],
       freeAt: 0,
       watch: null,
+      tunnel,
+      relayed: [],
     }
     this.#ends.set(`${peer} ${lane}`, end)
     this.#gone.delete(peer)
+    this.relays.review()
     return end
   }
 

@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { OpenLanes } from '../../../src/net/transport/open-lanes.ts'
-import type { Contender } from '../../../src/net/transport/open-lanes.ts'
+import { IdReservations } from '../../../src/net/transport/duplicates.ts'
+import { directPath } from '../../../src/net/transport/lane-path.ts'
+import { realClock } from '../../../src/std/clock.ts'
 import type { PeerHello } from '../../../src/model/handshake.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { helloOf } from './rig.ts'
@@ -12,7 +14,8 @@ const hellos: Record<Side, PeerHello> = { a: helloOf('a'), b: helloOf('b') }
 const other = (side: Side): Side => (side === 'a' ? 'b' : 'a')
 
 /** One end of a connection, which records the calls made on it. */
-class End implements Contender {
+class End {
+  readonly path = directPath
   readonly lane = 'ctl'
   readonly isOpen = true
   verdict: Verdict = 'waiting'
@@ -61,7 +64,12 @@ class World {
 
   constructor(diallers: readonly Side[]) {
     const make = (node: Side): OpenLanes =>
-      new OpenLanes({ node: hellos[node].node, probeTimeoutMs: 10, closed: () => undefined })
+      new OpenLanes({
+        node: hellos[node].node,
+        probeTimeoutMs: 10,
+        reservations: new IdReservations(realClock, 10),
+        closed: () => undefined,
+      })
     this.lanes = { a: make('a'), b: make('b') }
     this.connections = diallers.map((dialler) => ({
       dialler,

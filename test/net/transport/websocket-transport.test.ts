@@ -161,6 +161,36 @@ describe('a second process with the same node id', () => {
     expect(a.recorder.closes).toEqual([{ node: 'twin', lane: 'ctl' }])
   })
 
+  it('cannot take the place of a first one that returns after a pause', async () => {
+    const a = await station('a')
+    const paused = new RawPeer(a.address, helloOf('twin', { boot: 'first' }), { autoPong: false })
+    const [first, second] = [await station('twin', { boot: 'first' }), await station('twin', { generation: 2 })]
+    expect(await paused.shakeHands()).toBe('open')
+    second.transport.dial(a.address)
+    await paused.closed()
+    first.transport.dial(a.address)
+    await waitFor('a refusal', () => first.recorder.refusals.length + second.recorder.refusals.length > 0)
+    expect(second.recorder.refusals).toMatchObject([{ code: 'duplicate-node', fatal: true }])
+    expect([first.recorder.refusals, second.recorder.opens]).toEqual([[], []])
+  })
+
+  it.each(['stops', 'stays'])('ends a first one that has served only if it stays: it %s', async (how) => {
+    const [a, b, first, second] = await Promise.all(['a', 'b', 'twin', 'twin'].map((node) => station(node)))
+    first.transport.dial(a.address)
+    second.transport.dial(b.address)
+    await Promise.all([linked(a, first), linked(b, second)])
+    first.transport.dial(b.address)
+    await waitFor('the refusal', () => first.recorder.refusals.length > 0)
+    expect(first.recorder.refusals[0]).toMatchObject({ code: 'duplicate-node', fatal: false })
+    const fatal = () => first.recorder.refusals.find((refusal) => refusal.fatal)
+    if (how === 'stays') return expect((await waitFor('the end', fatal)).message).toContain('node replace twin')
+    await second.transport.close()
+    await linked(b, first)
+    // Longer than the grace period.
+    await new Promise((resolve) => setTimeout(resolve, 3200))
+    expect(fatal()).toBeUndefined()
+  })
+
   it('is detected when the two connect, and the one without a cluster must stop', async () => {
     const member = await station('twin', { clusterId: 'cccc' as ClusterId })
     const newcomer = await station('twin')

@@ -71,6 +71,7 @@ function printStatus(terminal: Terminal, view: Row, options: StatusOptions): voi
     ['applied', fieldText(view, 'appliedIndex')],
     ...sandboxRows(view),
     ...autopilotRows(view),
+    ...linkRows(view),
     ...callerRows(view),
     ...troubles(view),
   ])
@@ -123,6 +124,12 @@ function autopilotRows(view: Row): (readonly [string, string])[] {
   const target = fieldText(decided, 'voterTarget')
   const wants = `voter target ${target}; ${fieldText(decided, 'failureTolerance')} more may fail`
   return [wants, ...does, ...holds].map((text) => ['autopilot', text] as const)
+}
+
+/** A node of an older release reports none. */
+function linkRows(view: Row): (readonly [string, string])[] {
+  const links = Array.isArray(view['links']) ? listOf(view, 'links') : []
+  return links.map((link) => ['link', fieldText(link, 'message')])
 }
 
 /** The busiest callers. A node of an older release reports none. */

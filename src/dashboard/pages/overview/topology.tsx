@@ -1,4 +1,4 @@
-/** The nodes, their Raft roles and the replicas that each one runs. */
+/** The nodes, their Raft roles, their broken links and the replicas that each one runs. */
 import type { VNode } from 'preact'
 import { Facts } from '../../components/layout.tsx'
 import { Badge, Chip } from '../../components/status.tsx'
@@ -13,13 +13,21 @@ export function Topology({ status, servers }: { status: Status; servers?: readon
   return (
     <ul class="topology canvas">
       {status.members.map((member) => (
-        <NodeBox key={member.id} member={member} servers={servers} />
+        <NodeBox key={member.id} member={member} links={status.links} servers={servers} />
       ))}
     </ul>
   )
 }
 
-function NodeBox({ member, servers }: { member: Member; servers?: readonly Server[] }): VNode {
+function NodeBox({
+  member,
+  links,
+  servers,
+}: {
+  member: Member
+  links: Status['links']
+  servers?: readonly Server[]
+}): VNode {
   const { id, raft, status } = member
   const metrics = status === 'alive' ? member.metrics : {}
   const replicas = (servers ?? [])
@@ -38,6 +46,14 @@ function NodeBox({ member, servers }: { member: Member; servers?: readonly Serve
           <small class="grow">{member.addresses.http}</small>
           <Badge state={memberState(member)} />
         </div>
+        {links
+          .filter(({ from, to }) => from === id || to === id)
+          .map(({ message, relay }) => (
+            <div key={message} class="row">
+              <Badge state={relay === null ? 'disconnected' : 'relayed'} />
+              <small>{message}</small>
+            </div>
+          ))}
         <Facts
           facts={{
             CPU: optional(metrics.cpu, formatPercent),

@@ -109,7 +109,7 @@ export class AutopilotDriver {
     }
     for (const [node, drain] of state.drains()) draining.set(node, drain)
     const fetching = new Set(raft.configuration.learners.filter((node) => this.#options.isFetching?.(node)))
-    return { nowMs: clock.monotonic(), raft, gossip: known, draining, fetching }
+    return { nowMs: clock.monotonic(), raft, gossip: known, draining, fetching, links: this.#options.links?.() }
   }
 
   /** Logs each decision, and each reason for holding back, once while it applies. */
@@ -176,6 +176,7 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly events: { explain(node: NodeId, why: string | null): void }
   /** Called after each evaluation, and with null when this node stops leading. */
   readonly onVerdict?: (verdict: Verdict | null) => void
+  readonly links?: () => Observation['links']
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

@@ -1,7 +1,9 @@
 import type { MemberView as GossipMember } from '../../../cluster/gossip/effects.ts'
 import type { Configuration, ConfigurationChange } from '../../../cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
-import { isMember } from '../../../cluster/raft/quorum.ts'
+import { hasLinkedQuorum, wholeLinks, type RaftLinks } from '../../../cluster/autopilot/failure-tolerance.ts'
+import { describeLinkFault } from '../../../model/links.ts'
+import { isMember, memberIdsOf } from '../../../cluster/raft/quorum.ts'
 import type { Command } from '../../cluster-state/command.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'
 import type { Drain } from '../../../model/member.ts'
@@ -188,12 +190,13 @@ export class NodeCommands {
   /** The live voters must be able to commit the removal, and the remaining voters must still have a quorum. */
   #refuseWithoutQuorum(node: NodeId, what: string): void {
     const voters = this.#options.raft()?.configuration.voters ?? []
-    if (!voters.includes(node)) return
     const rest = voters.filter((voter) => voter !== node)
+    this.#refuseLastRelay(node, rest, what)
+    if (!voters.includes(node)) return
     const without = (ids: readonly NodeId[]): NodeId[] => ids.filter((voter) => this.#statusOf(voter) !== 'alive')
     if (rest.length === 0) {
       throw refused(
-        `${what} ${node}: it is the only voter; to shut down the cluster, stop the process; otherwise add another node first: quorate token create`,
+        `${what} ${node}: it is the only voter; to shut down the cluster, stop the process; otherwise ${this.#wayToSecondVoter()}`,
       )
     }
     // With two voters, every decision needs both, including the removal of one.
@@ -210,6 +213,31 @@ export class NodeCommands {
     if (without(rest).length * 2 < rest.length) return
     const left = rest.join(', ')
     throw refused(`${what} ${node}: too few of the remaining voters (${left}) are alive to form a quorum: ${way}`)
+  }
+
+  /** Autopilot promotes no single learner, because that would make the number of voters even. */
+  #wayToSecondVoter(): string {
+    const { raft, state } = this.#options
+    const learner = raft()?.configuration.learners.find(
+      (each) => this.#statusOf(each) === 'alive' && !state.drains().has(each),
+    )
+    return learner === undefined
+      ? 'add another node first: quorate token create; then make it a voter: quorate raft promote ID'
+      : `make another node a voter first: quorate raft promote ${learner}`
+  }
+
+  #refuseLastRelay(node: NodeId, voters: readonly NodeId[], what: string): void {
+    const { raft, links: readLinks } = this.#options
+    const links = readLinks?.() ?? wholeLinks
+    const carried = links.faults.find(({ relay }) => relay === node)
+    if (carried === undefined) return
+    const running = memberIdsOf(raft()?.configuration).filter(
+      (each) => each !== node && this.#statusOf(each) === 'alive',
+    )
+    if (hasLinkedQuorum(voters, running, links)) return
+    throw refused(
+      `${what} ${node}: the remaining voters would have no quorum (${describeLinkFault(carried)}); repair that link first`,
+    )
   }
 
   async #requestDrain(
@@ -261,6 +289,7 @@ export type NodeCommandsOptions = {
   /** As new as a linearizable read. */
   readonly newestConfiguration: (timeoutMs: number) => Promise<Configuration>
   readonly state: StateReader
+  readonly links?: () => RaftLinks
   readonly gossip: { members(): readonly GossipMember[]; remove(node: NodeId): void }
   readonly propose: (command: Command, timeoutMs: number) => Promise<CommandResult>
   /** Without `force`, it refuses to take away a copy of a blob that a majority needs. */

@@ -14,6 +14,7 @@ export class PeerAddresses {
   readonly #options: PeerAddressesOptions
   /** The addresses last passed to consensus. */
   readonly #learned = new Map<NodeId, Place & { readonly raft: string }>()
+  #known: ReadonlyMap<NodeId, Place> = new Map()
 
   constructor(options: PeerAddressesOptions) {
     this.#options = options
@@ -24,9 +25,14 @@ export class PeerAddresses {
     const { node, directory, dial } = this.#options
     const listed = directory()
     const places = this.#places(listed)
+    this.#known = places
     dial(listed.flatMap((member) => (member.node === node ? [] : (places.get(member.node)?.peer ?? []))))
     for (const other of this.#learned.keys()) if (!places.has(other)) this.#learned.delete(other)
     for (const [other, place] of places) if (this.#speaksWith(other)) this.#learn(other, place)
+  }
+
+  peerAddressOf(node: NodeId): string | undefined {
+    return this.#known.get(node)?.peer ?? undefined
   }
 
   #places(listed: readonly Member[]): ReadonlyMap<NodeId, Place> {

@@ -11,3 +11,22 @@ export function evictedByGossip(node: NodeId, phase: Extract<GossipPhase, 'remov
     `cannot run node ${node}: its peers know a newer generation of it; if another process has its id, stop one of them or give it its own node.id and node.dataDir; if its node.dataDir is an older copy, it has lost acknowledged writes: run "quorate node replace ${node}" on a member, and start it with an empty node.dataDir; if it then lacks the cluster secret, give it a join token ("quorate token create")`,
   )
 }
+
+type Process = { readonly node: NodeId; readonly generation: number }
+
+/**
+ * Returns a check to run when the directory changes. Once a copy of this node has registered in its place, the cluster
+ * ignores what this process publishes. It must then stop, even if the copy has stopped before gossip heard of it.
+ */
+export function watchOwnRecord(
+  self: Process,
+  directory: () => readonly Process[],
+  failed: (error: OperatingError) => void,
+): () => void {
+  let isRegistered = false
+  return () => {
+    const generation = directory().find(({ node }) => node === self.node)?.generation ?? 0
+    if (isRegistered && generation > self.generation) failed(evictedByGossip(self.node, 'superseded'))
+    isRegistered = generation === self.generation
+  }
+}

@@ -23,6 +23,7 @@ const rule = z.enum([
   'node_overloaded',
   'certificate_expiring',
   'disk_slow',
+  'link_down',
   ...workflowRules,
 ])
 
@@ -30,7 +31,9 @@ export const alertSchema = z.object({
   rule,
   subject: z
     .string()
-    .describe('The cluster name, a node id, a server name, NODE/RESOURCE[/SERVER], a workflow name or a run id.'),
+    .describe(
+      'The cluster name, a node id, a server name, NODE/RESOURCE[/SERVER], NODE/NODE/PORT, a workflow name or a run id.',
+    ),
   state: z.enum(['pending', 'firing', 'resolved']),
   severity: z.enum(['critical', 'warning']),
   message: z.string(),

@@ -1,4 +1,5 @@
 import type { NodeId } from '../../../model/ids.ts'
+import { describeLinkFault, type LinkFault } from '../../../model/links.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { ConsensusStatus, QuarantineStatus } from '../../../cluster/consensus/consensus.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
@@ -45,6 +46,7 @@ export class NodeStatus {
       autopilot:
         autopilotView(autopilot.verdict) ??
         (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
+      links: this.#parts.linkFaults().map((fault) => ({ ...fault, message: describeLinkFault(fault) })),
       warnings: [
         ...voterWarnings(raft),
         ...this.#stuckDrains(),
@@ -178,6 +180,7 @@ export type StatusParts = {
   readonly draining: Pick<Draining, 'phase' | 'accepts' | 'reason'>
   readonly drains: Pick<DrainRequests, 'holds'>
   readonly missingCopies: Pick<MissingCopies, 'byNode'>
+  readonly linkFaults: () => readonly LinkFault[]
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus
   readonly reachable: (node: NodeId) => boolean

@@ -18,6 +18,14 @@ const stateCheck = z.object({
   diverged: z.array(z.string()).describe('The other voters that reported a digest.'),
 })
 
+const link = z.object({
+  from: z.string(),
+  to: z.string(),
+  port: z.enum(['peer', 'raft']),
+  relay: z.string().nullable().describe('The member that carries the link. Null: the two have no link.'),
+  message: z.string(),
+})
+
 const status = z.object({
   node: z.string(),
   leader: z.string().nullable(),
@@ -35,6 +43,9 @@ const status = z.object({
   }),
   sandbox: sandboxSupportSchema,
   autopilot: autopilotSchema.nullable().describe("The leader's verdict. Null if this node does not know it."),
+  links: z
+    .array(link)
+    .describe('The links between live members that cannot be made directly, once for each pair and port.'),
   warnings: z.array(z.string()),
 })
 export type StatusView = View<typeof status>

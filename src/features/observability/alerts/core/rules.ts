@@ -1,5 +1,6 @@
 /** The alert rules, as functions from observations to the conditions that hold. */
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
+import { describeLinkFault, type LinkFault } from '../../../../model/links.ts'
 import type { Amounts } from '../../../../model/routing-policy.ts'
 import type { Pool } from '../../../../process/pool.ts'
 import type { Incident } from '../../../../process/resources/incidents.ts'
@@ -30,6 +31,14 @@ export function nodesDown(
   return nodes
     .filter(({ isReachable, isDrained }) => !isReachable && !isDrained)
     .map(({ id }) => ({ rule: 'node_down', subject: id, message: `node ${id} is unreachable from node ${self}` }))
+}
+
+export function linksDown(faults: readonly LinkFault[]): Condition[] {
+  return faults.map((fault) => ({
+    rule: 'link_down',
+    subject: `${fault.from}/${fault.to}/${fault.port}`,
+    message: describeLinkFault(fault),
+  }))
 }
 
 export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending' | 'problem'> & {

@@ -1,0 +1,152 @@
+/**
+ * Chooses the path to each member whose link is not whole and direct: it finds a relay for closed lanes, and returns
+ * relayed ones to the direct path. Time is counted in ticks, so a pause of this process does not count against a link.
+ * There is no timer while every link is direct.
+ */
+import type { NodeId } from '../../../model/ids.ts'
+import type { BrokenLink } from '../../../model/links.ts'
+import type { Timer } from '../../../std/clock.ts'
+import type { RelayContext, RelayOffer } from './ports.ts'
+
+type Detour = {
+  /** For how long a lane has been closed. */
+  closedTicks: number
+  /** The rotation through the possible relays. */
+  askedCount: number
+  /** The relays whose tunnels have failed. They are not asked while others make offers. */
+  readonly failed: Set<NodeId>
+  hasOffer: boolean
+  isConnecting: boolean
+  /** Until the next probe of the direct path. Infinity during one. */
+  probeInTicks: number
+  probesPassed: number
+}
+
+const tickMs = 250
+/** An ordinary redial has succeeded by the first request for a relay. Later ones follow every 2 s. */
+const firstAskTicks = 2
+const askTicks = 8
+const askedAtOnceMax = 8
+/** Covers one lost SYN, which TCP repeats after a second. */
+const quickProbeMs = 1500
+/** A relayed link works, so a slow direct path gets as long as a dial. */
+const patientProbeMs = 5000
+const probeTicks = 4
+/** A path that comes and goes stays relayed. */
+const probesToPass = 3
+
+export class Detours {
+  readonly #context: RelayContext
+  readonly #detours = new Map<NodeId, Detour>()
+  #timer: Timer | null = null
+  #isStopped = false
+
+  constructor(context: RelayContext) {
+    this.#context = context
+  }
+
+  review(): void {
+    if (!this.#isStopped) this.#timer ??= this.#context.clock.after(tickMs, () => this.#tick())
+  }
+
+  broken(): BrokenLink[] {
+    return [...this.#detours.keys()].flatMap((peer) => {
+      const [lane] = this.#relayedLanes(peer)
+      if (lane !== undefined) return { peer, relay: this.#context.relayOf(peer, lane) ?? null }
+      return this.#closedLanes(peer).length > 0 ? { peer, relay: null } : []
+    })
+  }
+
+  async offered(offer: RelayOffer): Promise<void> {
+    const { relay, target } = offer
+    const detour = this.#detours.get(target)
+    const address = this.#context.policy.addressOf(target)
+    if (detour === undefined || address === undefined || detour.isConnecting) return
+    if (this.#closedLanes(target).length === 0) return
+    detour.hasOffer = true
+    detour.isConnecting = true
+    // Earlier dials may have failed only because the target was down.
+    const isBlocked = this.#relayedLanes(target).length > 0 || !(await this.#context.probe(address, quickProbeMs))
+    if (isBlocked && !this.#isStopped && this.#context.isNeighbour(relay)) {
+      await Promise.all(this.#closedLanes(target).map((lane) => this.#context.tunnel(offer, lane)))
+      if (this.#closedLanes(target).length > 0) detour.failed.add(relay)
+    }
+    detour.isConnecting = false
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#timer?.cancel()
+  }
+
+  #tick(): void {
+    const { self, policy } = this.#context
+    this.#timer = null
+    const members = policy.members()
+    for (const peer of this.#detours.keys()) if (!members.includes(peer)) this.#detours.delete(peer)
+    for (const peer of members) if (peer !== self) this.#advance(peer)
+    if (this.#detours.size > 0) this.review()
+  }
+
+  #advance(peer: NodeId): void {
+    const isClosed = this.#closedLanes(peer).length > 0
+    const isRelayed = this.#relayedLanes(peer).length > 0
+    if (!isClosed && !isRelayed) return void this.#detours.delete(peer)
+    const detour = this.#detours.get(peer) ?? newDetour()
+    this.#detours.set(peer, detour)
+    detour.closedTicks = isClosed ? detour.closedTicks + 1 : 0
+    if (detour.closedTicks % askTicks === firstAskTicks && !detour.isConnecting) this.#askForRelay(peer, detour)
+    if (!isRelayed) return
+    detour.probeInTicks -= 1
+    if (detour.probeInTicks <= 0) void this.#tryDirectPath(peer, detour)
+  }
+
+  #askForRelay(target: NodeId, detour: Detour): void {
+    const context = this.#context
+    const neighbours = context.policy.members().filter((each) => each !== target && context.isNeighbour(each))
+    if (!detour.hasOffer || neighbours.every((each) => detour.failed.has(each))) detour.failed.clear()
+    detour.hasOffer = false
+    const candidates = neighbours.filter((each) => !detour.failed.has(each))
+    if (detour.askedCount >= candidates.length) detour.askedCount = 0
+    const asked = candidates.slice(detour.askedCount, detour.askedCount + askedAtOnceMax)
+    detour.askedCount += asked.length
+    for (const relay of asked) context.tell(relay, { kind: 'relay-wanted', node: target })
+  }
+
+  async #tryDirectPath(peer: NodeId, detour: Detour): Promise<void> {
+    const address = this.#context.policy.addressOf(peer)
+    if (address === undefined) return
+    detour.probeInTicks = Infinity
+    const hasPassed = await this.#context.probe(address, patientProbeMs)
+    detour.probesPassed = hasPassed ? detour.probesPassed + 1 : 0
+    if (detour.probesPassed >= probesToPass && !this.#isStopped) {
+      detour.probesPassed = 0
+      await Promise.all(this.#relayedLanes(peer).map((lane) => this.#context.move(peer, address, lane)))
+    }
+    detour.probeInTicks = probeTicks
+  }
+
+  /** Only the lanes that this node dials. */
+  #closedLanes(peer: NodeId): string[] {
+    const context = this.#context
+    const address = context.policy.addressOf(peer)
+    if (address === undefined) return []
+    return context.lanes.filter((lane) => context.relayOf(peer, lane) === undefined && context.isDialled(address, lane))
+  }
+
+  #relayedLanes(peer: NodeId): string[] {
+    return this.#context.lanes.filter((lane) => typeof this.#context.relayOf(peer, lane) === 'string')
+  }
+}
+
+function newDetour(): Detour {
+  return {
+    closedTicks: 0,
+    askedCount: 0,
+    failed: new Set(),
+    hasOffer: false,
+    isConnecting: false,
+    probeInTicks: probeTicks,
+    probesPassed: 0,
+  }
+}

@@ -1,0 +1,29 @@
+/** The messages with which a member finds a relay. `net/transport/relay/relays.ts` describes the exchange. */
+import { isNodeId, type NodeId } from '../../model/ids.ts'
+import { frameTypes } from './frame-types.ts'
+import type { Malformed } from './frame.ts'
+import { pack, unpack } from './pack.ts'
+
+/** `node` is the third party: the target between the dialer and the relay, and the dialer between the other two. */
+export type RelayMessage =
+  | { readonly kind: 'relay-wanted' | 'relay-check' | 'relay-accepted'; readonly node: NodeId }
+  | { readonly kind: 'relay-offer'; readonly node: NodeId; readonly ticket: string }
+
+const kinds = ['relay-wanted', 'relay-check', 'relay-accepted', 'relay-offer'] as const
+
+export function encodeRelayMessage(message: RelayMessage): { type: number; payload: Uint8Array } {
+  const fields = message.kind === 'relay-offer' ? [message.node, message.ticket] : [message.node]
+  return { type: frameTypes[message.kind], payload: pack(fields) }
+}
+
+export function decodeRelayMessage(type: number, payload: Uint8Array): RelayMessage | Malformed {
+  const kind = kinds.find((each) => frameTypes[each] === type)
+  if (kind === undefined) return { malformed: `frame type ${type} is unknown` }
+  const fields = unpack(payload)
+  if ('malformed' in fields) return fields
+  const [node, ticket] = fields
+  if (typeof node !== 'string' || !isNodeId(node)) return { malformed: `${kind}: node` }
+  if (kind !== 'relay-offer') return { kind, node }
+  const isTicket = typeof ticket === 'string' && /^[\w-]{1,64}$/.test(ticket)
+  return isTicket ? { kind, node, ticket } : { malformed: `${kind}: ticket` }
+}
