@@ -1,6 +1,7 @@
 /**
  * Identifies the dialing node from the first bytes of a connection: the key identity in a TLS ClientHello or, from the
- * first release, a plaintext hello or join request. Nothing is verified; the result only selects the link.
+ * first release, a plaintext hello or join request. Nothing is verified; the result only selects the link. The
+ * identity of a relayed connection names the relay, so each half of a tunnel has the faults of its own link.
  */
 import { createHash } from 'node:crypto'
 import { decodeFrame } from '../../src/net/wire/frame.ts'

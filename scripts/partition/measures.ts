@@ -67,6 +67,20 @@ export function recoveryMs({ timeline, history, members }: RecoveryOf): number |
 
 type RecoveryOf = Pick<Run, 'timeline' | 'history'> & { readonly members: readonly string[] }
 
+/** The longest time in which some member completed no write, no read or no call. */
+function longestNodeGapMs(run: Run): number {
+  const gaps = run.finals.flatMap(({ id }) =>
+    recoveredKinds.flatMap((kind) => {
+      const done = run.history.filter((each) => each.node === id && each.kind === kind && each.outcome === 'ok')
+      return gapsOf(
+        done.flatMap(({ answeredUs }) => answeredUs ?? []),
+        windowOf(run),
+      )
+    }),
+  )
+  return gaps.reduce((longest, { fromUs, toUs }) => Math.max(longest, toUs - fromUs), 0) / 1000
+}
+
 /** Leaders, counted once a term. */
 export function leaderCount(timeline: Timeline): number {
   const pairs = timeline.flatMap((entry) =>
@@ -80,6 +94,8 @@ export function measure(subject: Expectation['subject'], run: Run, deeds: readon
   switch (subject) {
     case 'gap':
       return availabilityOf(ofKind(deeds, 'kv-put'), windowOf(run)).longestGapMs
+    case 'node-gap':
+      return longestNodeGapMs(run)
     case 'availability':
       return availabilityOf(ofKind(deeds, 'kv-put'), windowOf(run)).availability
     case 'recovery':

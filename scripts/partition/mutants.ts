@@ -15,6 +15,13 @@ type Mutant = SourcePatch & { readonly name: string }
 /** `file` under src/. */
 const ownMutants: readonly Mutant[] = [
   {
+    // No member offers to relay a link.
+    name: 'nobody-relays',
+    file: 'net/transport/relay/relays.ts',
+    search: 'return this.grants.wanted(from, node)',
+    replace: 'return undefined',
+  },
+  {
     // After its first entries a node keeps the log in memory only.
     name: 'log-stays-in-memory',
     file: 'cluster/storage/record-log-store.ts',

@@ -53,6 +53,7 @@ export async function runScenario(options: RunOptions): Promise<Run> {
     nodes: scenario.nodes,
     joiners: scenario.joining.length,
     servers: serversFor({ dir, nodes: [...ids, ...scenario.joining], replicas: scenario.replicas, weaken }),
+    env: { QUORATE_CLUSTER_RELAY: String(scenario.hasRelays === true) },
     config: scenario.approvals === undefined ? config : { ...config, policies: [heldCallPolicy] },
     ...(options.cli === undefined ? {} : { cli: options.cli }),
     async fronted(plans) {

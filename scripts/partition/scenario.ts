@@ -4,6 +4,7 @@
  *   nodes 3                         the initial cluster size (3 to 7)
  *   replicas 1                      places the counting server on this many nodes instead of all
  *   approvals 6                     adds this many clients whose calls a policy holds, and an approver
+ *   relays on                       lets members relay broken links; by default Raft must cope without
  *   at 2s isolate leader            a step, timed from the start of the workload
  *   end 14s                         remaining faults are healed then, and the cluster must recover
  *   expect gap <= 5s                an assertion in addition to the standard checks
@@ -56,6 +57,7 @@ export type Scenario = {
   readonly nodes: number
   readonly replicas?: number | undefined
   readonly approvals?: number | undefined
+  readonly hasRelays?: boolean | undefined
   /** In the order in which they run. */
   readonly steps: readonly Step[]
   /** Ids of the nodes that join. */
@@ -75,7 +77,7 @@ export class ScenarioError extends Error {
 const nodesMin = 3
 const nodesMax = 7
 const endMsMax = 10 * 60_000
-const directives = 'nodes, at, end, expect, fails, replicas, approvals'
+const directives = 'nodes, at, end, expect, fails, replicas, approvals, relays'
 
 export function parseScenario(text: string): Scenario {
   const about: string[] = []
@@ -84,6 +86,7 @@ export function parseScenario(text: string): Scenario {
   let nodes: number | null = null
   let replicas: number | null = null
   let approvals: number | null = null
+  let hasRelays: boolean | null = null
   let endMs: number | null = null
   let failsWith: string | null = null
   const lines = text.split('\n')
@@ -95,6 +98,7 @@ export function parseScenario(text: string): Scenario {
     if (directive === 'nodes') nodes = once(line, nodes, () => line.integer(nodesMin, nodesMax))
     else if (directive === 'replicas') replicas = once(line, replicas, () => line.integer(1, nodesMax))
     else if (directive === 'approvals') approvals = once(line, approvals, () => line.integer(1, 50))
+    else if (directive === 'relays') hasRelays = once(line, hasRelays, () => parseRelays(line))
     else if (directive === 'end') endMs = once(line, endMs, () => line.duration())
     else if (directive === 'at') steps.push(parseStep(line))
     else if (directive === 'expect') expectations.push(parseExpectation(line))
@@ -113,12 +117,18 @@ export function parseScenario(text: string): Scenario {
     nodes,
     replicas: replicas ?? undefined,
     approvals: approvals ?? undefined,
+    hasRelays: hasRelays ?? undefined,
     steps: sorted,
     joining,
     endMs,
     expectations,
     failsWith,
   }
+}
+
+function parseRelays(line: Line): true {
+  line.expect('on')
+  return true
 }
 
 function parseFailure(line: Line): string {
@@ -244,6 +254,7 @@ function checkNamedOnce(line: Line, sides: readonly (readonly NodeName[])[]): vo
 
 const subjects = {
   gap: 'time',
+  'node-gap': 'time',
   recovery: 'time',
   availability: 'share',
   leaders: 'count',

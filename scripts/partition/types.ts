@@ -152,12 +152,12 @@ export type FinalNode = {
 
 /**
  * `expect gap <= 5s`: gap and recovery in ms, availability from 0 to 1 (both of writes), leaders and failed-calls as
- * counts.
+ * counts. node-gap is the longest time in which one member completed no write, no read or no call.
  */
 export type Expectation = {
   readonly line: number
   readonly text: string
-  readonly subject: 'gap' | 'recovery' | 'availability' | 'leaders' | 'failed-calls'
+  readonly subject: 'gap' | 'node-gap' | 'recovery' | 'availability' | 'leaders' | 'failed-calls'
   readonly comparison: '<=' | '>='
   readonly value: number
 }

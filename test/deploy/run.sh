@@ -2,7 +2,7 @@
 # Runs the deployment tests in a network namespace of their own, so that they cannot reach or change the machine's network.
 set -euo pipefail
 programs=(helm promtool ip)
-[ "${QUORATE_SOAK:-}" != 1 ] || programs+=(traefik nginx bwrap nsenter)
+[ "${QUORATE_SOAK:-}" != 1 ] || programs+=(traefik nginx bwrap nsenter nft)
 for program in "${programs[@]}"; do
   command -v "$program" >/dev/null || { echo "$program is not in PATH; see docs/internals/testing.md" >&2; exit 1; }
 done

@@ -1,0 +1,27 @@
+import { expect, it, onTestFinished } from 'vitest'
+import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { Links } from '../../scripts/partition/links.ts'
+import { setWays } from '../../scripts/partition/step-links.ts'
+import { card, expectAccessible, expectText, open, stat } from './browser.ts'
+
+it('shows a relayed link at both of its ends, until it is direct again', async () => {
+  const links = new Links(1)
+  onTestFinished(() => links.close())
+  const cluster = await startLocalCluster({
+    nodes: 3,
+    config: { alerts: { resolveAfterMs: 0, rules: { link_down: { forMs: 0 } } } },
+    fronted: async (plans) => void (await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))),
+  })
+  onTestFinished(() => cluster.stop())
+  const page = await open(cluster.node('n1').url)
+  await expectText(stat(page, 'Failure tolerance'), '1 node')
+  setWays(links, { from: ['n2'], to: ['n3'], isBothWays: true }, { isCut: true })
+  for (const id of ['n2', 'n3'])
+    await expectText(page.getByLabel(`Node ${id}`), /n2 cannot reach n3 on its peer port; n1 relays.*Raft port/)
+  await expectText(stat(page, 'Failure tolerance'), '0 nodes')
+  await expectText(card(page, 'Firing alerts'), 'link_down n2/n3/peer')
+  await expectAccessible(page, 'relayed-link')
+  links.heal()
+  await expectText(stat(page, 'Failure tolerance'), '1 node')
+  await expect.poll(() => page.innerText('main')).not.toContain('cannot reach')
+})
