@@ -101,7 +101,7 @@ describe('the ping before a call', () => {
   const countOn = (results, node) => results.filter((result) => result.node === node).length
 
   it.each(['round_robin', 'least_connections'])('does not change how %s spreads calls', (balancing) =>
-    withServer({ ...stateless, balancing }, async ({ call, load, time }) => {
+    withServer({ ...stateless, loadBalancing: { strategy: balancing } }, async ({ call, load, time }) => {
       await time.sleep(300)
       expect(countOn(await Promise.all(Array.from({ length: 20 }, () => call({ ms: 100 }))), 'n2')).toBe(10)
       expect(countOn(await load(3000, call, 300), 'n2')).toBe(5)
