@@ -35,17 +35,17 @@ afterEach(() => {
   if (process.env['KEEP_PODS_DIR'] !== '1') rmSync(dir, { recursive: true, force: true, maxRetries: 5 })
 })
 
-/** A node that is not started yet. Every node joins through the first. */
-async function addHost(id: string, { name = id, cluster = {}, consensus = {} } = {}) {
-  const pod = await network.attach(name)
+/** A node that is not started yet. */
+async function addHost(id: string, { name = id, cluster = {}, consensus = {}, pod = null, peers = hosts } = {}) {
+  pod ??= await network.attach(name)
   const [configFile, dataDir, logFile, tokenFile] = ['yaml', 'data', 'log', 'token'].map((end) =>
     path.join(dir, `${name}.${end}`),
   )
-  const join = hosts.map(({ ip }) => `${ip}:6271`)
+  const join = peers.map(({ ip }) => `${ip}:6271`)
   const belongs =
     'bootstrapExpect' in cluster ? { secret: 'the secret of the cluster behind a firewall' } : { tokenFile }
   const config = {
-    cluster: { ...cluster, ...belongs, join: [...join, `${pod.ip}:6271`] },
+    cluster: { ...cluster, ...belongs, join },
     consensus,
     node: { id, dataDir, labels: { name: id } },
     listen: { http: `${pod.ip}:6270`, peer: `${pod.ip}:6271`, raft: `${pod.ip}:6272` },
@@ -73,7 +73,8 @@ const untilCallWorks = (node) =>
   until(`a call through ${node.id}`, async () => (await callTool(node, 's__write')).status === 200)
 
 async function startThree({ leader = 'n1', consensus = {} } = {}) {
-  for (const id of ['n1', 'n2', 'n3']) await addHost(id, { ...founder, consensus })
+  const peers = await Promise.all(['n1', 'n2', 'n3'].map((id) => network.attach(id)))
+  for (const [at, pod] of peers.entries()) await addHost(`n${at + 1}`, { ...founder, consensus, pod, peers })
   await Promise.all(hosts.map((host) => host.restart()))
   await untilHealthy(hosts[1], 's', 1)
   await until(`${leader} to lead`, async () => {

@@ -147,7 +147,7 @@ export class Handshake {
     }
     if (peer.boot === own.peer.boot) return this.#end({ why: 'self' }, [])
     if (peer.node === own.peer.node) {
-      const message = `two live processes have the node id ${peer.node}; stop one or change its node.id`
+      const message = `two live processes have the node id ${peer.node}; ${duplicateAdvice(peer.node)}`
       return this.#refuse(new OperatingError('duplicate-node', message), yieldsTo(own.peer, peer))
     }
     this.#state = 'deciding'
@@ -277,6 +277,10 @@ export type HandshakeEnd =
       /** This node must stop. */
       readonly fatal: boolean
     }
+
+export function duplicateAdvice(node: NodeId): string {
+  return `stop one of the two or change its node.id; if both have stopped, run "quorate node replace ${node}" on a member, and start one with an empty node.dataDir`
+}
 
 export function wrongSecret(): OperatingError {
   return new OperatingError(

@@ -6,43 +6,38 @@ import type { PeerHello } from '../../model/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
+import { duplicateAdvice } from '../identity/handshake.ts'
 
-type Reservation = { readonly boot: string; readonly timer: Timer; readonly waiting: (() => void)[] }
+/** A process at the same address is most likely a restart, so it waits less than one from elsewhere. */
+const elsewhereFactor = 5
+const retryMs = 100
 
-/** The peer's side: a process that has fallen silent keeps its id for a moment. One that has exited does not. */
+/** The peer's side: a process that has fallen silent keeps its id for a while. One that has exited does not. */
 export class IdReservations {
   readonly #clock: Clock
   readonly #reservedMs: number
-  readonly #reservations = new Map<NodeId, Reservation>()
+  readonly #silent = new Map<NodeId, { readonly hello: PeerHello; readonly sinceMs: number }>()
 
   constructor(clock: Clock, reservedMs: number) {
     this.#clock = clock
     this.#reservedMs = reservedMs
   }
 
-  reserve({ node, boot }: PeerHello): void {
-    if (this.#reservations.has(node)) return
-    const timer = this.#clock.after(this.#reservedMs, () => this.end(node))
-    this.#reservations.set(node, { boot, timer, waiting: [] })
+  reserve(hello: PeerHello): void {
+    const nowMs = this.#clock.monotonic()
+    for (const [node, { sinceMs }] of this.#silent)
+      if (nowMs - sinceMs >= elsewhereFactor * this.#reservedMs) this.#silent.delete(node)
+    this.#silent.set(hello.node, { hello, sinceMs: nowMs })
   }
 
-  /** Whether the id is reserved for another process. If so, `retry` is called when that returns, or its time is up. */
-  defers({ node, boot }: PeerHello, retry: () => void): boolean {
-    const reservation = this.#reservations.get(node)
-    if (reservation === undefined || reservation.boot === boot) return false
-    reservation.waiting.push(retry)
+  /** Whether the id is reserved for another process. If so, `retry` is called a moment later. */
+  defers({ node, boot, addresses }: PeerHello, retry: () => void): boolean {
+    const silent = this.#silent.get(node)
+    if (silent === undefined || silent.hello.boot === boot) return false
+    const factor = addresses.raft === silent.hello.addresses.raft ? 1 : elsewhereFactor
+    if (this.#clock.monotonic() - silent.sinceMs >= factor * this.#reservedMs) return false
+    this.#clock.after(retryMs, retry)
     return true
-  }
-
-  end(node: NodeId): void {
-    const reservation = this.#reservations.get(node)
-    this.#reservations.delete(node)
-    reservation?.timer.cancel()
-    for (const retry of reservation?.waiting ?? []) retry()
-  }
-
-  stop(): void {
-    for (const { timer } of this.#reservations.values()) timer.cancel()
   }
 }
 
@@ -82,6 +77,6 @@ export class DuplicateRefusals {
 export function duplicateError(node: NodeId): OperatingError {
   return new OperatingError(
     'duplicate-node',
-    `a live process with the node id ${node} is already connected; stop one of the two or change its node.id; if both have stopped, run "quorate node replace ${node}" on a member, and start one with an empty node.dataDir`,
+    `a live process with the node id ${node} is already connected; ${duplicateAdvice(node)}`,
   )
 }

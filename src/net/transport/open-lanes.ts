@@ -54,7 +54,6 @@ export class OpenLanes {
     this.find(peer.node, connection.lane)?.terminate()
     const lanes = this.#open.get(peer.node) ?? new Map<string, Contender>()
     this.#open.set(peer.node, lanes.set(connection.lane, connection))
-    this.#options.reservations.end(peer.node)
   }
 
   /** Like `opened`, for a connection that takes over a relayed lane. */

@@ -46,7 +46,6 @@ export class WebSocketTransport implements Transport {
   readonly #listener: WebSocketListener
   readonly #lanes: OpenLanes
   readonly #relayDriver: RelayDriver | undefined
-  readonly #reservations: IdReservations
   readonly #duplicateRefusals: DuplicateRefusals
   readonly #refusals = new RefusalReports()
   /** By address and lane. */
@@ -84,11 +83,11 @@ export class WebSocketTransport implements Transport {
       onEvicted,
       serveTunnel: (request) => this.#relayDriver?.serve(request) === true,
     })
-    this.#reservations = new IdReservations(options.clock, Math.min(2 * options.livenessMs, probeTimeoutMsMax))
+    const reservations = new IdReservations(options.clock, Math.min(2 * options.livenessMs, probeTimeoutMsMax))
     // Time for one more dial.
     this.#duplicateRefusals = new DuplicateRefusals(options.clock, options.backoff.maxMs + options.handshakeTimeoutMs)
     this.#lanes = new OpenLanes({
-      reservations: this.#reservations,
+      reservations,
       node: options.hello().node,
       probeTimeoutMs: Math.min(options.livenessMs, probeTimeoutMsMax),
       closed: (peer, lane) => this.#events?.closed(peer, lane),
@@ -203,7 +202,6 @@ export class WebSocketTransport implements Transport {
     for (const address of this.#dialled.keys()) this.undial(address)
     await this.#opening?.catch(() => undefined)
     for (const connection of this.#connections.keys()) connection.terminate()
-    this.#reservations.stop()
     this.#duplicateRefusals.stop()
     await this.#listener.close()
     if (this.#connections.size > 0) await this.#allGone.promise

@@ -431,6 +431,8 @@ describe('a link in doubt', () => {
   it('counts delayed calls in its limits until the peer answers', async () => {
     const [a, b] = await pair({ callsPerPeerMax: 2 })
     a.valve.isMute = true
+    // The ping that measures a new link may be under way, and its answer would settle the call's.
+    await new Promise((resolve) => a.transport.probe(b.node, 'calls', 60_000, resolve))
     forward(a, b)
     await waitFor('the doubt', () => a.lane.doubts.isDoubted(b.node) && b.serving.length === 1)
     const delay = () => a.lane.calls.delay(b.node, makeCall(), { limitMs: Infinity })
