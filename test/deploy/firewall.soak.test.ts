@@ -144,6 +144,7 @@ it('sends a snapshot through the relay, whose heartbeats go on', async () => {
 
 it('stops only the copy of a voter whose original keeps pausing', async () => {
   const [n1, , n3] = await startThree()
+  const { pid } = await callTool(n3, 's__write')
   const copy = await addHost('n3', { ...founder, name: 'copy' })
   await n3.kill('SIGSTOP')
   cpSync(n3.dataDir, copy.dataDir, { recursive: true })
@@ -156,10 +157,12 @@ it('stops only the copy of a voter whose original keeps pausing', async () => {
   } while (copy.isRunning && n3.isRunning)
   await started
   expect([copy.exitCode, n3.exitCode]).toEqual([1, null])
-  expect(logOf(copy)).toMatch(/duplicate-node/)
+  expect(logOf(copy)).toMatch(/node replace n3/)
   // A refused process stops after 8 s at the latest.
   await sleep(9000)
+  expect(n3.isRunning).toBe(true)
   await untilCallWorks(n1)
+  expect((await callTool(n1, 's__write')).pid).toBe(pid)
   expect((await putUntilDone(`${n3.url}/v1/kv/still`, 'here')).status).toBe(200)
 })
 

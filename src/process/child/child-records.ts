@@ -3,6 +3,7 @@ import path from 'node:path'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
 import { isObject } from '../../std/is-object.ts'
+import { readStat } from '../../std/process-tree.ts'
 import type { ChildLimits } from './limits.ts'
 import { endGroup, isGroupAlive, startTimeOf } from './process-group.ts'
 
@@ -18,6 +19,8 @@ export type ChildRecord = {
   readonly startTime: string | null
   /** The machine's boot id, if it has one. Pids and start times are meaningless after a reboot. */
   readonly bootId: string | null
+  /** The pid of the node. Null in a record of release 0.8.0 or earlier. */
+  readonly parent: number | null
   readonly server: string
   readonly command: string
 }
@@ -37,7 +40,14 @@ export class ChildRecords {
   add(child: { readonly group: number; readonly server: string; readonly command: string }): void {
     const { group, server, command } = child
     if (this.#folder === null) return void this.#running.set(group, server)
-    const record: ChildRecord = { group, startTime: startTimeOf(group), bootId: bootId(), server, command }
+    const record: ChildRecord = {
+      group,
+      startTime: startTimeOf(group),
+      bootId: bootId(),
+      parent: process.pid,
+      server,
+      command,
+    }
     mkdirSync(this.#folder, { recursive: true, mode: 0o700 })
     const file = fileOf(this.#folder, group)
     writeFileSync(`${file}.new`, JSON.stringify(record), { mode: 0o600 })
@@ -108,7 +118,9 @@ function isLeftover(record: ChildRecord): boolean {
   if (record.bootId !== bootId()) return false
   const startTime = startTimeOf(record.group)
   if (startTime !== null && startTime !== record.startTime) return false
-  return isGroupAlive(record.group)
+  // A copy of a running node's data directory has the records of that node's children.
+  const hasOtherNode = record.parent !== process.pid && readStat(record.group)?.parent === record.parent
+  return !hasOtherNode && isGroupAlive(record.group)
 }
 
 function readRecord(file: string): ChildRecord | undefined {
@@ -123,7 +135,8 @@ function readRecord(file: string): ChildRecord | undefined {
   // Signalling a group of 1 or less would reach unrelated processes.
   if (typeof group !== 'number' || !Number.isSafeInteger(group) || group <= 1) return undefined
   if (typeof server !== 'string' || typeof command !== 'string') return undefined
-  return { group, startTime: textOrNull(startTime), bootId: textOrNull(bootId), server, command }
+  const parent = typeof value['parent'] === 'number' ? value['parent'] : null
+  return { group, startTime: textOrNull(startTime), bootId: textOrNull(bootId), parent, server, command }
 }
 
 function textOrNull(value: unknown): string | null {
