@@ -389,8 +389,8 @@ describe('the listener', () => {
 
   it('closes a silent WebSocket client after the handshake timeout', async () => {
     const a = await station('a', {}, { handshakeTimeoutMs: 100 })
-    const client = await new RawClient(a.address).open()
-    expect(await client.closed()).toBe(1006)
+    // A poll could miss the moment in which it is open.
+    expect(await new RawClient(a.address).closed()).toBe(1006)
   })
 
   it.each([

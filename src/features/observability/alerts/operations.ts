@@ -32,7 +32,7 @@ export const alertSchema = z.object({
   subject: z
     .string()
     .describe(
-      'The cluster name, a node id, a server name, NODE/RESOURCE[/SERVER], NODE/NODE/PORT, a workflow name or a run id.',
+      'The cluster name, a node id, a server name, NODE/RESOURCE[/SERVER], FROM/TO/PORT, a workflow name or a run id.',
     ),
   state: z.enum(['pending', 'firing', 'resolved']),
   severity: z.enum(['critical', 'warning']),

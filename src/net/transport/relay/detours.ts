@@ -9,13 +9,13 @@ import type { Timer } from '../../../std/clock.ts'
 import type { RelayContext, RelayOffer } from './ports.ts'
 
 type Detour = {
-  /** For how long a lane has been closed. */
-  closedTicks: number
-  /** The rotation through the possible relays. */
-  askedCount: number
-  /** The relays whose tunnels have failed. They are not asked while others make offers. */
-  readonly failed: Set<NodeId>
-  hasOffer: boolean
+  /** Until the next request for a relay, while a lane is closed. */
+  askInTicks: number
+  askedAtMs: number
+  /** The offers in a row after which a lane was still closed. */
+  futileOffers: number
+  /** The members that have made no offer, or whose offer was used. They wait until all others have had their turn. */
+  readonly tried: Set<NodeId>
   isConnecting: boolean
   /** Until the next probe of the direct path. Infinity during one. */
   probeInTicks: number
@@ -26,9 +26,13 @@ const tickMs = 250
 /** An ordinary redial has succeeded by the first request for a relay. Later ones follow every 2 s. */
 const firstAskTicks = 2
 const askTicks = 8
+/** Handshakes also fail on overloaded nodes, which more probes and tunnels would only load further. */
+const askTicksMax = 64
 const askedAtOnceMax = 8
 /** Covers one lost SYN, which TCP repeats after a second. */
 const quickProbeMs = 1500
+/** A late offer shows that the nodes or the network are slow, so the probe gets this multiple of its delay in addition. */
+const slownessFactor = 4
 /** A relayed link works, so a slow direct path gets as long as a dial. */
 const patientProbeMs = 5000
 const probeTicks = 4
@@ -61,17 +65,21 @@ export class Detours {
     const { relay, target } = offer
     const detour = this.#detours.get(target)
     const address = this.#context.policy.addressOf(target)
-    if (detour === undefined || address === undefined || detour.isConnecting) return
+    if (detour === undefined || address === undefined) return
+    if (detour.isConnecting) return void detour.tried.delete(relay)
     if (this.#closedLanes(target).length === 0) return
-    detour.hasOffer = true
     detour.isConnecting = true
+    const delayMs = this.#context.clock.monotonic() - detour.askedAtMs
+    const probeMs = Math.min(quickProbeMs + slownessFactor * delayMs, patientProbeMs)
     // Earlier dials may have failed only because the target was down.
-    const isBlocked = this.#relayedLanes(target).length > 0 || !(await this.#context.probe(address, quickProbeMs))
+    const isBlocked = this.#relayedLanes(target).length > 0 || !(await this.#context.probe(address, probeMs))
     if (isBlocked && !this.#isStopped && this.#context.isNeighbour(relay)) {
       await Promise.all(this.#closedLanes(target).map((lane) => this.#context.tunnel(offer, lane)))
-      if (this.#closedLanes(target).length > 0) detour.failed.add(relay)
     }
     detour.isConnecting = false
+    if (this.#closedLanes(target).length === 0) return
+    detour.futileOffers += 1
+    detour.askInTicks = Math.min(firstAskTicks * 2 ** detour.futileOffers, askTicksMax)
   }
 
   stop(): void {
@@ -94,8 +102,12 @@ export class Detours {
     if (!isClosed && !isRelayed) return void this.#detours.delete(peer)
     const detour = this.#detours.get(peer) ?? newDetour()
     this.#detours.set(peer, detour)
-    detour.closedTicks = isClosed ? detour.closedTicks + 1 : 0
-    if (detour.closedTicks % askTicks === firstAskTicks && !detour.isConnecting) this.#askForRelay(peer, detour)
+    detour.askInTicks = isClosed ? detour.askInTicks - 1 : firstAskTicks
+    if (!isClosed) {
+      detour.futileOffers = 0
+      detour.tried.clear()
+    }
+    if (detour.askInTicks <= 0 && !detour.isConnecting) this.#askForRelay(peer, detour)
     if (!isRelayed) return
     detour.probeInTicks -= 1
     if (detour.probeInTicks <= 0) void this.#tryDirectPath(peer, detour)
@@ -104,13 +116,13 @@ export class Detours {
   #askForRelay(target: NodeId, detour: Detour): void {
     const context = this.#context
     const neighbours = context.policy.members().filter((each) => each !== target && context.isNeighbour(each))
-    if (!detour.hasOffer || neighbours.every((each) => detour.failed.has(each))) detour.failed.clear()
-    detour.hasOffer = false
-    const candidates = neighbours.filter((each) => !detour.failed.has(each))
-    if (detour.askedCount >= candidates.length) detour.askedCount = 0
-    const asked = candidates.slice(detour.askedCount, detour.askedCount + askedAtOnceMax)
-    detour.askedCount += asked.length
-    for (const relay of asked) context.tell(relay, { kind: 'relay-wanted', node: target })
+    if (neighbours.every((each) => detour.tried.has(each))) detour.tried.clear()
+    detour.askInTicks = askTicks
+    detour.askedAtMs = context.clock.monotonic()
+    for (const relay of neighbours.filter((each) => !detour.tried.has(each)).slice(0, askedAtOnceMax)) {
+      detour.tried.add(relay)
+      context.tell(relay, { kind: 'relay-wanted', node: target })
+    }
   }
 
   async #tryDirectPath(peer: NodeId, detour: Detour): Promise<void> {
@@ -141,10 +153,10 @@ export class Detours {
 
 function newDetour(): Detour {
   return {
-    closedTicks: 0,
-    askedCount: 0,
-    failed: new Set(),
-    hasOffer: false,
+    askInTicks: firstAskTicks,
+    askedAtMs: 0,
+    futileOffers: 0,
+    tried: new Set(),
     isConnecting: false,
     probeInTicks: probeTicks,
     probesPassed: 0,
