@@ -54,6 +54,14 @@ describe.each([
   })
 })
 
+it('keeps the key of a call in doubt whose fallback has answered with an error', async () => {
+  const s = { command: 'tools', fallback: ['spare'], tools: { pay: { idempotent: true } } }
+  const cluster = await startWorkflows({ config: { mcp: {}, mcpServers: { s, spare: { command: 'tools' } } } })
+  cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })
+  const { error } = await cluster.run({ steps: { a: { tool: 's__pay', once: '"k"' } } })
+  expect([error.code, (await memoryOf(cluster)).failed.length]).toEqual(['tool-error', 1])
+})
+
 it('still knows of a possible write after a retry whose call has failed', async () => {
   const cluster = await startWorkflows()
   cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })

@@ -162,6 +162,8 @@ export class Definitions {
     }
     const isApi = uses('api', 50)
     const write = this.#call(isApi ? pick(['post', 'post', 'put']) : 'write', body)
+    if (!isApi && uses('call_tool', 15))
+      Object.assign(write, { tool: 'call_tool', arguments: { name: 'write', arguments: write.arguments } })
     if (place.isFinally || !has('compensate', 75) || pick([true, false])) return write
     const undone = { ...body, ...some({ receipt: '${{ size(text) }}' }, 25) }
     return { ...write, compensate: this.#call(isApi ? 'delete' : 'undo', undone) }

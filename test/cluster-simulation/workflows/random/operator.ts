@@ -119,7 +119,7 @@ export class Operator {
   /** Changes the arguments of one call, so that a retry on the latest version finds it outdated. */
   async edit(): Promise<void> {
     const { definitions, choices } = this.#world
-    const step = choices.pick([...definitions.steps.values()].filter(({ source }) => source.arguments))
+    const step = choices.pick([...definitions.steps.values()].filter(({ source }) => source.arguments?.body))
     if (step !== undefined) step.source.arguments.body.editedAt = this.#now
     for (const [name, definition] of Object.entries(definitions.workflows))
       await this.ask('workflow.apply', { name, definition: JSON.stringify(definition) })

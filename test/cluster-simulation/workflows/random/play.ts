@@ -58,7 +58,12 @@ async function worldOf(seed: number, reached: Map<string, number>) {
     seed,
     nodes: choices.has('three nodes', 20) ? 3 : 1,
     roles: { ana: 'operator' },
-    config: { policies, mcpServers, node: { capacity: { gpu: 16 } } },
+    config: {
+      policies,
+      mcpServers,
+      mcp: { naming: 'never', builtinTools: choices.has('call_tool') ? 'all' : 'off' },
+      node: { capacity: { gpu: 16 } },
+    },
     behavior: servers.mcp,
   })
   const { time, network } = cluster.cluster
@@ -105,7 +110,9 @@ async function disturb(world, operator: Operator): Promise<void> {
     if (chance(15)) {
       await commands['workflow.run'](operator)
       await time.sleep(choices.below(400))
-      await commands[pick(['run.pause', 'run.cancel', 'run.terminate'].filter((name) => has(name))) ?? 'run.resolve'](operator)
+      await commands[pick(['run.pause', 'run.cancel', 'run.terminate'].filter((name) => has(name))) ?? 'run.resolve'](
+        operator,
+      )
     }
     await commands[pick(chance(45) ? usual : [...chosen, 'workflow.run'])](operator)
   }
