@@ -96,7 +96,7 @@ export function ApprovalsPage(): VNode {
                 columns={{
                   Status: (approval) => <Status approval={approval} />,
                   Subject: (approval) => (
-                    <a class="name" href={link('approvals', approval.id)}>
+                    <a class={approval.message ? 'clamp' : 'name'} href={link('approvals', approval.id)}>
                       {titleOf(approval)}
                     </a>
                   ),
