@@ -23,7 +23,7 @@ it('excuses only released names that are gone', () => {
 
 it('has released names of every kind', () => {
   const kinds = new Set(released.map((name) => name.split(' ')[0]))
-  expect([...kinds].toSorted().join(' ')).toBe(
-    'command error export field flag key log member metric operation route tool',
+  expect(kinds).toEqual(
+    new Set('command error export field flag key log member metric operation route tool'.split(' ')),
   )
 })

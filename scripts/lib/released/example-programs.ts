@@ -20,7 +20,8 @@ export async function inFolder<Value>(files: Record<string, string>, work: (fold
 
 async function outputOf(cwd: string, args: string[]): Promise<string> {
   const listen = Object.fromEntries(['HTTP', 'PEER', 'RAFT'].map((name) => [`QUORATE_LISTEN_${name}`, '127.0.0.1:0']))
-  const env = { PATH: process.env['PATH'], HOME: cwd, ...listen }
+  // The default of five seconds would make an example's result depend on the machine's load.
+  const env = { PATH: process.env['PATH'], HOME: cwd, QUORATE_GATHER_TIMEOUT_MS: '60000', ...listen }
   return (await promisify(execFile)(process.execPath, args, { cwd, env, timeout: 90_000 })).stdout
 }
 

@@ -1,7 +1,6 @@
 /** The examples of a release's package and manual, and how each kind is tried. */
 import { parse } from 'yaml'
 import { isObject } from '../../../src/std/is-object.ts'
-import { argumentsOf } from '../../../test/cli/command-tree.ts'
 import { captures } from '../../../test/markdown.ts'
 import type { Checkout } from './checkout.ts'
 import { inFolder, runProgram, runWorkflowTest } from './example-programs.ts'
@@ -23,6 +22,8 @@ const trials = {
   test: runWorkflowTest,
   /** Parses the command, and runs nothing. */
   async command(checkout: Checkout, { text }: Example): Promise<unknown> {
+    // It loads the whole CLI, which the other kinds do not need.
+    const { argumentsOf } = await import('../../../test/cli/command-tree.ts')
     const { program, works } = (await checkout.load('scripts/lib/command-tree.ts')).commandTree()
     await program.parseAsync(argumentsOf(text), { from: 'user' })
     return { actions: works.length }

@@ -4,7 +4,7 @@ import type { z } from 'zod'
 /** It reads `def`, because a release has its own copy of Zod's classes. A recursive schema is entered once. */
 export function* schemaNames(schema: z.ZodType, place: string, outer: readonly z.ZodType[] = []): Generator<string> {
   if (schema?.def === undefined || outer.includes(schema)) return
-  const def: Record<string, any> = schema.def
+  const { def } = schema
   const inside = (inner: z.ZodType, step = '') => schemaNames(inner, place + step, [...outer, schema])
   for (const [key, inner] of Object.entries<z.ZodType>(def['shape'] ?? {})) {
     yield `${place}: ${key}`
