@@ -70,6 +70,7 @@ const [dashboard, ...bundles] = await Promise.all([
     entryPoints: {
       'documents/worker': 'src/config/document/worker.ts',
       'documents/openapi': 'src/features/servers/apis/openapi/worker.ts',
+      'documents/api-body': 'src/mcp/upstream/api/body-worker.ts',
     },
   }),
   build({

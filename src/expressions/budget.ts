@@ -27,6 +27,8 @@ export class CostBudget {
   readonly host: Host
   /** The value of the node that was evaluated last, for the error of a field access. */
   latestValue: unknown
+  /** The base64 texts that bytes have become in JSON. */
+  encodedBytes: string[] | undefined
   readonly #max: number
   #left: number
   #paid: Map<unknown, unknown> | undefined

@@ -166,7 +166,10 @@ export function toJson(value: unknown, budget: CostBudget, depth = 0): unknown {
   if (value instanceof UnsignedInt) return exactNumber(value.value)
   if (value instanceof Uint8Array) {
     budget.charge(2 + 2 * value.length * costPerCharacter)
-    return Buffer.from(value).toString('base64')
+    const text = Buffer.from(value).toString('base64')
+    budget.encodedBytes ??= []
+    budget.encodedBytes.push(text)
+    return text
   }
   budget.charge(6)
   if (value instanceof Date) return timestampText(value)

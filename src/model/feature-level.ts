@@ -231,6 +231,10 @@ export const levelOf = {
   lossAliases: 9,
   /** Members relay links for each other, and gossip their broken ones. The alert `link_down`. */
   linkRelays: 9,
+  /** Nodes gossip which HTTP APIs are down. */
+  apiOutages: 9,
+  /** A step gives its files to an HTTP API, without `step.dir` or `step.url`. */
+  streamedFiles: 9,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -1,4 +1,5 @@
 /** A plain HTTP API as a server: its settings, and the table of operations that an OpenAPI document compiles to. */
+import { isObject } from '../std/is-object.ts'
 
 export type ApiSettings = {
   /** The URL or file of the document. A policy holds only its hash, because a URL may contain a secret. */
@@ -10,8 +11,36 @@ export type ApiSettings = {
   readonly responseHeaders: readonly string[]
   /** Values of the URL or the headers that are no secrets. A policy holds only their hashes. */
   readonly public?: readonly string[] | null
+  readonly statuses?: Readonly<Record<string, StatusMeaning>> | null
+  /** Whether tools have the `fileArguments`. */
+  readonly files?: boolean | null
+  /** Opens the description of each tool. */
+  readonly description?: string | null
   /** The tools for which the entry writes `readOnly: false`. Any other GET is read-only. */
   readonly writingTools: readonly string[]
+}
+
+export const statusMeanings = ['ok', 'error', 'wait'] as const
+export type StatusMeaning = (typeof statusMeanings)[number]
+
+/** Any other 5xx may concern one request alone, because many APIs answer bad input with 500. */
+export const meansOutage = (status: number): boolean => status >= 502 && status <= 504
+
+/** A proxy sends these without knowing what the API has done, so no entry can give them a meaning for a write. */
+export const hidesWriteOutcome = (status: number): boolean => status === 502 || status === 504
+
+const fileArguments = ['base64', 'multipart', 'file', 'saveAs'] as const
+export type FileArgument = (typeof fileArguments)[number]
+
+/** One of them gets this prefix for as long as a document's parameter has its name. */
+export const fileArgumentPrefix = 'body_'
+const prefixes = new RegExp(`^(?:${fileArgumentPrefix})+`)
+
+/** Which of them a name stands for, unless the tool's schema lists it as a parameter. No parameter has a title. */
+export function fileArgumentOf(name: string, inputSchema?: unknown): FileArgument | undefined {
+  const bare = name.replace(prefixes, '')
+  const listed = isObject(inputSchema) && isObject(inputSchema['properties']) && inputSchema['properties'][name]
+  return isObject(listed) && !('title' in listed) ? undefined : fileArguments.find((each) => each === bare)
 }
 
 export const apiMethods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
@@ -46,8 +75,14 @@ export type OperationTable = {
   readonly basePath: string
   readonly operations: readonly ApiOperation[]
   readonly skipped: readonly SkippedOperation[]
+  /** The skipped operations that `api.files` makes tools. */
+  readonly fileOperations?: readonly ApiOperation[]
   /** The schemas that operations refer to as `#/$defs/NAME`, as JSON text. */
   readonly definitions: Readonly<Record<string, string>>
+}
+
+export function servedOperations(table: OperationTable, api: ApiSettings | null | undefined): readonly ApiOperation[] {
+  return api?.files ? [...table.operations, ...(table.fileOperations ?? [])] : table.operations
 }
 
 export type SkippedOperation = Readonly<Record<'name' | 'method' | 'path' | 'reason', string>> & {
@@ -64,6 +99,7 @@ export type ApiOperation = {
   readonly accept: string | null
   readonly parameters: readonly ApiParameter[]
   readonly body: ApiBody | null
+  readonly uploads?: ApiUploads
   /** The definitions that its schemas reach. */
   readonly definitions: readonly string[]
   /** The optional inputs that its tool cannot send, such as "cookies". */
@@ -98,6 +134,27 @@ export type ApiBody = {
   readonly styles: Readonly<Record<string, ValueStyle>>
 }
 
+/** The bodies that `api.files` adds to an operation. */
+export type ApiUploads = {
+  readonly isRequired: boolean
+  /** That of a body of bytes, if the operation takes one. */
+  readonly mediaType: string | null
+  readonly multipart: ApiMultipart | null
+  readonly definitions: readonly string[]
+}
+
+export type ApiMultipart = {
+  readonly schema: object
+  readonly fields: Readonly<Record<string, MultipartField>>
+}
+
+export type MultipartField = {
+  /** `objects`: a list with one JSON part for each item. */
+  readonly kind: 'file' | 'json' | 'objects' | 'text'
+  readonly contentType?: string | undefined
+  readonly style: ValueStyle
+}
+
 /** What a replica needs to serve a document. `sign` gives the same result on every node. */
 export type ApiDocument = { readonly table: OperationTable; readonly sign: (text: string) => string }
 
@@ -110,7 +167,7 @@ export type ToolOutline = {
 }
 
 /** Without a table, those of the tools for the five methods. */
-export function toolOutlinesOf(table: OperationTable | undefined): ToolOutline[] {
+export function toolOutlinesOf(table: OperationTable | undefined, api?: ApiSettings): ToolOutline[] {
   if (table === undefined)
     return apiMethods.map((method) => ({
       name: method.toLowerCase(),
@@ -118,7 +175,7 @@ export function toolOutlinesOf(table: OperationTable | undefined): ToolOutline[]
       path: null,
       arguments: ['path', 'query'],
     }))
-  return table.operations.map(({ name, method, path, parameters }) => ({
+  return servedOperations(table, api).map(({ name, method, path, parameters }) => ({
     name,
     method,
     path,

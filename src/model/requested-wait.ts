@@ -69,7 +69,11 @@ export function errorStatusOf({ details, retryAfterMs }: OperatingError): ErrorS
   return typeof status === 'number' ? { status, retryAfterMs } : null
 }
 
-export function describeStatus({ status, retryAfterMs = 0 }: ErrorStatus): string {
+export function describeStatus({ status, retryAfterMs }: ErrorStatus): string {
   if (status < 400) return `HTTP status ${status} (redirect not followed; set "url" to the final address)`
-  return `HTTP status ${status}${retryAfterMs > 0 ? ` and asked to wait ${Math.ceil(retryAfterMs / 1000)} s` : ''}`
+  return `HTTP status ${status}${describeWait(retryAfterMs)}`
+}
+
+export function describeWait(retryAfterMs = 0): string {
+  return retryAfterMs > 0 ? ` and asked to wait ${Math.ceil(retryAfterMs / 1000)} s` : ''
 }

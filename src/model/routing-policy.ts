@@ -1,3 +1,4 @@
+import type { ApiSettings } from './http-api.ts'
 import { spreadsUsers, type Affinity, type ConfiguredServer, type ToolPolicy } from './configured-server.ts'
 import { isPersonal } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
@@ -12,6 +13,7 @@ export type RoutingPolicy = Pick<
   readonly tools: ReadonlyMap<string, ToolPolicy>
   /** The executing node balances over `endpoints`, each of which has its own breaker. */
   readonly hasEndpoints: boolean
+  readonly api?: ApiSettings | null | undefined
   /** The server names a strategy, or the cluster's is not the default. */
   readonly hasChosenBalancing: boolean
   /** The server has `placement.replicas`, so a lost replica is replaced on another node. */
@@ -69,6 +71,7 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     queueMax,
     tools: new Map(Object.entries(server.tools)),
     hasEndpoints: server.endpoints.length > 1,
+    api: server.api,
     hasChosenBalancing:
       server.hasOwnBalancing === true || loadBalancing.strategy !== defaultRoutingPolicy.loadBalancing.strategy,
     isRescheduled: server.placement.replicas !== null,

@@ -84,7 +84,13 @@ export const serverKeys = {
   api: {
     ...code,
     level: 8,
-    members: { ...alike('openapi', 'digest', 'requestHeaders', 'responseHeaders'), public: { level: 9 } },
+    members: {
+      ...alike('openapi', 'digest', 'requestHeaders', 'responseHeaders'),
+      public: { level: 9 },
+      statuses: { level: 9 },
+      files: { level: 9 },
+      description: { level: 9 },
+    },
   },
   fallback: { ...code, ...live, level: 4 },
 

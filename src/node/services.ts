@@ -61,6 +61,7 @@ import type { SessionShares } from '../features/clients/sessions/session-shares.
 import { LoadShedder } from '../api/http/load-shedder.ts'
 import { wireConsequences } from './cluster/consequences.ts'
 import { DataOwners } from '../features/user-data/data-owners.ts'
+import { wireApiOutages } from './servers/api-outages.ts'
 import { wireApiDocuments } from './servers/api-documents.ts'
 
 export { WebSocketTransport } from '../net/transport/websocket-transport.ts'
@@ -315,6 +316,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     otherNodes,
     packages,
     documents: wireApiDocuments(parts),
+    onApiContact: wireApiOutages(parts),
     rootsOf: attach?.(parts, http)?.rootsOf,
     ...wireCredentials(parts),
     rights,

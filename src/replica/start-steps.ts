@@ -20,6 +20,7 @@ import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { asksForGpu } from './spec.ts'
+import { makeMask, type Mask } from '../mcp/upstream/mask.ts'
 import { hasDocument, type ApiDocument } from '../model/http-api.ts'
 import { volumeAccessOf } from '../model/volume-access.ts'
 
@@ -42,6 +43,8 @@ export type StartProviders = {
   readonly packages?: PackageProvider
   /** Without it, an API with an OpenAPI document fails to start. */
   readonly documents?: { open(server: ConfiguredServer, restartedAt: number): Promise<ApiDocument> }
+  /** Gets null if an API has answered a request, or else why it has not. */
+  readonly onApiContact?: (server: string, failure: string | null) => void
   readonly volumes?: VolumeProvider
   readonly units?: NamedUnits | undefined
   /** Without it, a server with `sandbox` fails to start. */
@@ -79,16 +82,25 @@ function packaged(launch: Launch, context: StartContext): Launch | Promise<Launc
 function httpApi(launch: Launch, context: StartContext): Launch | Promise<Launch> {
   const { server } = launch
   if (!server.api) return launch
-  const serve = async (document: ApiDocument | null): Promise<Launch> => ({
-    ...launch,
-    apiLinks: await context.programs.api(document),
-  })
+  const serve = async (document: ApiDocument | null): Promise<Launch> => {
+    const links = await context.programs.api(document)
+    const commonMask = commonMaskOf(server, context.programs)
+    const onContact = (failure: string | null): void => context.onApiContact?.(server.name, failure)
+    return { ...launch, apiLinks: (options) => links({ ...options, commonMask, onContact }) }
+  }
   if (!hasDocument(server.api)) return serve(null)
   if (context.documents === undefined)
     throw new OperatingError('bad-config', 'api.openapi needs a node; remove it, or use createNode')
   const { restartedAt, rolledAt } = context.instance.launched
   const opening = context.documents.open(server, Math.max(restartedAt, rolledAt))
   return context.fetching('its OpenAPI operations', opening).then(serve)
+}
+
+/** Endpoints share no listing, because each URL hides the parameters that it sets. */
+function commonMaskOf(server: ConfiguredServer, { env }: Programs): Mask | undefined {
+  if (!isPersonal(server) || server.endpoints.length > 1) return undefined
+  const sources = { api: server.api, credentials: Object.values(server.secrets ?? {}) }
+  return makeMask(withCredentialValues(server).link, env, sources)
 }
 
 /** Fills in the shared credentials. A personal server gets each principal's when that principal connects. */

@@ -1,7 +1,14 @@
 /** The `api` key, which makes a plain HTTP API a server. */
 import { z } from 'zod'
-import { headerNamePattern, isDocumentUrl, isProtectedHeader, type ApiSettings } from '../../model/http-api.ts'
-import { optionalText, structure, textList } from '../keys.ts'
+import {
+  headerNamePattern,
+  hidesWriteOutcome,
+  isDocumentUrl,
+  isProtectedHeader,
+  statusMeanings,
+  type ApiSettings,
+} from '../../model/http-api.ts'
+import { optionalFlag, optionalText, structure, textList } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'
 import { valueAt } from '../values.ts'
@@ -28,6 +35,22 @@ const settings = z.strictObject({
   public: structure(z.array(publicValue).max(100).nullable().default(null), {
     about: 'values of url or headers that are no secrets, and stay unmasked',
     expected: 'a list of up to 100 texts; put a long number in quotes',
+  }),
+  statuses: structure(
+    z
+      .record(z.string().regex(/^[2-5]\d\d$/), z.enum(statusMeanings))
+      .nullable()
+      .default(null),
+    {
+      about: 'what the API means by a status: a result, an error without effect, or a request to wait',
+      expected: 'a map from statuses between 200 and 599 to ok, error or wait, such as {303: ok}',
+    },
+  ),
+  files: optionalFlag('tools send and receive files: base64, multipart, file and saveAs'),
+  description: optionalText({
+    about: "opens each tool's description",
+    expected: 'a text of up to 500 characters',
+    test: (value) => value.trim() !== '' && value.length <= 500,
   }),
 })
 
@@ -57,9 +80,22 @@ export function checkApi(path: readonly string[], server: ServerConfig, source: 
     if (/^(?:(?:set-)?cookie|authorization)$/i.test(name))
       source.reject([...path, 'api', 'responseHeaders', index], `${name} holds a credential; remove it`)
   checkPublicValues(path, server, source)
+  checkStatuses([...path, 'api', 'statuses'], api.statuses, source)
   server[writingTools] = Object.keys(tools).filter(
     (name) => !tools[name]?.readOnly && valueAt(source.values, [...path, 'tools', name, 'readOnly']) !== undefined,
   )
+}
+
+function checkStatuses(path: readonly string[], statuses: ApiSettings['statuses'], source: Source): void {
+  for (const [key, meaning] of Object.entries(statuses ?? {})) {
+    const status = Number(key)
+    const warn = (text: string): void => source.warn([...path, key], text)
+    if (hidesWriteOutcome(status)) warn(`applies only to reads; a write that gets ${status} has an unknown outcome`)
+    else if (status >= 500 && meaning === 'ok')
+      warn(`a write that gets ${status} now counts as done, although it may not be`)
+    else if (status >= 500 || (status < 300 && meaning !== 'ok'))
+      warn(`a write that gets ${status} now counts as not executed; if the API has executed it, it may run twice`)
+  }
 }
 
 function checkPublicValues(path: readonly string[], server: ServerConfig, source: Source): void {

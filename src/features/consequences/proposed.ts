@@ -80,7 +80,12 @@ async function toolChangeOf(
   if (!api || !server.api || api.digest === server.api.digest) return undefined
   const table = api.digest === null ? undefined : await registry.documents?.().tableOf(api.digest)
   const { allow, deny } = server
-  return { before: toolOutlinesOf(table), after: toolOutlinesOf(document?.table), allow: allow.tools, deny: deny.tools }
+  return {
+    before: toolOutlinesOf(table, api),
+    after: toolOutlinesOf(document?.table, server.api),
+    allow: allow.tools,
+    deny: deny.tools,
+  }
 }
 
 async function factsOf(ports: ConsequencePorts, revision: Revision): Promise<ServerFacts> {

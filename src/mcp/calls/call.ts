@@ -7,6 +7,7 @@ import type { MirrorHeaders } from '../protocol/modern-headers.ts'
 import type { ClientEnvelope } from '../protocol/modern.ts'
 import type { Continuation, StreamAddress } from './stateless.ts'
 import type { ResultOutcome } from '../protocol/results.ts'
+import type { StepFiles } from './step-files.ts'
 import type { LargeJson } from '../../std/large-json.ts'
 import type { CallEffect } from '../../model/call-effect.ts'
 import type { Doubts, DoubtWait, DoubtWaitEnd } from './doubts.ts'
@@ -30,6 +31,8 @@ export type Call = {
   readonly origin: CallOrigin | null
   /** Set if `params` is an outline, whose arguments this holds as bytes. See large-params.ts. */
   readonly largeParams?: LargeJson | undefined
+  /** Set if a step with files calls an HTTP API. Such a call stays on its node. */
+  readonly stepFiles?: StepFiles
   // The other optional members must be plain JSON: they are forwarded with the call.
   /** The caller's identity and trace. */
   readonly context?: RequestContext

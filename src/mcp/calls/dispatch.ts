@@ -348,7 +348,7 @@ export class Dispatch implements Calls {
     return (outcome) => {
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt
-      let verdict = verdictOf(call, outcome, durationMs, configuredMs)
+      let verdict = verdictOf(call, outcome, durationMs, configuredMs, Boolean(policy.api))
       // Endpoints have their own breakers, and a lost or drained node is out of rotation already. Neither may keep the
       // last replica shut out once it can serve again.
       if (verdict === 'failure' && (policy.hasEndpoints || !view.canReach(target.node) || view.isDraining(target.node)))

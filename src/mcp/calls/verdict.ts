@@ -1,4 +1,6 @@
+import { meansOutage } from '../../model/http-api.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
+import { errorStatusOf } from '../../model/requested-wait.ts'
 import { jsonScalarAt } from '../../std/json-text.ts'
 import { isWork } from '../routing/demand.ts'
 import type { AttemptVerdict } from '../routing/pool.ts'
@@ -7,7 +9,13 @@ import { isToolError } from '../protocol/results.ts'
 import { transitLimit } from './transit-limit.ts'
 
 /** Decides what an attempt's outcome says about its replica. `configuredMs` is the operator's timeout for the call. */
-export function verdictOf(call: Call, outcome: Outcome, durationMs: number, configuredMs: number): AttemptVerdict {
+export function verdictOf(
+  call: Call,
+  outcome: Outcome,
+  durationMs: number,
+  configuredMs: number,
+  isApi = false,
+): AttemptVerdict {
   if (!isWork(call.method)) return 'neutral'
   switch (outcome.kind) {
     case 'result':
@@ -17,6 +25,8 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
     case 'unknown': {
       if (isCausedByCaller(outcome) || isLossNotice(outcome) || outcome.error.details?.['wasStopped'] === true)
         return 'neutral'
+      const status = isApi ? errorStatusOf(outcome.error)?.status : undefined
+      if (status !== undefined && !meansOutage(status)) return 'provokable'
       return outcome.error.details?.['limit'] === 'queue-wait' || isShortenedTimeout(call, durationMs, configuredMs)
         ? 'provokable'
         : 'failure'

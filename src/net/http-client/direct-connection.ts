@@ -22,6 +22,7 @@ export type ConnectionOwner = {
 
 export class DirectConnection {
   readonly socket: Socket
+  readonly keepAliveMs: number | undefined
   /** The monotonic time after which the idle connection must not be used. */
   expiresAt = 0
   readonly #owner: ConnectionOwner
@@ -29,7 +30,8 @@ export class DirectConnection {
   #isReading = false
   #isClosed = false
 
-  constructor(socket: Socket, owner: ConnectionOwner) {
+  constructor(socket: Socket, owner: ConnectionOwner, keepAliveMs?: number) {
+    this.keepAliveMs = keepAliveMs
     this.#owner = owner
     this.socket = socket
     this.socket.on('data', (bytes: Buffer) => this.#onRead(bytes))
@@ -91,9 +93,10 @@ export class DirectConnection {
     }
   }
 
-  #onEnd(error: Error): void {
-    if (this.#request?.parser.endsWithConnection === true) this.#complete(this.#request)
-    else this.close(error)
+  #onEnd(error: NodeJS.ErrnoException): void {
+    if (this.#request?.parser.endsWithConnection !== true) return this.close(error)
+    this.#request.wasReset = error.code === 'ECONNRESET'
+    this.#complete(this.#request)
   }
 
   #complete(request: RunningRequest): void {
@@ -109,7 +112,8 @@ export class DirectConnection {
 
 /** Once it has ended, it no longer acts on the connection, which may already carry the next request. */
 class RunningRequest implements Controller, ResponseEvents {
-  readonly parser = new ResponseParser(this)
+  readonly parser: ResponseParser
+  wasReset = false
   isPaused = false
   hasHead = false
   hasEnded = false
@@ -117,6 +121,7 @@ class RunningRequest implements Controller, ResponseEvents {
   readonly #handler: ResponseHandler
 
   constructor(connection: DirectConnection, handler: ResponseHandler) {
+    this.parser = new ResponseParser(this, connection.keepAliveMs)
     this.#connection = connection
     this.#handler = handler
   }

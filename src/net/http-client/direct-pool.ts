@@ -23,6 +23,8 @@ export type DirectPoolOptions = ClientTls & {
   readonly lookup: LookupFunction
   /** Includes the lookup and the TLS handshake. */
   readonly connectTimeoutMs: number
+  /** How long a connection may be idle if the server does not say. */
+  readonly keepAliveMs?: number | undefined
 }
 
 export class DirectPool implements Sender, ConnectionOwner {
@@ -133,7 +135,7 @@ export class DirectPool implements Sender, ConnectionOwner {
     let connection: DirectConnection
     try {
       if (!openFiles().take('work')) throw tooManyFiles()
-      connection = new DirectConnection(this.#connect(), this)
+      connection = new DirectConnection(this.#connect(), this, this.#options.keepAliveMs)
     } catch (error) {
       request.handler.onResponseError(null, error as Error)
       return null

@@ -1,8 +1,10 @@
 import type { LookupFunction } from 'node:net'
+import type { Readable } from 'node:stream'
 import { EnvHttpProxyAgent, Pool, type Dispatcher } from 'undici'
 import { invalidProxy, proxyFor, type Environment } from './proxy-settings.ts'
 import { realClock } from '../../std/clock.ts'
 import { proxyGuard } from './proxy-guard.ts'
+import type { Sender } from './sender.ts'
 
 /**
  * Opens a connection pool for one origin, through the proxy that the environment names for it. `guard` checks a proxied
@@ -29,5 +31,18 @@ export function openPool(origin: string, options: Pool.Options, env: Environment
     // Bypassing a mistyped proxy would defeat it. The value may hold a password, so it is not quoted.
     const error = Object.assign(new Error('invalid proxy'), { code: invalidProxy })
     return new Pool(origin, { connect: (_, done) => queueMicrotask(() => done(error, null)) })
+  }
+}
+
+/** Also sends a request's `stream`. undici takes any async iterable, although its types name only streams. */
+export function withStreams(pool: Dispatcher): Sender {
+  return {
+    dispatch(request, handler) {
+      const { stream } = request
+      if (stream === undefined) return pool.dispatch(request, handler)
+      const headers = { ...request.headers, 'content-length': String(stream.bytes) }
+      return pool.dispatch({ ...request, headers, body: stream as unknown as Readable }, handler)
+    },
+    destroy: () => pool.destroy(),
   }
 }

@@ -16,7 +16,7 @@ import { sha256Hex } from '../../std/hash.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
 import { clientError } from './client-error.ts'
 import { DirectPool } from './direct-pool.ts'
-import { openPool } from './http-pool.ts'
+import { openPool, withStreams } from './http-pool.ts'
 import { proxyFor } from './proxy-settings.ts'
 import type { Controller, OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
 import { presenting, type ClientTls } from './trust.ts'
@@ -30,6 +30,10 @@ export type PoolKey = {
   readonly guard: LookupFunction | undefined
   readonly connectTimeoutMs: number
   readonly tls?: ClientTls | undefined
+  /** How long a connection may be idle if the server does not say. Default: 4 s. */
+  readonly keepAliveMs?: number
+  /** Its requests have streamed bodies. undici sends each on a new connection. */
+  readonly isStreaming?: true
 }
 
 export class PoolShare implements Sender {
@@ -148,21 +152,31 @@ type SharedPool = { readonly sender: Sender; shares: number; leave(): Promise<vo
 /** By lookup function, and then by the rest of the key. */
 const pools = new WeakMap<LookupFunction, Map<string, SharedPool>>()
 
-function joinPool({ origin, host, guard, connectTimeoutMs, tls }: PoolKey): SharedPool {
+function joinPool({ origin, host, guard, connectTimeoutMs, tls, keepAliveMs, isStreaming }: PoolKey): SharedPool {
   const lookup = guard ?? sharedLookup
   const named = pools.get(lookup) ?? new Map<string, SharedPool>()
   const proxy = proxyFor(origin, process.env)
-  const name = JSON.stringify([origin, host, connectTimeoutMs, proxy, tls && sha256Hex(JSON.stringify(tls))])
+  const name = JSON.stringify([
+    origin,
+    host,
+    connectTimeoutMs,
+    keepAliveMs,
+    isStreaming,
+    proxy,
+    tls && sha256Hex(JSON.stringify(tls)),
+  ])
   const options = {
     connect: { timeout: connectTimeoutMs, lookup, ...presenting(tls) },
     headersTimeout: 0,
     bodyTimeout: 0,
+    ...(keepAliveMs !== undefined && { keepAliveTimeout: keepAliveMs }),
+    ...(isStreaming && { pipelining: 0 }),
   }
   const pool: SharedPool = named.get(name) ?? {
     sender:
-      proxy === null
-        ? new DirectPool({ origin, host, lookup, connectTimeoutMs, ...tls })
-        : openPool(origin, options, process.env, guard),
+      proxy === null && !isStreaming
+        ? new DirectPool({ origin, host, lookup, connectTimeoutMs, keepAliveMs, ...tls })
+        : withStreams(openPool(origin, options, process.env, guard)),
     shares: 0,
     async leave() {
       pool.shares -= 1

@@ -22,8 +22,10 @@ export class ResponseParser {
   /** The bytes that are left of the body or chunk, or that the trailers may still take. */
   #remaining = 0
   #keepAliveMs = 0
+  readonly #unstatedKeepAliveMs: number
 
-  constructor(events: ResponseEvents) {
+  constructor(events: ResponseEvents, unstatedKeepAliveMs = keepAliveDefaultMs) {
+    this.#unstatedKeepAliveMs = unstatedKeepAliveMs
     this.#events = events
   }
 
@@ -109,7 +111,9 @@ export class ResponseParser {
     if (status >= 200) {
       const headers = parseHeaders(head)
       this.#frame(status, headers)
-      this.#keepAliveMs = this.endsWithConnection ? 0 : keepAliveMsOf(isPersistent, headers)
+      this.#keepAliveMs = this.endsWithConnection
+        ? 0
+        : (keepAliveMsOf(isPersistent, headers) ?? this.#unstatedKeepAliveMs)
       this.#events.onHead(status, headers)
     }
     return end + headEnd.length
@@ -162,10 +166,13 @@ function withoutBlanks(text: string, from: number, to: number): string {
  * A connection is closed well before the server would close it, because a request that meets the close has an unknown
  * outcome.
  */
-function keepAliveMsOf(isPersistent: boolean, { connection = '', 'keep-alive': hint }: IncomingHttpHeaders): number {
+function keepAliveMsOf(
+  isPersistent: boolean,
+  { connection = '', 'keep-alive': hint }: IncomingHttpHeaders,
+): number | undefined {
   if (closeOption.test(connection) || !(isPersistent || keepAliveOption.test(connection))) return 0
   const seconds = hint === undefined ? undefined : /timeout=(\d+)/.exec(String(hint))?.[1]
-  if (seconds === undefined) return keepAliveDefaultMs
+  if (seconds === undefined) return undefined
   return Math.max(0, Math.min(Number(seconds) * 1000 - keepAliveMarginMs, keepAliveMaxMs))
 }
 

@@ -18,9 +18,14 @@ export type OutgoingRequest = {
   /** By lower-case name. */
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Buffer | null
+  /** Takes the place of `body`, in a pool with `isStreaming`. */
+  readonly stream?: StreamedBody | undefined
   /** Keeps the request off connections that the server has not yet answered on (greetings.ts). Ignored with a proxy. */
   readonly greeting?: Greeting | undefined
 }
+
+/** Each iteration starts anew. */
+export type StreamedBody = AsyncIterable<Uint8Array> & { readonly bytes: number }
 
 export type Greeting = {
   /** A GET of this path must be harmless. Its status does not matter. */
@@ -43,6 +48,8 @@ export type ResponseHandler = {
 export type Controller = {
   /** Fails the request with `reason`, unless it has ended. */
   abort(reason: Error): void
+  /** A reset has ended a response that has no length. */
+  readonly wasReset?: boolean
   pause(): void
   resume(): void
 }

@@ -1,3 +1,4 @@
+import { apiOutage, outageSubject } from '../../features/servers/apis/outages.ts'
 import { openBreakers } from '../../features/servers/routing/breaker-gossip.ts'
 import { sharingWarnings } from '../../config/check-server.ts'
 import { allServersOf } from '../../config/servers.ts'
@@ -183,6 +184,11 @@ export function serverViewParts(
     nodes: () => observedNodes(parts),
     reachable,
     openBreakers: (server, replica) => openBreakers(peers.gossip, { self: node, server, replica, nowMs: clock.now() }),
+    outageOf(server) {
+      const entry = registry.entries.get(server)
+      if (!entry?.policy.api) return undefined
+      return apiOutage(peers.gossip, node, outageSubject(server, entry.revision), clock.now())
+    },
     absenceOf(other) {
       if (reachable(other)) return isClosed(parts, other) ? 'drained' : null
       return peers.gossip.members().some((each) => each.node === other && each.status === 'left') ? 'stopped' : null

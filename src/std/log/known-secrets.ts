@@ -22,6 +22,10 @@ export class KnownSecrets {
     this.isEmpty = this.#values.length === 0
   }
 
+  get values(): readonly string[] {
+    return this.#values
+  }
+
   with(values: readonly string[]): KnownSecrets {
     return new KnownSecrets([...this.#values, ...values])
   }
@@ -143,7 +147,7 @@ const valuesMax = 4096
 const wholeCharactersMax = 128 * 1024
 const headLength = 48
 /** Undoing escapes costs time per escape. In a longer text, only those of JSON are undone. */
-const decodedCharactersMax = 256 * 1024
+export const decodedCharactersMax = 256 * 1024
 
 function encodings(value: string): string[] {
   const json = JSON.stringify(value).slice(1, -1)

@@ -37,3 +37,25 @@ it('names the pinned tools that a document changes', () =>
       expect.stringContaining('pinned tools op, which are withheld'),
     ])
   }))
+
+it("lists the same tools for every account, without the entry's secret, and follows a change of allow", () => {
+  const headers = { 'X-Api-Key': 'secret-of-the-team', Authorization: '${personal:token}' }
+  const get = { summary: 'Try secret-of-the-team, or token-of-ann.' }
+  const document = { openapi: '3.1.0', paths: { '/a': { get }, '/b': { get } } }
+  return withApi({ document, entry: { headers, allow: ['get_a'] } }, async ({ cluster, api }) => {
+    const keys = []
+    for (const name of ['ann', 'bob']) {
+      const { key } = await cluster.admin('POST /keys', { name, roles: ['client'] })
+      await cluster.must(key, 'PUT /credentials/token?personal=true', { value: `token-of-${name}` })
+      await cluster.must(key, 'POST /tools/s__get_a/call', {})
+      keys.push(key)
+    }
+    expect(api.requests.map((request) => request.headers.authorization)).toEqual(['token-of-ann', 'token-of-bob'])
+    await cluster.admin('PATCH /servers/s', { allow: ['get_b'] })
+    await cluster.time.sleep(30_000)
+    for (const key of keys)
+      expect((await cluster.must(key, 'GET /tools')).tools.filter(({ name }) => name.startsWith('s__'))).toMatchObject([
+        { name: 's__get_b', definition: { description: 'Try [redacted], or token-of-ann.' } },
+      ])
+  })
+})

@@ -16,6 +16,18 @@ describe('a step that calls an HTTP API', () => {
       ])
     }))
 
+  it.each([
+    [{ status: 403, headers: { 'x-ratelimit-remaining': '0', 'x-ratelimit-reset': '40' } }, 40_000],
+    [{ status: 423 }, 1],
+  ])('waits after %j', (refusal, waitMs) =>
+    withApi({ entry: { api: { statuses: { 423: 'wait' } } } }, async ({ cluster, api, run }) => {
+      const times = []
+      api.serve = () => (times.push(cluster.time.elapsed) < 5 ? refusal : {})
+      expect((await run({ steps: { write } })).status).toBe('succeeded')
+      expect(times[1] - times[0]).toBeGreaterThanOrEqual(waitMs)
+    }),
+  )
+
   it.each(['reset', { status: 502 }, { body: { id: 1 }, cutAt: 3 }])('does not repeat a write after %j', (answer) =>
     withApi({}, async ({ api, run }) => {
       api.serve = () => answer

@@ -40,6 +40,8 @@ export type Answer =
       body?: unknown
       /** The connection breaks after this many bytes of the body. */
       cutAt?: number
+      /** The time that each 64 KiB of the body take. Default: 1. */
+      chunkMs?: number
     }
 
 const chunkBytes = 64 * 1024
@@ -80,7 +82,10 @@ export class ServicePool implements Sender {
     if (service.accepting !== undefined) await service.accepting().then(() => this.#node.sleep(1))
     connection.handler?.onRequestStart(connection)
     if (connection.handler === null) return
-    const bytes = Buffer.from(request.body ?? '')
+    const bytes = request.stream
+      ? await collected(request.stream).catch((error) => connection.abort(error))
+      : Buffer.from(request.body ?? '')
+    if (bytes === undefined) return
     await machine.time.sleep(1)
     const answer = await service(received(machine, request, bytes))
     await this.#node.sleep(1)
@@ -88,12 +93,15 @@ export class ServicePool implements Sender {
     else await this.#respond(answer, connection)
   }
 
-  async #respond({ status = 200, headers, body = '', cutAt }: Exclude<Answer, 'reset'>, connection: Connection) {
+  async #respond(
+    { status = 200, headers, body = '', cutAt, chunkMs = 1 }: Exclude<Answer, 'reset'>,
+    connection: Connection,
+  ) {
     const whole = Buffer.isBuffer(body) ? body : Buffer.from(typeof body === 'string' ? body : JSON.stringify(body))
     const implied = { 'content-type': 'application/json', 'content-length': String(whole.length) }
     connection.handler?.onResponseStart(connection, status, { ...implied, ...headers })
     const bytes = whole.subarray(0, cutAt)
-    for (let at = 0; at < bytes.length && connection.handler !== null; await this.#node.sleep(1))
+    for (let at = 0; at < bytes.length && connection.handler !== null; await this.#node.sleep(chunkMs))
       if (!connection.isPaused) connection.handler.onResponseData(connection, bytes.subarray(at, (at += chunkBytes)))
     if (cutAt === undefined) connection.end()?.onResponseEnd()
     else connection.abort(failure('ECONNRESET'))
@@ -129,6 +137,12 @@ class Connection {
     this.#onEnd()
     return handler
   }
+}
+
+async function collected(body: AsyncIterable<Uint8Array>): Promise<Buffer> {
+  const parts = []
+  for await (const part of body) parts.push(part)
+  return Buffer.concat(parts)
 }
 
 function received(machine: Machine, { method, path, headers }: OutgoingRequest, bytes: Buffer): ServiceRequest {

@@ -135,6 +135,21 @@ it('repeats a broken request only if it is a GET, or its tool is marked', async 
   expect(seen).toEqual(['200 after 2', '200 after 2', '200 after 2', '504 after 1', '504 after 1'])
 })
 
+it('masks large answers on another thread, and keeps them apart', async () => {
+  const bodies = ['a', 'é', 'c'].map((letter) => ({ token, rows: Array.from({ length: 100_000 }, () => letter) }))
+  api.answer(
+    ...bodies.map(
+      () => (response, request) => reply(200, JSON.stringify(bodies[request.url.at(-1)], null, 1))(response),
+    ),
+  )
+  const results = await Promise.all(bodies.map((_, index) => call('plain__get', { path: `/${index}` })))
+  for (const [index, { body }] of results.entries()) {
+    const { content, structuredContent } = body.result
+    expect(structuredContent.body).toEqual({ ...bodies[index], token: '[redacted]' })
+    expect(JSON.parse(content[0].text)).toEqual(structuredContent)
+  }
+})
+
 it('lets a step wait after a 429, and leaves its broken write unknown', async () => {
   api.answer(reply(429, {}, { 'retry-after': 1 }), breaks)
   expect((await run({ tool: 'plain__post', retry: { maxAttempts: 3 } })).status).toBe('unknown')

@@ -93,7 +93,7 @@ function Callers({ status: { node, callers = [] } }: { status: Partial<Status> }
 function ClusterStats({ status, servers }: { status: Status; servers?: readonly Server[] }): VNode {
   const { alive, drained, voters, tolerance } = quorumOf(status)
   const enabled = servers?.filter(({ disabled }) => !disabled) ?? []
-  const serving = enabled.filter(isServing)
+  const serving = enabled.filter((server) => isServing(server) && server.health !== 'unhealthy')
   return (
     <>
       <Stat

@@ -14,7 +14,7 @@ const schemaLengthMax = 64 * 1024
 
 /** `inputSchema` is undefined if it is not to be stored. */
 export function sealCall(sealer: Pick<Sealer, 'seal'>, id: string, call: Call, inputSchema: unknown): Promise<string> {
-  const { id: _, params, ...rest } = call
+  const { id: _, stepFiles: _files, params, ...rest } = call
   // The params follow as they are, because escaping them could double their size.
   return sealer.seal(
     `${JSON.stringify({ ...rest, inputSchema: storedSchema(inputSchema) })}\n${params}`,

@@ -123,7 +123,7 @@ export class Enforcer {
       if (rules.rules.some(({ policy }) => policy.mode === 'enforce')) break
     }
     if (rules === undefined) return nameError
-    return rules.rules.some(({ bodyUse }) => bodyUse !== null) ? { ...rules, api: this.#options.apiOf(server) } : rules
+    return rules.rules.length > 0 ? { ...rules, api: this.#options.apiOf(server) } : rules
   }
 
   async #proceed(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {

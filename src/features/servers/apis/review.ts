@@ -6,14 +6,14 @@ import { RequestRules } from '../../../mcp/upstream/api/request-rules.ts'
 import type { ApiTools } from '../../../mcp/upstream/api/tool.ts'
 import { ListingFilter } from '../../../mcp/upstream/listings/listing-filter.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { ApiOperation, OperationTable } from '../../../model/http-api.ts'
+import { servedOperations, type ApiOperation, type OperationTable } from '../../../model/http-api.ts'
 import { shortList } from '../../../std/short-list.ts'
 
 /** Throws `bad-request` if the allowed tools do not fit a listing. Returns warnings. */
 export function review(server: ConfiguredServer, table: OperationTable): string[] {
   const tools = toolsOf({ server, table })
   const warnings = [...skippedOperations(server, table), ...escapedMethods(server, table)]
-  if (listTools(tools, server).length === 0)
+  if (listTools(tools, server).length === 0 && tools.size > 0)
     warnings.push(`allow and deny leave no operation; ${howToChoose([...tools.keys()])}`)
   const { link } = server
   if (table.basePath !== '' && link.kind === 'http' && new URL(link.url).pathname === '/')
@@ -23,9 +23,10 @@ export function review(server: ConfiguredServer, table: OperationTable): string[
 
 /** No preview covers an entry in a node's file, so this warning stays until the entry is corrected. */
 export function escapedMethods(
-  filters: Pick<ConfiguredServer, 'allow' | 'deny'>,
-  { operations }: OperationTable,
+  filters: Pick<ConfiguredServer, 'allow' | 'deny' | 'api'>,
+  table: OperationTable,
 ): string[] {
+  const operations = servedOperations(table, filters.api)
   const filter = new ListingFilter(filters)
   return filters.deny.tools.flatMap((denied) => {
     const open = operations.filter(
@@ -41,11 +42,16 @@ export function escapedMethods(
 }
 
 /** One warning for each reason. An operation that the filters hide is not missed. */
-export function skippedOperations(filters: Pick<ConfiguredServer, 'allow' | 'deny'>, table: OperationTable): string[] {
+export function skippedOperations(
+  filters: Pick<ConfiguredServer, 'allow' | 'deny' | 'api'>,
+  table: OperationTable,
+): string[] {
   const filter = new ListingFilter(filters)
-  const missed = table.skipped.filter(
-    ({ name, method, isUnnamed }) => method === '' || isUnnamed === true || filter.allows('tools', name),
-  )
+  const served = servedOperations(table, filters.api)
+  const servedNames = new Set(served.map(({ name }) => name))
+  const missed = table.skipped
+    .filter(({ name }) => !servedNames.has(name))
+    .filter(({ name, method, isUnnamed }) => method === '' || isUnnamed === true || filter.allows('tools', name))
   const reasons = [...new Set(missed.map(({ reason }) => reason))]
   const namesFor = (some: readonly string[]): string => {
     const wanted = new Set(some)
@@ -54,10 +60,17 @@ export function skippedOperations(filters: Pick<ConfiguredServer, 'allow' | 'den
   }
   const others = reasons.splice(reasonsShownMax)
   return [
-    ...reasons.map((reason) => `has no tool for ${namesFor([reason])}, because ${reason}`),
+    ...reasons.map((reason) => `has no tool for ${namesFor([reason])}, because ${currentReason(reason)}`),
     ...(others.length === 0 ? [] : [`has no tool for ${namesFor(others)}, for other reasons`]),
-    ...lackedInputs(table.operations.filter(({ name }) => filter.allows('tools', name))),
+    ...lackedInputs(served.filter(({ name }) => filter.allows('tools', name))),
   ]
+}
+
+/** A table from release 0.8.0 lacks what such operations need. */
+function currentReason(stored: string): string {
+  return stored === 'multipart and binary bodies are not supported'
+    ? 'multipart and binary bodies need api.files, and the document must be read again'
+    : stored
 }
 
 function lackedInputs(operations: readonly ApiOperation[]): string[] {

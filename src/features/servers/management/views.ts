@@ -28,7 +28,9 @@ export function serverViews(
 export function troubledServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
   const isNew = (name: string): boolean =>
     [...(parts.replicas().get(name)?.values() ?? [])].every(({ offer }) => offer === null)
-  const views = serverViews(parts, (name) => !parts.replicas().has(name) || !parts.routingOf(name).some(isSound))
+  const isTroubled = (name: ServerName): boolean =>
+    !parts.replicas().has(name) || !parts.routingOf(name).some(isSound) || parts.outageOf(name) !== undefined
+  const views = serverViews(parts, isTroubled)
   return views.map((view) => Object.assign(view, { isNew: isNew(view.name) }))
 }
 
@@ -44,19 +46,20 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const movedFrom = formerNodes([...(published?.values() ?? [])], placement, pending)
   // Routing and the catalog are rebuilt on demand, which a server that was just registered does not need.
   const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
+  const outage = parts.outageOf(name)
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
     const { health = 'unknown', breaker = 'closed', isServing = false, reason = '' } = routing.get(replica.node) ?? {}
     const reported = replicaStatus(replica, parts)
     const openOn = isServing ? parts.openBreakers(name, replica.node) : []
-    const elsewhere = openOn.length === 0 ? '' : `its circuit breaker is open on ${openOn.join(', ')}`
+    const trouble = outage ?? (openOn.length === 0 ? '' : `its circuit breaker is open on ${openOn.join(', ')}`)
     const absent = reported.status === 'stopped' ? 'stopped' : 'failed'
     return {
       ...reported,
       isServing,
-      reason: isServing || reported.status === 'starting' ? reported.reason || elsewhere : reported.reason || reason,
+      reason: isServing || reported.status === 'starting' ? reported.reason || trouble : reported.reason || reason,
       phase: parts.reachable(replica.node) ? shownPhase(replica, placement, movedFrom) : absent,
       cause: parts.reachable(replica.node) ? shownCause(replica) : 'unreachable',
-      health: health === 'healthy' && elsewhere !== '' ? 'unhealthy' : health,
+      health: health === 'healthy' && trouble !== '' ? 'unhealthy' : health,
       breaker,
       placement: placementReason(replica.node, placement, entry),
     }
@@ -115,6 +118,8 @@ export type ServerViewParts = {
   readonly catalog: () => Catalog
   /** The other nodes whose circuit breaker for the replica is open. */
   readonly openBreakers: (server: ServerName, node: NodeId) => readonly NodeId[]
+  /** Why an HTTP API counts as down, although its replicas take calls. */
+  readonly outageOf: (server: ServerName) => string | undefined
   /** Set if the node has ended its calls on purpose. */
   readonly absenceOf: (node: NodeId) => 'drained' | 'stopped' | null
   /** True for this node too. */

@@ -9,6 +9,7 @@ import { filesVariable } from '../files/core/values.ts'
 import { lineageOf, pathIn, stepNameOf, taskKey } from '../state/task-key.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
 import { lostMemoryText } from '../memory/state/tables.ts'
+import { refuseBytesAsText } from './bytes-as-text.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { publicStatus, valueOf, type ResultField } from './values.ts'
 
@@ -29,6 +30,7 @@ export function evaluate(draft: Draft, template: Template, ref: TaskRef | null, 
   try {
     const value = template.render(variables, budget)
     withinBudget(() => checkValue(value))
+    if (budget.encodedBytes && template === ref?.action.input) refuseBytesAsText(draft, ref, value, budget.encodedBytes)
     return value
   } finally {
     // Costly expressions end the turn early, so a wide fan-out cannot block the event loop for long.

@@ -44,6 +44,7 @@ export type EnginePorts = StoredValues & {
   route(action: ToolAction, preferred: NodeId | undefined, mayStay: boolean): Route
   isIdempotent(tool: string): boolean
   isReadOnly?(tool: string): boolean
+  textBodiesOf?(tool: string): readonly string[]
   serverOf?(tool: string): string | undefined
   /** Whether the server that has lost the state of this task, or of its child run, has `lostState: notify`. */
   toleratesLostState?(task: Task): boolean
@@ -122,6 +123,8 @@ export type FailureFacts = {
   readonly isTurnedDown?: true
   /** The status says that the server is down or overloaded. The call may have run nevertheless. */
   readonly isOutage?: true
+  /** For the owner's circuit breaker. */
+  readonly httpStatus?: number
   /** The request was a PUT or a DELETE. */
   readonly isOverwrite?: true
 }

@@ -94,7 +94,7 @@ export function compileStep(
       kind: 'tool',
       tool: call.tool ?? '',
       ...common(call, args, path),
-      files: compileFiles(call, args, { template, report: reportHere }),
+      files: compileFiles(call, args, { template, report: reportHere, needs: context.needs }),
       resources: call.resources && parseResources(call.resources, [...path, 'resources'], reportHere),
       failWhen: call.failWhen === undefined ? null : template(call.failWhen, [...path, 'failWhen']),
       idempotent: call.idempotent,

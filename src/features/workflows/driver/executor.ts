@@ -3,6 +3,7 @@
  * past the attempt. A new owner can therefore collect it. Asking about an attempt that has not arrived bars it for
  * good.
  */
+import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import { levelOf } from '../../../model/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
@@ -41,7 +42,11 @@ type Execution = {
 }
 
 type Sending = Pick<AttemptRequest, 'run' | 'task' | 'id' | 'index'> &
-  Pick<Execution, 'cancelled' | 'reports'> & { readonly call: ToolCall; readonly argumentsText: string }
+  Pick<Execution, 'cancelled' | 'reports'> & {
+    readonly call: ToolCall
+    readonly argumentsText: string
+    readonly stepFiles: StepFiles | undefined
+  }
 
 /** Within this time, a run's owner has usually heard of a server's wait, and keeps to it by itself. */
 const ownerHearsMs = 1000
@@ -170,8 +175,8 @@ export class Executor {
         if (cancelled.aborted || this.#reservations.has(key)) reservation.release()
         else this.#reservations.set(key, reservation)
       }
-      const send = (argumentsText: string): Promise<AttemptOutcome> =>
-        this.#sendInTurn({ run, task, id, index, call, argumentsText, cancelled, reports })
+      const send = (argumentsText: string, stepFiles?: StepFiles): Promise<AttemptOutcome> =>
+        this.#sendInTurn({ run, task, id, index, call, argumentsText, stepFiles, cancelled, reports })
       const { files, isPolled, context: caller } = call
       if (files === undefined) return await send(text)
       return await this.workspaces.execute(
@@ -216,7 +221,7 @@ export class Executor {
     const startedAt = clock.monotonic()
     slot?.sent()
     const outcome = await (call.model === undefined
-      ? tools.call(call, argumentsText, cancelled, reports)
+      ? tools.call(call, argumentsText, cancelled, reports, sending.stepFiles)
       : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled))
     const ms = Math.round(clock.monotonic() - startedAt)
     const timing = state.featureLevel >= levelOf.serverWaits ? timingOf(outcome) : null

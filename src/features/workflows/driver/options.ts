@@ -1,6 +1,7 @@
 /** What the workflow runtime needs from its node. The simulation supplies its own. */
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
+import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { TurnReply, TurnRequest } from '../../../model/model-turn.ts'
@@ -110,6 +111,8 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   has(tool: string): boolean
   /** By the server's entry or its own annotation, as the caller's listing has it. */
   isReadOnly(tool: string, caller: RequestContext): boolean
+  /** The arguments whose text an HTTP API gets as its whole body. */
+  textBodiesOf(tool: string, caller: RequestContext): readonly string[]
   serverOf(tool: string): string | undefined
   readonly statePolicyOf: (server: string) => Pick<ConfiguredServer, 'isolation' | 'lostState'> | undefined
   requires(tool: string): readonly string[]
@@ -122,5 +125,11 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   pacedTarget(call: ToolCall): PacedTarget | null
   reserve(call: ToolCall, signal: Signal): Promise<Reservation | Outcome>
   /** Calls this node's replica once. A polled call takes no resources beyond its reservation. */
-  call(call: ToolCall, argumentsText: string, signal: Signal, observer: CallObserver): Promise<Outcome>
+  call(
+    call: ToolCall,
+    argumentsText: string,
+    signal: Signal,
+    observer: CallObserver,
+    files?: StepFiles,
+  ): Promise<Outcome>
 }

@@ -12,7 +12,7 @@ import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 import type { CallEnd } from './item-pacer.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
-import { maskedSettingKey } from '../../../model/http-api.ts'
+import { maskedSettingKey, meansOutage } from '../../../model/http-api.ts'
 import { effectOfCall } from '../../../mcp/calls/effect.ts'
 
 const permanentCodes = new Set([
@@ -23,7 +23,6 @@ const permanentCodes = new Set([
   'too-large',
   'credential-required',
 ])
-const outageStatuses: ReadonlySet<unknown> = new Set([502, 503, 504])
 const busyCodes = new Set(['overloaded', 'rate-limited'])
 
 export const failure = (code: string, message: string): Failure => ({
@@ -61,7 +60,8 @@ export function failureFactsOf(outcome: Outcome): FailureFacts {
   if (outcome.kind === 'unknown') {
     const { httpStatus, httpMethod } = outcome.error.details ?? {}
     return {
-      ...(outageStatuses.has(httpStatus) && { isOutage: true }),
+      ...(typeof httpStatus === 'number' && { httpStatus }),
+      ...(meansOutage(Number(httpStatus)) && { isOutage: true }),
       ...((httpMethod === 'PUT' || httpMethod === 'DELETE') && { isOverwrite: true }),
     }
   }

@@ -260,6 +260,7 @@ export class OwnedRun {
       marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
       queuesItems: () => options.state.featureLevel >= levelOf.itemQueues,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
+      textBodiesOf: (tool) => options.tools.textBodiesOf(tool, spec.context),
       isReadOnly: (tool) => options.tools.isReadOnly(tool, spec.context),
       serverOf: (tool) => options.tools.serverOf(tool),
       toleratesLostState: (task) => toleratesLostState(this.#services, task),

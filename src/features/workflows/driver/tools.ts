@@ -2,6 +2,7 @@
 import type { Admission } from '../../../mcp/calls/admission.ts'
 import type { Call, CallEvent, Outcome, Upstreams } from '../../../mcp/calls/call.ts'
 import type { Dispatch } from '../../../mcp/calls/dispatch.ts'
+import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import { emptyObject, tasksExtension, type ClientEnvelope } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { isRepeatable } from '../../../mcp/routing/demand.ts'
@@ -10,6 +11,7 @@ import { builtinServerName } from '../../../model/builtin-server.ts'
 import { callerKeys } from '../../../model/caller.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
+import { hasDocument } from '../../../model/http-api.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asJsonText, jsonScalarAt, toJsonText, mayContain } from '../../../std/json-text.ts'
@@ -108,7 +110,7 @@ export function makeTools(options: ToolsOptions): Tools {
   /** With `era`, it asks for a task. A task and a polled call have reserved their resources. */
   function callTool(
     step: ToolCall,
-    { argumentsText, cancelled, observer }: Attempt,
+    { argumentsText, cancelled, observer, stepFiles }: Attempt,
     era?: ToolTask['era'],
   ): Promise<Outcome> {
     const { tool, timeoutMs } = step
@@ -128,6 +130,7 @@ export function makeTools(options: ToolsOptions): Tools {
       context: isSealed ? { ...context, hasRunSecrets: isSealed } : context,
       ...call,
       ...(isBound && { isBound }),
+      ...(stepFiles && calls.router.of(call.server).policy.api && { stepFiles }),
     }
     return calls.callOn(self.node, era === 'modern' ? { ...sent, client: taskClient } : sent, {
       onEvent,
@@ -187,6 +190,14 @@ export function makeTools(options: ToolsOptions): Tools {
       const hasHint = entry !== undefined && jsonScalarAt(entry.text, 'annotations', 'readOnlyHint') === true
       return hasHint || toolPolicy(tool)?.readOnly === true
     },
+    textBodiesOf(tool, caller) {
+      const entry = findTool(catalog(caller), tool)
+      // A server that is still starting lists nothing yet.
+      const { api } = calls.router.of(entry?.server ?? (tool.split('__')[0] as ServerName)).policy
+      if (!hasDocument(api)) return api ? ['body', 'text'] : []
+      const format = entry && jsonScalarAt(entry.text, 'inputSchema', 'properties', 'body', 'format')
+      return format === 'byte' ? [] : ['body']
+    },
     requires: (tool) => requiredTools(tool, catalog().all.tools, options.registered()),
     latencyOf(tool) {
       const entry = find(tool)
@@ -223,10 +234,10 @@ export function makeTools(options: ToolsOptions): Tools {
     },
     pacedTarget,
     reserve,
-    async call(step, argumentsText, cancelled, observer) {
+    async call(step, argumentsText, cancelled, observer, stepFiles) {
       const entry = findTool(catalog(step.context), step.tool)
       if (entry === undefined) return notListedHere(step)
-      const attempt = { argumentsText, cancelled, observer }
+      const attempt = { argumentsText, cancelled, observer, stepFiles }
       const { text } = entry
       const isTask = mayContain(text, '"taskSupport"') && jsonScalarAt(text, 'execution', 'taskSupport') === 'required'
       if (step.toolTask !== undefined) return callAsTask(step, entry.server, step.toolTask.era, attempt)
@@ -236,7 +247,12 @@ export function makeTools(options: ToolsOptions): Tools {
   }
 }
 
-type Attempt = { readonly argumentsText: string; readonly cancelled: Signal; readonly observer: CallObserver }
+type Attempt = {
+  readonly argumentsText: string
+  readonly cancelled: Signal
+  readonly observer: CallObserver
+  readonly stepFiles: StepFiles | undefined
+}
 
 /** Declared only to a server that demands it, because a stateless envelope changes how other servers are reached. */
 const taskClient: ClientEnvelope = { capabilities: toJsonText({ extensions: { [tasksExtension]: {} } }) }
@@ -255,7 +271,7 @@ function toCallOutcome(outcome: AttemptOutcome | null): Outcome {
   if (outcome.kind === 'result' || outcome.kind === 'error') return { kind: 'result', result: asJsonText('{}') }
   const { message } = outcome.error
   if (outcome.kind !== 'not-sent') {
-    const details = outcome.kind === 'unknown' ? { limit: outcome.limit } : {}
+    const details = outcome.kind === 'unknown' ? { limit: outcome.limit, httpStatus: outcome.httpStatus } : {}
     return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, { details }) }
   }
   // A step that is held for approval has not been refused by its server.

@@ -3,8 +3,10 @@
  */
 import { groupOf, hashOf, tagOf } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import type { WorkflowState } from '../state/module.ts'
 import { tasksOf } from '../state/records.ts'
+import { fileLimits, quotedName } from './core/names.ts'
 
 const fileTag = (task: string): string => hashOf(`${task}/files`).slice(0, 16)
 
@@ -25,4 +27,16 @@ export function registerFileBlobs(store: BlobStore, state: WorkflowState): () =>
     graceMs: 60_000,
   })
   return state.watch(({ keys }) => changed(keys.files))
+}
+
+export async function* withinLimit(name: string, parts: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let bytes = 0
+  for await (const part of parts) {
+    if ((bytes += part.length) > fileLimits.bytes)
+      throw new OperatingError(
+        'too-large',
+        `the file ${quotedName(name)} exceeds the limit of ${fileLimits.bytes} bytes`,
+      )
+    yield part
+  }
 }

@@ -4,7 +4,8 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { ByteStream } from '../../../operations/streams.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import { runNotFound } from '../run-owner.ts'
-import { fileLimits, quotedName } from './core/names.ts'
+import { quotedName } from './core/names.ts'
+import { withinLimit } from './file-blobs.ts'
 import { accessStepFile, verifyStepToken, type FileAccess, type FileAnswer } from './step-url.ts'
 import { copyMsMax } from '../../../blobs/uploads.ts'
 
@@ -61,16 +62,4 @@ async function streamOf({ blobs }: RuntimeOptions, blob: StoredBlob): Promise<By
     yield* rest
   }
   return new ByteStream({ bytes: blob.bytes, parts: parts(), close: () => void rest.return(undefined) })
-}
-
-async function* withinLimit(name: string, parts: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  let bytes = 0
-  for await (const part of parts) {
-    if ((bytes += part.length) > fileLimits.bytes)
-      throw new OperatingError(
-        'too-large',
-        `the file ${quotedName(name)} exceeds the limit of ${fileLimits.bytes} bytes`,
-      )
-    yield part
-  }
 }

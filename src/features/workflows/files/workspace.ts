@@ -1,7 +1,9 @@
 /**
- * The files of one attempt on its executing node: a directory, a URL or both. The polls of a step share one workspace.
+ * The files of one attempt on its executing node: a directory, a URL, or streams for an HTTP API. The polls of a step
+ * share one workspace.
  */
 import { groupOf, type Parts, type StoredBlob } from '../../../blobs/keys.ts'
+import type { InputFile, OutputFile, StepFiles } from '../../../mcp/calls/step-files.ts'
 import type { CallerIdentity } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
@@ -12,7 +14,7 @@ import type { RuntimeOptions } from '../driver/options.ts'
 import type { Failure, FileRequest, StepFile } from '../state/records.ts'
 import { fileLimits, fileNameProblem, placeholdersOf, quotedName } from './core/names.ts'
 import { FileError, type StepDirectory } from './directory.ts'
-import { filePrefix } from './file-blobs.ts'
+import { filePrefix, withinLimit } from './file-blobs.ts'
 import { invalidStepUrl, stepUrl, type FileAccess, type FileAnswer } from './step-url.ts'
 
 export type WorkspaceSetup = FileRequest & {
@@ -55,6 +57,27 @@ export class Workspace {
     await (this.#prepared ??= this.#provide(argumentsText.includes(dir), argumentsText.includes(url)))
     const escaped = (text = ''): string => JSON.stringify(text).slice(1, -1)
     return argumentsText.replaceAll(dir, () => escaped(this.#directory?.path)).replaceAll(url, () => escaped(this.#url))
+  }
+
+  /** Call it after `prepare`. */
+  streams(): StepFiles {
+    const { blobs } = this.#options
+    const input = (blob: StoredBlob): InputFile => ({
+      bytes: blob.bytes,
+      sha256: blob.key.slice(-64),
+      read: () => this.#whileOpen(blobs.stream(blob)),
+    })
+    const output = (name: string): OutputFile => ({
+      write: async (parts) => {
+        this.#uploads.set(name, await blobs.write(this.#prefix, this.#whileOpen(withinLimit(name, parts))))
+      },
+    })
+    // What an earlier poll has saved must not pass for the response to this one.
+    if (this.#url === '') this.#uploads.clear()
+    return {
+      inputs: new Map(Array.from(this.#inputs, ([name, blob]) => [name, input(blob)])),
+      outputs: new Map(this.#setup.out.map((name) => [name, output(name)])),
+    }
   }
 
   /** Serves the step's URL. */
@@ -168,6 +191,11 @@ export class Workspace {
     const { blobs, clock, log } = this.#options
     const parts = this.#directory?.read(name)
     const blob = this.#uploads.get(name) ?? (parts && (await blobs.write(this.#prefix, this.#whileOpen(parts))))
+    if (blob === undefined && this.#url === '')
+      throw new FileError(
+        'file-missing',
+        `nothing was saved as ${quotedName(name)}; that needs saveAs and a 2xx from an API, or step.dir or step.url`,
+      )
     if (blob === undefined)
       throw new FileError('file-missing', `the tool did not upload the output file ${quotedName(name)} to step.url`)
     for (let tries = 1; ; tries++) {

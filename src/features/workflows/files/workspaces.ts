@@ -1,4 +1,5 @@
 /** Surrounds the calls of this node's attempts with their files. */
+import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import type { CallerIdentity } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
@@ -33,7 +34,7 @@ export class Workspaces {
 
   async execute(
     attempt: FileAttempt,
-    call: (argumentsText: string) => Promise<AttemptOutcome>,
+    call: (argumentsText: string, files: StepFiles) => Promise<AttemptOutcome>,
   ): Promise<AttemptOutcome> {
     const { run, task, caller, files, isPolled, cancelled } = attempt
     const key = `${run}/${task}`
@@ -56,9 +57,9 @@ export class Workspaces {
       })
     })
     if (typeof text !== 'string') return text
-    if (isPolled) return call(text)
+    if (isPolled) return call(text, workspace.streams())
     try {
-      const outcome = await call(text)
+      const outcome = await call(text, workspace.streams())
       return outcome.kind === 'result' ? await withFiles(outcome, workspace) : outcome
     } finally {
       close()

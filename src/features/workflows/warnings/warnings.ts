@@ -20,6 +20,7 @@ import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
 import { checkUnexpanded } from './unexpanded.ts'
 import { checkApprovers, checkExposure } from './waits.ts'
 import { checkWebhookKey } from './webhook-key.ts'
+import { checkStreamedFiles } from './streamed-files.ts'
 import { checkPrefill } from './prefill.ts'
 import { checkChildRetries, type RetrySurroundings } from './retries.ts'
 
@@ -88,6 +89,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   }
   yield* checkReferences({ outputs, remember, concurrency }, [], sourcesAt())
   if (surroundings !== undefined) yield* checkSessions(definition, surroundings)
+  if (surroundings !== undefined) yield* checkStreamedFiles(definition, surroundings.tool)
   if (inputs !== undefined) yield* checkDefaults(inputs, ['inputs'], context)
   if (inputs !== undefined && typeof schedule === 'object')
     yield* checkShape(schedule.inputs ?? {}, inputs, ['schedule', 'inputs'], context)

@@ -5,24 +5,31 @@
  * The link answers the handshake, pings and lists itself, and sends one HTTP request for each tool call. A tool
  * (method-tools.ts, operation-tools.ts) turns the arguments into a request, base-url.ts keeps that request below the
  * entry's URL, and outcomes.ts judges the response. The link never repeats a request that may have been executed.
+ *
+ * A large response is read on another thread (body-thread.ts). A step's files are streamed (upload.ts, saved-response.ts).
  */
 import type { ApiDocument } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { JsonLimitError } from '../../../std/json-budget.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
-import { wholeText, type RawMessage } from '../../../std/large-json.ts'
-import { errorText, resultText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
-import type { Link, LinkEvents, LinkFailure, LinkSource, OutgoingCall } from '../connection/link.ts'
+import { editOutline, wholeText, type RawMessage } from '../../../std/large-json.ts'
+import type { Call } from '../../calls/call.ts'
+import { errorText, notificationText, resultText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import type { Link, LinkEvents, LinkFailure, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
-import type { HttpExchange } from '../http/http-exchange.ts'
+import { ApiCall } from './api-call.ts'
 import { ApiServer, type ApiOptions } from './api-server.ts'
-import { toolError } from './outcomes.ts'
+import type { ApiOutcome } from './outcomes.ts'
+import { toolError } from './results.ts'
+import { sharedListing } from './shared-listing.ts'
 import { ArgumentError } from './tool.ts'
 
 export function apiLinks(options: ApiOptions, document: ApiDocument | null): LinkSource {
   const api = new ApiServer(options, document)
+  const { commonMask } = options
   return {
+    ...(document && commonMask && { sharedTools: () => sharedListing(api, document, commonMask) }),
     open: (events) => new ApiLink(api, events),
     check: (...request) => api.http.check(...request),
     close: () => api.http.close(),
@@ -34,7 +41,7 @@ class ApiLink implements Link {
   readonly hasStreams = true
   readonly #api: ApiServer
   readonly #events: LinkEvents
-  readonly #exchanges = new ChurningMap<number, HttpExchange>()
+  readonly #calls = new ChurningMap<number, ApiCall>()
   #isClosed = false
 
   constructor(api: ApiServer, events: LinkEvents) {
@@ -42,7 +49,7 @@ class ApiLink implements Link {
     this.#events = events
   }
 
-  request(id: number, message: RawMessage, call?: OutgoingCall): void {
+  request(id: number, message: RawMessage, call?: Call): void {
     try {
       this.#serve(id, wholeText(message), call)
     } catch (error) {
@@ -54,26 +61,26 @@ class ApiLink implements Link {
   }
 
   withdraw(id: number): boolean {
-    const isUnsent = this.#exchanges.get(id)?.isSent === false
+    const isUnsent = this.#calls.get(id)?.exchange.isSent === false
     if (isUnsent) this.abandon(id)
     return isUnsent
   }
 
   abandon(id: number): 'withdrawn' | 'sent' {
-    const exchange = this.#exchanges.get(id)
-    const isWithdrawn = exchange?.isSent === false
-    this.#exchanges.delete(id)
-    exchange?.abort()
+    const call = this.#calls.get(id)
+    const isWithdrawn = call?.exchange.isSent === false
+    this.#calls.delete(id)
+    call?.abandon()
     return isWithdrawn ? 'withdrawn' : 'sent'
   }
 
   setHeld(id: number, isHeld: boolean): void {
-    this.#exchanges.get(id)?.setHeld(isHeld)
+    this.#calls.get(id)?.exchange.setHeld(isHeld)
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
-    for (const [id] of Array.from(this.#exchanges.entries()))
+    for (const [id] of Array.from(this.#calls.entries()))
       if (this.abandon(id) === 'withdrawn')
         this.#events.failed(id, notSent(this.#api.options.server.name, 'was stopped'))
   }
@@ -85,7 +92,7 @@ class ApiLink implements Link {
   release(): void {}
   negotiated(): void {}
 
-  #serve(id: number, message: string, call: OutgoingCall | undefined): void {
+  #serve(id: number, message: string, call: Call | undefined): void {
     switch (String(jsonScalarAt(message, 'method'))) {
       case 'tools/call':
         return this.#call(id, message, call)
@@ -105,21 +112,37 @@ class ApiLink implements Link {
     }
   }
 
-  #call(id: number, message: string, call: OutgoingCall | undefined): void {
+  #call(id: number, message: string, call: Call | undefined): void {
     const name = String(jsonScalarAt(message, 'params', 'name'))
     const tool = this.#api.tools.get(name)
     if (tool === undefined) return this.#refuse(id, rpcCodes.invalidParams, `Unknown tool: ${name.slice(0, 200)}`)
-    const exchange = this.#api.exchange(tool, message, call, (outcome) => {
-      this.#exchanges.delete(id)
-      this.#deliver(id, outcome)
+    const sent = new ApiCall(this.#api, {
+      name,
+      tool,
+      message,
+      call,
+      progress: (bytes) => this.#reportProgress(id, message, bytes),
+      ended: (outcome) => {
+        this.#calls.delete(id)
+        this.#deliver(id, outcome)
+      },
     })
-    this.#exchanges.set(id, exchange)
-    exchange.start()
+    this.#calls.set(id, sent)
+    sent.exchange.start()
   }
 
-  #deliver(id: number, outcome: JsonText | LinkFailure): void {
-    if (typeof outcome === 'string') this.#events.message(resultText(toJsonText(id), outcome), id)
-    else this.#events.failed(id, outcome)
+  /** Progress extends the call's timeout, so a file may take longer than `timeoutMs` while its bytes flow. */
+  #reportProgress(id: number, message: string, progress: number): void {
+    const progressToken = jsonScalarAt(message, 'params', '_meta', 'progressToken')
+    if (progressToken === undefined || this.#calls.get(id) === undefined) return
+    const params = toJsonText({ progressToken, progress, message: `${progress} bytes` })
+    this.#events.message(notificationText('notifications/progress', params), id)
+  }
+
+  #deliver(id: number, outcome: ApiOutcome): void {
+    if (typeof outcome !== 'string' && 'kind' in outcome) return this.#events.failed(id, outcome)
+    const response = editOutline(outcome, (result) => resultText(toJsonText(id), result))
+    this.#events.message(response, id)
   }
 
   /** As on other links, an answer comes after `request` has returned. */

@@ -46,7 +46,7 @@ export function unmaskableReason({ hidesGuess }: Pick<BodyValue, 'hidesGuess'>):
     : "holds one of the server's secrets, and masking would damage its bytes; read it with a credential that it does not contain"
 }
 
-function holds(text: string, secrets: KnownSecrets): boolean {
+export function holds(text: string, secrets: KnownSecrets): boolean {
   return secrets.mayBeIn(text) && secrets.find(text).length > 0
 }
 

@@ -1,8 +1,9 @@
 /** The tools of an API without a document: one for each method, so that a role can grant reading alone. */
 import { apiMethods, type ApiMethod } from '../../../model/http-api.ts'
+import { FileArguments } from './file-arguments.ts'
 import { requestPath, spellingOf } from './paths.ts'
 import { checkFields, type RequestRules } from './request-rules.ts'
-import { annotationsOf, ArgumentError, refuseUnknown } from './tool.ts'
+import { annotationsOf, ArgumentError, descriptionOf, refuseUnknown } from './tool.ts'
 import type { ApiRequest, ApiTool, ApiTools, Arguments } from './tool.ts'
 import { fieldsOf, groupPairs, joinPairs, mapOf } from './values.ts'
 
@@ -16,8 +17,13 @@ const bodyProperties = {
   text: { type: 'string', description: 'Text to send as it is. Name its type in the content-type header.' },
 }
 
+const anyUpload = { mediaType: 'application/octet-stream', multipart: { schema: { type: 'object' }, fields: {} } }
+const noUpload = { mediaType: null, multipart: null }
+
 function methodTool(method: ApiMethod, rules: RequestRules): ApiTool {
   const name = method.toLowerCase()
+  const uploads = { ...(method === 'GET' ? noUpload : anyUpload), bodies: Object.keys(bodyProperties), taken: [] }
+  const files = rules.settings.files ? new FileArguments(uploads) : null
   const properties = {
     path: {
       type: 'string',
@@ -27,6 +33,7 @@ function methodTool(method: ApiMethod, rules: RequestRules): ApiTool {
     query: { type: 'object', description: 'Query parameters. A list repeats its name.' },
     headers: { type: 'object', description: `Any of: ${rules.callerHeaders.join(', ')}.` },
     ...(method !== 'GET' && bodyProperties),
+    ...files?.properties,
   }
   const known = Object.keys(properties)
   return {
@@ -34,19 +41,23 @@ function methodTool(method: ApiMethod, rules: RequestRules): ApiTool {
     definition: () =>
       JSON.stringify({
         name,
-        description: `Sends a ${method} request to this HTTP API, which is already authenticated. Returns status, headers, body and next: null, or the arguments that fetch the next page.`,
+        description: descriptionOf(
+          `Sends a ${method} request to this HTTP API, which is already authenticated. Returns status, headers, body and next: null, or the arguments that fetch the next page.`,
+          rules.settings,
+        ),
         inputSchema: { type: 'object', properties, additionalProperties: false },
         annotations: annotationsOf(name, method, rules.settings),
       }),
-    request(given, bodyText) {
-      refuseUnknown(given, known)
+    request(given, bodyText, stepFiles) {
+      refuseUnknown(given, known, rules.settings)
       return {
         // A null path is probably a missing value, and must not address the whole collection.
         path: given['path'] === undefined ? '' : requestPath(given['path']),
         query: fieldsOf(mapOf('query', given['query'] ?? {})),
         headers: rules.readHeaders(given['headers']),
         accept: null,
-        body: bodyOf(given, bodyText),
+        body: files?.bodyOf(given, stepFiles) ?? bodyOf(given, bodyText),
+        saveAs: files?.saveAsOf(given, stepFiles),
       }
     },
     argumentsFor(next, given) {

@@ -1,8 +1,9 @@
-/** Turns the `Link` header of a response into the arguments that fetch the next page. */
+/** Turns a response's link to its next page, in the `Link` header or in the body, into the arguments that fetch it. */
 import LinkHeader from 'http-link-header'
 import { isSecretName, redacted } from '../../../model/secrets.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { BaseUrl } from './base-url.ts'
+import { percentDecoded } from './paths.ts'
 import { ArgumentError, type Arguments, type Target } from './tool.ts'
 import { joinPairs } from './values.ts'
 
@@ -14,16 +15,19 @@ export type Page = {
   readonly argumentsFor: (next: Target) => Arguments
 }
 
+type Links = { readonly header: string | string[] | undefined; readonly inBody: readonly string[] | undefined }
+
 /**
  * Null on the last page. A link that cannot be followed gives arguments that every tool refuses. So this page stays
  * usable, and a loop over all pages fails instead of ending early.
  */
-export function nextArguments(header: string | string[] | undefined, page: Page): Arguments | null {
+export function nextArguments({ header, inBody = [] }: Links, page: Page): Arguments | null {
   const text = header?.toString() ?? ''
-  if (!/\brel\s*=[^;,]*\bnext\b/i.test(text)) return null
   try {
-    const link = nextLink(text)
-    return link === undefined ? null : page.argumentsFor(targetOf(link, page))
+    // A header with other relations, such as a deprecation, says nothing about pages.
+    const link = /\brel\s*=[^;,]*\bnext\b/i.test(text) ? nextLink(text) : undefined
+    const target = link === undefined ? targetInBody(inBody, page) : link === null ? null : targetOf(link, page)
+    return target && page.argumentsFor(target)
   } catch (error) {
     if (error instanceof ArgumentError) return { unfollowable: page.secrets.mask(error.message) }
     throw error
@@ -35,14 +39,32 @@ export function refuseUnfollowable({ unfollowable }: Arguments): void {
     throw new ArgumentError(`the API's link to the next page cannot be followed: ${unfollowable.slice(0, 500)}`)
 }
 
-function nextLink(header: string): string | undefined {
+/** Null if the header says that there is no next page, as Sentry's does. */
+function nextLink(header: string): string | null | undefined {
   try {
     // Header values arrive as one character for each byte.
     const { refs } = LinkHeader.parse(Buffer.from(header, 'latin1').toString())
-    return refs.find(({ rel }) => /^'?next'?$/i.test(rel))?.uri
+    const next = refs.find(({ rel }) => /^'?next'?$/i.test(rel))
+    return next?.['results'] === 'false' ? null : next?.uri
   } catch {
     throw new ArgumentError('the Link header is malformed')
   }
+}
+
+/** Under such a key there may also be a cursor, or a link to the next item. A next page has the request's own path. */
+function targetInBody(links: readonly string[], page: Page): Target | null {
+  if (links.length === 0) return null
+  const from = new URL(page.base.origin + page.requested)
+  const pathOf = ({ pathname }: URL): string => (percentDecoded(pathname) ?? pathname).replace(/\/$/, '')
+  const link = links.find(
+    (each) => URL.canParse(each, from.href) && /[/?]/.test(each) && pathOf(new URL(each, from)) === pathOf(from),
+  )
+  if (link === undefined) return null
+  const queryOf = (url: URL): string => {
+    const pairs = [...url.searchParams].filter(([name]) => !page.base.setsParameter(name))
+    return JSON.stringify(pairs.map((pair) => JSON.stringify(pair)).toSorted())
+  }
+  return queryOf(new URL(link, from)) === queryOf(from) ? null : targetOf(link, page)
 }
 
 function targetOf(link: string, { base, requested, secrets }: Page): Target {

@@ -1,13 +1,16 @@
 /** The tools of an API with a document: one for each operation. A caller can send only what its operation declares. */
 import type { ApiDocument, ApiMethod, ApiOperation, ApiParameter, OperationTable } from '../../../model/http-api.ts'
+import { servedOperations } from '../../../model/http-api.ts'
 import { parseExact } from '../../../std/exact-json.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import type { StepFiles } from '../../calls/step-files.ts'
+import { FileArguments } from './file-arguments.ts'
 import { encodePath, pathProblem, withSlashesDecoded } from './paths.ts'
 import { checkFields, headerValue, type RequestRules } from './request-rules.ts'
 import { placeholder, Routes } from './routes.ts'
 import { allowedTypes, hasMinimum, type Definitions } from './schema-facts.ts'
-import { annotationsOf, ArgumentError, quoted, refuseUnknown } from './tool.ts'
+import { annotationsOf, ArgumentError, descriptionOf, quoted, refuseUnknown } from './tool.ts'
 import type { ApiRequest, ApiTool, ApiTools, Arguments, Pair, Target } from './tool.ts'
 import { encode, fieldsOf, groupPairs, inlineText, isMap, joinPairs, mapOf, pairsOf, splitPairs } from './values.ts'
 
@@ -19,7 +22,8 @@ export function operationTools(document: ApiDocument, rules: RequestRules): ApiT
   const routes = routesByTable.get(table) ?? new Routes(table)
   routesByTable.set(table, routes)
   const context = { ...document, rules, routes }
-  return new Map(table.operations.map((operation) => [operation.name, new OperationTool(operation, context)]))
+  const operations = servedOperations(table, rules.settings)
+  return new Map(operations.map((operation) => [operation.name, new OperationTool(operation, context)]))
 }
 
 type Context = ApiDocument & { readonly rules: RequestRules; readonly routes: Routes }
@@ -30,25 +34,28 @@ class OperationTool implements ApiTool {
   readonly #context: Context
   /** Without those that the entry sets. */
   readonly #parameters: readonly ApiParameter[]
+  readonly #files: FileArguments | null
 
   constructor(operation: ApiOperation, context: Context) {
     const { rules } = context
     this.method = operation.method
     this.#operation = operation
     this.#context = context
+    this.#files = rules.settings.files ? fileArgumentsOf(operation) : null
     this.#parameters = operation.parameters.filter(({ name, in: place }) =>
       place === 'header' ? !rules.setsHeader(name) : place === 'path' || !rules.base.setsParameter(name),
     )
   }
 
   definition(): string {
-    const { name, description, body, definitions } = this.#operation
+    const { name, description, body, uploads } = this.#operation
+    const definitions = [...new Set([...this.#operation.definitions, ...((this.#files && uploads?.definitions) ?? [])])]
     const { table, rules } = this.#context
     const required = this.#parameters.filter(({ isRequired }) => isRequired).map(({ argument }) => argument)
-    if (body?.isRequired) required.push('body')
+    if ((body ?? uploads)?.isRequired && this.#bodies.length === 1) required.push(...this.#bodies)
     const text = JSON.stringify({
       name,
-      description,
+      description: descriptionOf(description, rules.settings),
       annotations: annotationsOf(name, this.method, rules.settings),
       inputSchema: {
         type: 'object',
@@ -63,8 +70,8 @@ class OperationTool implements ApiTool {
     return `${text.slice(0, -2)},"$defs":{${shared.join(',')}}}}`
   }
 
-  request(given: Arguments, bodyText: string | undefined): ApiRequest {
-    refuseUnknown(given, Object.keys(this.#properties()))
+  request(given: Arguments, bodyText: string | undefined, files: StepFiles | undefined): ApiRequest {
+    refuseUnknown(given, Object.keys(this.#properties()), this.#context.rules.settings)
     const headers = this.#context.rules.readHeaders(given['headers'])
     for (const [parameter, value] of this.#valuesIn('header', given)) {
       const { name } = parameter
@@ -74,7 +81,8 @@ class OperationTool implements ApiTool {
     }
     const own = this.#targetOf(given)
     const { path, query } = (given['nextPage'] ?? null) === null ? own : this.#verified(given['nextPage'], own)
-    return { path, query, headers, accept: this.#operation.accept, body: this.#bodyOf(given['body'], bodyText) }
+    const body = this.#files?.bodyOf(given, files) ?? this.#bodyOf(given['body'], bodyText)
+    return { path, query, headers, accept: this.#operation.accept, body, saveAs: this.#files?.saveAsOf(given, files) }
   }
 
   /**
@@ -89,11 +97,17 @@ class OperationTool implements ApiTool {
     return { ...given, nextPage: this.#signed(next, this.#targetOf(given)) }
   }
 
+  /** The arguments that can carry the body. */
+  get #bodies(): string[] {
+    return [...(this.#operation.body ? ['body'] : []), ...(this.#files?.bodies ?? [])]
+  }
+
   #properties(): Record<string, unknown> {
     const { body } = this.#operation
     return {
       ...Object.fromEntries(this.#parameters.map(({ argument, schema }) => [argument, schema])),
       ...(body && { body: body.schema }),
+      ...this.#files?.properties,
       headers: { type: 'object' },
       ...(this.method === 'GET' && { nextPage: { type: 'string', description: "Only from a result's next." } }),
     }
@@ -166,8 +180,9 @@ class OperationTool implements ApiTool {
   }
 
   #bodyOf(value: unknown = null, bodyText = ''): ApiRequest['body'] {
-    const { body } = this.#operation
-    if (value === null && body?.isRequired) throw new ArgumentError('the argument "body" is required')
+    const { body, uploads } = this.#operation
+    if (value === null && (body ?? uploads)?.isRequired)
+      throw new ArgumentError(`the argument ${this.#bodies.map(quoted).join(' or ')} is required`)
     if (value === null || body === null) return null
     checkFields(value)
     const { kind, mediaType, styles } = body
@@ -209,6 +224,15 @@ class OperationTool implements ApiTool {
     if (sha256Hex(this.#signed(next, own)) === sha256Hex(text)) return next
     throw new ArgumentError("nextPage does not belong to these arguments; pass a result's next unchanged")
   }
+}
+
+function fileArgumentsOf({ body, uploads, parameters }: ApiOperation): FileArguments {
+  return new FileArguments({
+    mediaType: uploads?.mediaType ?? (body?.kind === 'text' ? body.mediaType : null),
+    multipart: uploads?.multipart ?? null,
+    bodies: body === null ? [] : ['body'],
+    taken: parameters.map(({ argument }) => argument),
+  })
 }
 
 function pathText(parameter: ApiParameter, value: unknown): string {

@@ -1,118 +1,111 @@
 /** Decides what the end of an HTTP exchange means for its call. A failure is certain only if the API has said so. */
-import { maskedSettingKey, type ApiMethod } from '../../../model/http-api.ts'
+import type { ApiMethod, ApiSettings } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { describeStatus, requestedWaitMs, withErrorStatus } from '../../../model/requested-wait.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
-import { JsonLimitError } from '../../../std/json-budget.ts'
-import { asJsonText, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { describeWait, requestedWaitMs, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
+import type { Json } from '../../../std/large-json.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import type { LinkFailure } from '../connection/link.ts'
 import { cutShort, notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'
 import type { ExchangeEnd } from '../http/http-exchange.ts'
+import { ApiResponse, type ResponseHead } from './api-response.ts'
+import { unmaskableReason } from './masked-values.ts'
 import { nextArguments, type Page } from './next-page.ts'
-import { maskedJson, unmaskableReason, type BodyValue, type Masking } from './masked-values.ts'
-import { ApiResponse } from './response-body.ts'
+import type { BodyProblem } from './response-body.ts'
+import { errorResult, successResult, toolError } from './results.ts'
+import type { SavedResponse } from './saved-response.ts'
+import { quotaWaitMs } from './statuses.ts'
 import { quoted } from './tool.ts'
 
-export type Exchanged = Page &
-  Masking & {
-    readonly server: string
-    readonly method: ApiMethod
-    /** The tool is a GET without effects. */
-    readonly isRead: boolean
-    readonly responseHeaders: readonly string[]
-    /** Null if no head has arrived. */
-    readonly response: ApiResponse | null
-    /** Wall time. */
-    readonly now: number
-  }
+export type Exchanged = Omit<Page, 'secrets'> & {
+  readonly server: string
+  readonly settings: ApiSettings
+  readonly method: ApiMethod
+  /** The tool is a GET without effects. */
+  readonly isRead: boolean
+  /** Null if no head has arrived. */
+  readonly response: ApiResponse | SavedResponse | null
+  /** Set if the request's body is streamed. */
+  readonly upload: { readonly isComplete: boolean; readonly failure: string | null } | null
+  /** Wall time. */
+  readonly now: number
+}
 
 /** A tool's result, or a failure. */
-export function outcomeOf(end: ExchangeEnd, exchanged: Exchanged): JsonText | LinkFailure {
-  const { server } = exchanged
-  // An exchange refuses by itself only if it cannot replace an OAuth token.
-  const response = end.kind === 'refused' ? new ApiResponse(end.status, {}, 0) : exchanged.response
-  if (response !== null && response.status >= 300 && response.status !== 304) return failureOf(response, exchanged)
+export type ApiOutcome = Json | LinkFailure
+
+export function outcomeOf(end: ExchangeEnd, exchanged: Exchanged): ApiOutcome {
+  const { server, method, settings, response, upload } = exchanged
+  if (response instanceof ApiResponse && response.head.meaning !== 'ok') return failureOf(response, exchanged)
   if (end.kind === 'not-sent') return notSent(server, `is unreachable (${end.reason})`)
-  if (end.kind === 'too-large') return cutShort(server, end)
+  // Like an oversized response, this is no fault of the server, and another attempt would not help.
+  if (upload?.failure) return oversized(server, `did not get the whole request: ${upload.failure}`)
   const cause = end.kind === 'broken' ? ` (${end.reason})` : ''
   if (response === null) return unknownOutcome(server, `disconnected before responding${cause}`)
-  const answered = `answered with HTTP status ${response.status}, but its body`
-  if (!response.isWhole) return unknownOutcome(server, `${answered} broke off${cause}`)
-  try {
-    const body = response.takeBody(exchanged)
-    if (body.isBase64 && body.isMasked) {
-      const clause = `${answered} ${unmaskableReason(body)}`
-      // A tool error would say that a write has had no effect.
-      return exchanged.isRead ? toolError(`server ${server} ${clause}`) : unknownOutcome(server, clause)
-    }
-    const { value, meta } = valueOf(response, body, exchanged)
-    return asJsonText(
-      `{"content":[{"type":"text","text":${JSON.stringify(value)}}],"structuredContent":${value}${meta}}`,
-    )
-  } catch (error) {
-    if (error instanceof JsonLimitError) return oversized(server, `${answered} ${error.message}`)
-    throw error
-  }
+  const { head, body } = response
+  const { status, headers, masking } = head
+  if (status < 300 && upload?.isComplete === false)
+    return answeredUnknown(`server ${server} answered with HTTP status ${status} before it had the whole file`, {
+      status,
+    })
+  if (body === undefined && end.kind === 'too-large') return cutShort(server, end)
+  if (body === undefined) return problemOutcome({ problem: 'cut', clause: `broke off${cause}` }, status, exchanged)
+  if ('problem' in body) return problemOutcome(body, status, exchanged)
+  if (body.isBase64 && body.isMasked)
+    return problemOutcome({ problem: 'unusable', clause: unmaskableReason(body) }, status, exchanged)
+  const links = { header: headers['link'], inBody: method === 'GET' ? body.links : undefined }
+  const next = status < 300 ? nextArguments(links, { secrets: masking.secrets, ...exchanged }) : null
+  return successResult(head, body, next, settings)
 }
 
-export function toolError(text: string): JsonText {
-  return toJsonText({ content: [{ type: 'text', text }], isError: true })
+function problemOutcome({ problem, clause }: BodyProblem, status: number, { server, isRead }: Exchanged): ApiOutcome {
+  const answered = `answered with HTTP status ${status}, but its body ${clause}`
+  if (problem === 'cut') return unknownOutcome(server, answered)
+  if (problem === 'too-large') return oversized(server, answered)
+  // A tool error would say that a write has had no effect.
+  const message = `server ${server} ${answered}`
+  return isRead ? toolError(message) : answeredUnknown(message, { status })
 }
 
-function failureOf(response: ApiResponse, exchanged: Exchanged): JsonText | LinkFailure {
-  const { server, method, now } = exchanged
-  const { status, headers } = response
-  const body = response.takeBody(exchanged)
+function failureOf(response: ApiResponse, { server, method, settings, now }: Exchanged): ApiOutcome {
+  const { head } = response
+  const { status, headers, meaning } = head
+  const body = response.takeErrorBody()
   const said = body.json === 'null' || body.isBase64 ? '' : `: ${body.json}`
-  const refusal = { status, retryAfterMs: requestedWaitMs({ headers, json: parseObject(body.json) }, now) }
-  const message = `server ${server} answered with ${describeStatus(refusal)}${said.slice(0, quotedLengthMax)}`
-  if (status >= 500)
-    return {
-      kind: 'unknown',
-      error: new OperatingError('outcome-unknown', message, withErrorStatus({ ...refusal, method })),
-    }
-  // GitHub's rate limits use 403.
-  if (status === 429 || (status === 403 && refusal.retryAfterMs !== undefined)) {
-    const options = { retry: 'elsewhere', ...withErrorStatus(refusal) } as const
-    return { kind: 'rejected', error: new OperatingError('server-failed', message, options) }
+  const mayBeLimit = meaning === 'wait' || meaning === 'forbidden'
+  const retryAfterMs =
+    requestedWaitMs({ headers, json: parseObject(body.json) }, now) ??
+    (mayBeLimit ? quotaWaitMs(headers, now) : undefined)
+  const message = `server ${server} answered with HTTP status ${status}${describeWait(retryAfterMs)}${said.slice(0, quotedLengthMax)}`
+  if (meaning === 'wait' || (mayBeLimit && retryAfterMs !== undefined)) {
+    // Only 429 asks to wait without naming a time.
+    const refusal = withErrorStatus({ status, retryAfterMs: retryAfterMs ?? (status === 429 ? undefined : 0) })
+    return { kind: 'rejected', error: new OperatingError('server-failed', message, { retry: 'elsewhere', ...refusal }) }
   }
-  // Such a redirect may lead to the write's result, or to a sign-in page.
-  if (method !== 'GET' && status < 307)
-    return unknownOutcome(server, `answered the ${method} with HTTP status ${status}, so it may have been executed`)
-  const text = `HTTP status ${status}${status < 400 ? unfollowed(response, exchanged) : said}`
-  const { value } = valueOf(response, body, exchanged)
-  return asJsonText(`${toolError(text).slice(0, -1)},"structuredContent":${value}}`)
+  if (meaning === 'unknown' && status >= 500) return answeredUnknown(message, { status, retryAfterMs, method })
+  if (meaning === 'unknown')
+    return answeredUnknown(
+      `server ${server} answered the ${method} with HTTP status ${status} and ${locationOf(head) === null ? 'no Location' : `the Location ${locationOf(head)}`}, so it may have been executed; if the API reports success in this way, set api.statuses to {${status}: ok}`,
+      { status },
+    )
+  const isRedirect = status < 400 && settings.statuses?.[status] === undefined
+  return errorResult(`HTTP status ${status}${isRedirect ? unfollowed(head) : said}`, response, body, settings)
 }
 
 const quotedLengthMax = 500
 
-/** Leaves out the target's query, which may hold a signature. */
-function unfollowed({ headers: { location } }: ApiResponse, { secrets }: Exchanged): string {
-  if (location === undefined) return ': the redirect has no Location header'
-  const target = quoted(secrets.mask([location].flat().join(', ')).replace(/[?#].*/s, ''))
+/** The status tells circuit breakers whether the API as a whole is at fault. */
+function answeredUnknown(message: string, response: ErrorStatus & { readonly method?: ApiMethod }): LinkFailure {
+  return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, withErrorStatus(response)) }
+}
+
+function unfollowed(head: ResponseHead): string {
+  const target = locationOf(head)
+  if (target === null) return ': the redirect has no Location header'
   return `: the redirect to ${target} was not followed, because it leaves the server's url or does not end; if the API has moved, set url to its new address`
 }
 
-const defaultHeaders =
-  /^(?:content-(?:type|range|disposition|language)|etag|last-modified|location|retry-after|(?:x-)?rate-?limit(?:-.*)?|x-total(?:-count|-pages)?|x-next-page|x-request-id)$/
-
-/** `value` is `{status, headers, body, next}` as JSON text. `meta` is a further member of the result, or empty. */
-function valueOf(
-  { status, headers, isWhole }: ApiResponse,
-  body: BodyValue,
-  exchanged: Exchanged,
-): { value: string; meta: string } {
-  const shown: Record<string, string> = {}
-  for (const name in headers)
-    if (defaultHeaders.test(name) || exchanged.responseHeaders.includes(name))
-      shown[name] = [headers[name]].flat().join(', ')
-  const head = maskedJson(JSON.stringify(shown), exchanged)
-  const next = status < 300 ? nextArguments(headers['link'], exchanged) : null
-  let notes = ''
-  if (body.isBase64) notes += ',"encoding":"base64"'
-  if (!isWhole) notes += ',"truncated":true'
-  if (body.isMasked || head.isMasked) notes += ',"masked":true'
-  const value = `{"status":${status},"headers":${head.json},"body":${body.json},"next":${stringifyExact(next)}${notes}}`
-  return { value, meta: body.hidesGuess || head.hidesGuess ? `,"_meta":{"${maskedSettingKey}":true}` : '' }
+/** Leaves out the query, which may hold a signature. */
+function locationOf({ headers: { location }, masking }: ResponseHead): string | null {
+  if (location === undefined) return null
+  return quoted(masking.secrets.mask([location].flat().join(', ')).replace(/[?#].*/s, ''))
 }

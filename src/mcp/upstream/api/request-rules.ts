@@ -59,10 +59,14 @@ export class RequestRules {
   }
 
   /** The headers that the HTTP client adds to the entry's. */
-  headersOf({ headers, accept, body }: ApiRequest): Record<string, string> {
+  headersOf({ headers, accept, body, saveAs }: ApiRequest): Record<string, string> {
+    const isMultipart = body !== null && 'parts' in body && body.isMultipart
+    if (isMultipart && 'content-type' in headers)
+      throw new ArgumentError('multipart sets the content type, with its boundary; leave that header out')
+    const configuredType = isMultipart ? undefined : this.#configured.get('content-type')
     return {
-      accept: this.#configured.get('accept') ?? accept ?? 'application/json, */*;q=0.8',
-      ...(body && { 'content-type': this.#configured.get('content-type') ?? body.mediaType }),
+      accept: this.#configured.get('accept') ?? accept ?? (saveAs ? '*/*' : 'application/json, */*;q=0.8'),
+      ...(body && { 'content-type': configuredType ?? body.mediaType }),
       ...headers,
     }
   }

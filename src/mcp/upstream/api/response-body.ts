@@ -1,80 +1,112 @@
-/** Collects the body of an API's response, and turns it into a JSON value without the server's secrets. */
+/** Turns the bytes of a response into a JSON value without the server's secrets. It also runs on the body thread. */
 import { isUtf8 } from 'node:buffer'
-import type { IncomingHttpHeaders } from 'node:http'
-import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
-import { parseJson } from '../../../std/json-budget.ts'
-import { firstValue, mediaType, textOf, type Body } from '../http/http-body.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { JsonLimitError, parseJson } from '../../../std/json-budget.ts'
+import { closingQuote } from '../../../std/json-syntax.ts'
+import { mediaType, textOf } from '../http/http-body.ts'
 import { maskedBytes, maskedJson, maskedText, type BodyValue, type Masking } from './masked-values.ts'
 
-export class ApiResponse implements Body {
-  readonly status: number
-  readonly headers: IncomingHttpHeaders
-  isWhole = false
-  readonly #bytesMax: number
-  readonly #buffer = new ChunkBuffer()
-
-  constructor(status: number, headers: IncomingHttpHeaders, bytesMax: number) {
-    this.status = status
-    this.headers = headers
-    this.#bytesMax = bytesMax
-  }
-
-  get heldBytes(): number {
-    return this.#buffer.length
-  }
-
-  feed(chunk: Buffer): boolean {
-    const room = this.#bytesMax - this.#buffer.length
-    this.#buffer.add(chunk.length > room ? chunk.subarray(0, room) : chunk)
-    return chunk.length <= room
-  }
-
-  finish(): void {
-    this.isWhole = true
-  }
-
-  /** JSON keeps its text, and so its digits. Throws JsonLimitError for a success. */
-  takeBody(masking: Masking): BodyValue {
-    const bytes = this.#buffer.take()
-    if (bytes.length === 0) return { json: 'null', isMasked: false }
-    if (!this.isWhole) {
-      const start = textOf(bytes)
-      return maskedText(start.slice(0, masking.secrets.findUnfinished(start) ?? undefined), masking)
-    }
-    const text = decodeBody(bytes, firstValue(this.headers['content-type']) ?? '')
-    if (text === null) return maskedBytes(bytes, masking)
-    return this.#isJson(text) ? maskedJson(text.trim(), masking) : maskedText(text, masking)
-  }
-
-  #isJson(text: string): boolean {
-    const type = mediaType(this.headers)
-    if (type === '' ? !/^\s*[[{]/.test(text) : !/[/+-]json(?:-[\d.]+)?$/.test(type)) return false
-    try {
-      parseJson(text)
-      return true
-    } catch (error) {
-      if (error instanceof SyntaxError || this.status >= 300) return false
-      throw error
-    }
-  }
+export type BodyFacts = {
+  readonly contentType: string
+  /** Nothing in HTTP proves that the body is complete. */
+  readonly mayBeCut: boolean
 }
 
-/** Null if the bytes are no text in the charset of their byte order mark, header or XML declaration. */
-function decodeBody(bytes: Buffer, contentType: string): string | null {
-  const start = bytes.toString('latin1', 0, 100)
-  const charset =
-    byteOrderMarks.find(([mark]) => start.startsWith(mark))?.[1] ??
-    /charset="?([\w:.-]+)/i.exec(contentType)?.[1] ??
-    /^<\?xml[^>]*encoding=["']([\w:.-]+)/.exec(start)?.[1] ??
-    'utf-8'
+/** `links` may lead to the next page, and are not masked. */
+export type ReadBody = BodyValue & { readonly links?: readonly string[] }
+
+/** Why a successful response gives no result. `clause` continues "its body". */
+export type BodyProblem = { readonly problem: 'cut' | 'too-large' | 'unusable'; readonly clause: string }
+
+/** JSON keeps its text, and so its digits. */
+export function readBody(
+  bytes: Buffer,
+  { contentType, mayBeCut }: BodyFacts,
+  masking: Masking,
+): ReadBody | BodyProblem {
+  if (bytes.length === 0) return { json: 'null', isMasked: false }
+  const type = mediaType({ 'content-type': contentType })
+  const text = decodeBody(bytes, type, contentType)
+  try {
+    if (text !== null && (type === '' ? /^\s*[[{]/.test(text) : isJsonType(type)))
+      return { links: linksIn(parseJson(text)), ...maskedJson(text.trim(), masking) }
+  } catch (error) {
+    if (error instanceof JsonLimitError) return { problem: 'too-large', clause: error.message }
+    if (!(error instanceof SyntaxError)) throw error
+  }
+  if (mayBeCut && isJsonType(type) && endsWithinJson(text ?? textOf(bytes)))
+    return { problem: 'cut', clause: 'broke off (its JSON does not end)' }
+  return text === null ? maskedBytes(bytes, masking) : maskedText(text, masking)
+}
+
+/** An error keeps whatever has arrived. */
+export function readErrorBody(bytes: Buffer, contentType: string, isWhole: boolean, masking: Masking): BodyValue {
+  const read = isWhole || bytes.length === 0 ? readBody(bytes, { contentType, mayBeCut: false }, masking) : null
+  if (read !== null && !('problem' in read)) return read
+  const start = textOf(bytes)
+  return maskedText(start.slice(0, masking.secrets.findUnfinished(start) ?? undefined), masking)
+}
+
+export const isJsonType = (type: string): boolean => /[/+-]json(?:-[\d.]+)?$/.test(type)
+
+const linkPlaces = [
+  ['next'],
+  ['links', 'next'],
+  ['links', 'next', 'href'],
+  ['links', 'pages', 'next'],
+  ['_links', 'next'],
+  ['_links', 'next', 'href'],
+  ['paging', 'next'],
+  ['nextLink'],
+  ['@odata.nextLink'],
+  ['next_page'],
+]
+
+function linksIn(body: unknown): string[] {
+  return linkPlaces
+    .map((keys) => keys.reduce((value, key) => (isObject(value) ? value[key] : undefined), body))
+    .filter((value) => typeof value === 'string')
+}
+
+function endsWithinJson(text: string): boolean {
+  if (!/^\s*[[{]/.test(text)) return false
+  let depth = 0
+  for (let at = 0; at < text.length; at += 1) {
+    const character = text[at]
+    if (character === '"') at = closingQuote(text, at + 1)
+    else if (character === '[' || character === '{') depth += 1
+    else if (character === ']' || character === '}') depth -= 1
+  }
+  return depth > 0
+}
+
+/** Null if the bytes are no text in their charset. Tomcat names a charset for every type, and Latin-1 fits any bytes. */
+function decodeBody(bytes: Buffer, type: string, contentType: string): string | null {
+  const isText = textTypes.test(type)
+  const charset = !isText && binaryTypes.test(type) ? 'utf-8' : charsetOf(bytes, contentType)
   if (/^utf-?8$/i.test(charset)) return isUtf8(bytes) && !bytes.includes(0) ? textOf(bytes) : null
   try {
     // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
     const decoder = new TextDecoder(charset, { fatal: true })
-    return decoder.decode(bytes, { stream: true }) + decoder.decode()
+    const text = decoder.decode(bytes, { stream: true }) + decoder.decode()
+    return (isText ? text.includes('\0') : /[^\P{Cc}\s]/u.test(text)) ? null : text
   } catch {
     return null
   }
+}
+
+const textTypes = /^text\/|[/+-](?:json|xml|yaml|csv)$/
+const binaryTypes = /^(?:image|audio|video|font)\/|(?:pdf|zip)$/
+
+/** By the byte order mark, the header or the XML declaration. */
+export function charsetOf(bytes: Buffer, contentType: string): string {
+  const start = bytes.toString('latin1', 0, 100)
+  return (
+    byteOrderMarks.find(([mark]) => start.startsWith(mark))?.[1] ??
+    /charset="?([\w:.-]+)/i.exec(contentType)?.[1] ??
+    /^<\?xml[^>]*encoding=["']([\w:.-]+)/.exec(start)?.[1] ??
+    'utf-8'
+  )
 }
 
 const byteOrderMarks = [

@@ -113,7 +113,7 @@ function bracketed(name: string, value: unknown): Pair[] {
 const nameLengthMax = 256
 const valuesMax = 10_000
 
-function refuseLarge(collection: object): void {
+export function refuseLarge(collection: object): void {
   if (checkValue(collection) > valuesMax) throw new ArgumentError(`a query or form is limited to ${valuesMax} values`)
 }
 

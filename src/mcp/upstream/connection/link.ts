@@ -2,6 +2,7 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RefusalSource } from '../../../model/refusal.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
+import type { FetchedList } from '../listings/listings.ts'
 import type { RawMessage } from '../../../std/large-json.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'
 import type { VolumeContent } from '../../../model/volume-access.ts'
@@ -114,6 +115,8 @@ export type LinkSource = {
   open(events: LinkEvents): Link
   /** Where modern requests travel differently, as over HTTP. */
   openModern?(events: LinkEvents): RequestTransport
+  /** Stands in for `tools/list`, with a list that other connections use too. */
+  readonly sharedTools?: (() => Promise<FetchedList>) | undefined
   /** Requests an HTTP server's health path. Resolves with the cause of a failure, or null. */
   check?(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null>
   /** Releases the resources that the links share. Close the links first. */

@@ -7,9 +7,16 @@ import { resultBulk } from '../../protocol/bulk.ts'
 /** Splits an HTTP response body into messages. `feed` returns false when a message exceeds the size limit. */
 export type Body = {
   feed(chunk: Buffer): boolean
-  finish(): void
+  /** The exchange ends after the promise, which must not reject. */
+  finish(): void | Promise<void>
   /** About how much of an unfinished message it holds. */
   readonly heldBytes: number
+  /** Compressed data that lacks its end breaks the response. */
+  readonly needsWholeEncoding?: boolean
+  /** Whether it wants no more data until it calls `resume`. */
+  pauses?(resume: () => void): boolean
+  /** The exchange has ended. */
+  discard?(): void
 }
 
 type BodyOptions = {

@@ -5,19 +5,17 @@ import { constants, createBrotliDecompress, createGunzip, createInflate, createI
 export class Decompressor {
   readonly #encodings: readonly string[]
   readonly #events: DecompressorEvents
+  readonly #needsEnd: boolean
   #stages: Transform[] = []
 
   /** Returns null if the body is to be read as it is. Like `fetch`, that includes unknown encodings such as `utf-8`. */
-  static of(header: string | readonly string[], events: DecompressorEvents): Decompressor | null {
-    const encodings = String(header)
-      .toLowerCase()
-      .split(',')
-      .map((name) => name.trim())
-    const isSupported = encodings.length <= encodingsMax && encodings.every((name) => supported.has(name))
-    return isSupported ? new Decompressor(encodings.toReversed(), events) : null
+  static of(header: string | readonly string[], events: DecompressorEvents, needsEnd = false): Decompressor | null {
+    const encodings = namesIn(header)
+    return isSupported(encodings) ? new Decompressor(encodings.toReversed(), events, needsEnd) : null
   }
 
-  private constructor(encodings: readonly string[], events: DecompressorEvents) {
+  private constructor(encodings: readonly string[], events: DecompressorEvents, needsEnd: boolean) {
+    this.#needsEnd = needsEnd
     this.#encodings = encodings
     this.#events = events
   }
@@ -37,17 +35,22 @@ export class Decompressor {
     this.#stages[0]?.end()
   }
 
+  setPaused(isPaused: boolean): void {
+    this.#stages.at(-1)?.[isPaused ? 'pause' : 'resume']()
+  }
+
   destroy(): void {
     for (const stage of this.#stages) stage.destroy()
   }
 
   #open(first: Buffer): void {
     this.#stages = this.#encodings.map((name, at) => {
-      if (name === 'br') return createBrotliDecompress({ finishFlush: constants.BROTLI_OPERATION_FLUSH })
-      const lenient = { finishFlush: constants.Z_SYNC_FLUSH }
-      if (name !== 'deflate') return createGunzip(lenient)
+      const finishFlush = name === 'br' ? constants.BROTLI_OPERATION_FLUSH : constants.Z_SYNC_FLUSH
+      const options = this.#needsEnd ? {} : { finishFlush }
+      if (name === 'br') return createBrotliDecompress(options)
+      if (name !== 'deflate') return createGunzip(options)
       // Some servers omit the zlib header.
-      return at === 0 && (first.readUInt8(0) & 0x0f) !== 8 ? createInflateRaw(lenient) : createInflate(lenient)
+      return at === 0 && (first.readUInt8(0) & 0x0f) !== 8 ? createInflateRaw(options) : createInflate(options)
     })
     for (const stage of this.#stages) stage.on('error', () => this.#events.failed())
     this.#stages[0]?.on('drain', () => this.#events.drained())
@@ -55,7 +58,23 @@ export class Decompressor {
   }
 }
 
+/** A compression that the header names, and that stays in the body. */
+export function undecodedEncoding(header: string | readonly string[]): string | undefined {
+  const encodings = namesIn(header)
+  return isSupported(encodings) ? undefined : encodings.find((name) => supported.has(name) || others.test(name))
+}
+
+function namesIn(header: string | readonly string[]): string[] {
+  const names = String(header).toLowerCase().split(',')
+  return names.map((name) => name.trim()).filter((name) => name !== 'identity')
+}
+
+function isSupported(encodings: readonly string[]): boolean {
+  return encodings.length > 0 && encodings.length <= encodingsMax && encodings.every((name) => supported.has(name))
+}
+
 type DecompressorEvents = { data(chunk: Buffer): void; drained(): void; failed(): void }
 
 const supported: ReadonlySet<string> = new Set(['gzip', 'x-gzip', 'deflate', 'br'])
+const others = /^(?:x-)?(?:zstd|compress|dc[bz]|bzip2|xz|lzma|lz4|snappy|exi|aes128gcm)$/
 const encodingsMax = 3

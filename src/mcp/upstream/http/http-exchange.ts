@@ -25,6 +25,7 @@ export type ExchangeRequest = {
   readonly method: OutgoingRequest['method']
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Buffer | null
+  readonly stream?: OutgoingRequest['stream']
   readonly messageBytesMax: number
   /** How much of an error response is read, if it is JSON or has a known length. */
   readonly refusalBytesMax: number
@@ -70,7 +71,7 @@ export type ExchangeEnd =
   | { readonly kind: 'done'; readonly unreadType?: string }
   | HttpRefusal
   /** `reason` is one clause, without secrets. */
-  | { readonly kind: 'not-sent' | 'broken'; readonly reason: string }
+  | { readonly kind: 'not-sent' | 'broken'; readonly reason: string; readonly lacksToken?: true }
   /** `isCrowdedOut`: the limit was not that of one message, but that of all bytes in transit. */
   | { readonly kind: 'too-large'; readonly reason: string; readonly isCrowdedOut?: true }
 
@@ -92,6 +93,7 @@ export class HttpExchange {
   #isHeld = false
   #arrival: Arrival | null = null
   #awaitsRoom = false
+  #awaitsBody = false
   readonly #turnBudget = new TurnBudget()
   #isWhole = false
   #hasEnded = false
@@ -142,7 +144,7 @@ export class HttpExchange {
   }
 
   #lacksToken(error: unknown): void {
-    this.#end({ kind: 'not-sent', reason: `no OAuth token: ${describeError(error)}` })
+    this.#end({ kind: 'not-sent', reason: `no OAuth token: ${describeError(error)}`, lacksToken: true })
   }
 
   /**
@@ -163,14 +165,14 @@ export class HttpExchange {
   }
 
   #dispatch(target: ExchangeTarget, redirects: number): void {
-    const { method, body, cookies, follow } = this.#request
+    const { method, body, stream, cookies, follow } = this.#request
     if (this.#hasEnded) return
     if (cookies?.loading) return void cookies.loading.then(() => this.#dispatch(target, redirects))
     let headers = cookies?.addTo(this.#request.headers, urlOf(target)) ?? this.#request.headers
     if (this.#token !== null) headers = { ...headers, authorization: `Bearer ${this.#token}` }
     let hasMoved = false
     target.pool.dispatch(
-      { origin: target.origin, path: target.path, method, headers, body },
+      { origin: target.origin, path: target.path, method, headers, body, stream },
       {
         onRequestStart: (controller) => {
           if (this.#hasEnded) return controller.abort(new Error('aborted'))
@@ -202,7 +204,10 @@ export class HttpExchange {
         },
         onResponseEnd: () => {
           if (hasMoved) return
-          if (this.#decompressor === null) this.#onEnd()
+          // A server that has left a request's body unread also resets after a complete response.
+          const isCut = this.#controller?.wasReset === true && this.#request.readBody !== undefined && method === 'GET'
+          if (isCut) this.#end({ kind: 'broken', reason: 'ECONNRESET' })
+          else if (this.#decompressor === null) this.#onEnd()
           else this.#decompressor.end(() => this.#onEnd())
         },
         onResponseError: (_controller, error) => {
@@ -232,7 +237,7 @@ export class HttpExchange {
   }
 
   get #isPaused(): boolean {
-    return this.#isHeld || this.#awaitsRoom
+    return this.#isHeld || this.#awaitsRoom || this.#awaitsBody
   }
 
   /** Closes the exchange. No event follows. */
@@ -240,6 +245,7 @@ export class HttpExchange {
     this.#hasEnded = true
     this.#arrival?.end()
     this.#decompressor?.destroy()
+    this.#body?.discard?.()
     this.#controller?.abort(new Error('aborted'))
   }
 
@@ -247,17 +253,19 @@ export class HttpExchange {
     if (this.#hasEnded || status < 200) return
     this.#status = status
     this.#request.responded?.()
+    this.#body = this.#request.readBody?.(status, headers) ?? null
     const encoding = headers['content-encoding']
     if (encoding !== undefined)
-      this.#decompressor = Decompressor.of(encoding, {
-        data: (chunk) => this.#onData(chunk),
-        drained: () => this.#isPaused || this.#controller?.resume(),
-        failed: () => this.#breakOff({ kind: 'broken', reason: 'invalid compressed data' }),
-      })
-    if (this.#request.readBody !== undefined) {
-      this.#body = this.#request.readBody(status, headers)
-      return
-    }
+      this.#decompressor = Decompressor.of(
+        encoding,
+        {
+          data: (chunk) => this.#onData(chunk),
+          drained: () => this.#isPaused || this.#controller?.resume(),
+          failed: () => this.#breakOff({ kind: 'broken', reason: 'invalid compressed data' }),
+        },
+        this.#body?.needsWholeEncoding,
+      )
+    if (this.#body !== null) return
     if (status >= 300) {
       this.#refusalHeaders = headers
       const isJson = mediaType(headers) === 'application/json'
@@ -292,6 +300,14 @@ export class HttpExchange {
     if (!this.#body.feed(chunk))
       this.#breakOff({ kind: 'too-large', reason: `a message of more than ${this.#request.messageBytesMax} bytes` })
     else if (this.#body.heldBytes >= chargedBytesMin) this.#chargeArrival(this.#body.heldBytes)
+    else if (this.#body.pauses?.(() => this.#awaitBody(false)) === true) this.#awaitBody(true)
+  }
+
+  #awaitBody(isAwaited: boolean): void {
+    this.#awaitsBody = isAwaited
+    this.#decompressor?.setPaused(isAwaited)
+    if (isAwaited) this.#controller?.pause()
+    else this.setHeld(this.#isHeld)
   }
 
   #chargeArrival(bytes: number): void {
@@ -319,8 +335,9 @@ export class HttpExchange {
     if (this.#hasEnded) return
     this.#isWhole = true
     if (this.#refusal !== null) this.#refuse(this.#refusal)
-    this.#body?.finish()
-    this.#end(this.#unreadType === null ? { kind: 'done' } : { kind: 'done', unreadType: this.#unreadType })
+    const finished = this.#body?.finish()
+    if (finished instanceof Promise) void finished.then(() => this.#end({ kind: 'done' }))
+    else this.#end(this.#unreadType === null ? { kind: 'done' } : { kind: 'done', unreadType: this.#unreadType })
   }
 
   #onRefusalData(refusal: Refusal, chunk: Buffer): void {
@@ -351,6 +368,7 @@ export class HttpExchange {
     this.#hasEnded = true
     this.#arrival?.end()
     this.#decompressor?.destroy()
+    this.#body?.discard?.()
     if (end.kind !== 'refused') return this.#events.ended(end)
     const challenge = this.#challenge
     const response = { headers: this.#refusalHeaders ?? {}, json: end.isJson ? parseObject(end.body) : undefined }

@@ -78,14 +78,23 @@ export type HttpRequestHead = {
   readonly cookies: SessionCookies
 }
 
-export type PlainRequest = Required<Pick<ExchangeRequest, 'method' | 'headers' | 'body' | 'readBody'>> & {
+export type PlainRequest = Required<Pick<ExchangeRequest, 'method' | 'headers' | 'body' | 'stream' | 'readBody'>> & {
   readonly path: string
+  readonly isRead: boolean
   readonly call: OutgoingCall | undefined
   /** The path on the same origin at which to follow a redirect, or null. */
   readonly redirect: (to: URL) => string | null
 }
 
-type PoolName = 'calls' | 'streams'
+const poolSettings = {
+  calls: {},
+  streams: {},
+  // A write that meets the close of an idle connection has an unknown outcome, and gunicorn closes one after 2 s.
+  writes: { keepAliveMs: 1000 },
+  uploads: { isStreaming: true },
+} as const
+
+type PoolName = keyof typeof poolSettings
 
 export class HttpServer {
   readonly url: URL
@@ -95,7 +104,7 @@ export class HttpServer {
   #path: string
   readonly #origin: string
   /** By origin. There is a second origin only after a redirect to HTTPS. */
-  readonly #pools = { calls: new Map<string, Pool>(), streams: new Map<string, Pool>() }
+  readonly #pools: Partial<Record<PoolName, Map<string, Pool>>> = {}
   /** Those of earlier certificates, until their requests have ended. */
   readonly #retired = new Set<Pool>()
   readonly #tls: ServerTls | undefined
@@ -151,16 +160,18 @@ export class HttpServer {
 
   /** A request to a plain HTTP API. It has no cookies, and the entry's headers override its own. */
   plainExchange(
-    { method, path, headers, body, call, readBody, redirect }: PlainRequest,
+    { method, isRead, path, headers, body, stream, call, readBody, redirect }: PlainRequest,
     events: ExchangeEvents,
   ): HttpExchange {
     const origin = this.#origin
+    const pool = isRead ? 'calls' : stream ? 'uploads' : 'writes'
     const ofCaller = call && callerHeaders(this.#options.server, call.context?.principal, call.forwardedHeaders)
     return new HttpExchange(
       {
-        target: { pool: this.#pool('calls', origin), origin, path },
+        target: { pool: this.#pool(pool, origin), origin, path },
         method,
         body,
+        stream,
         headers: Object.assign({}, headers, this.#headers, ofCaller),
         messageBytesMax: this.#options.limits.messageBytesMax,
         refusalBytesMax: 0,
@@ -172,7 +183,7 @@ export class HttpServer {
         follow: (from, moved) => {
           const to = redirectTarget(new URL(origin + from.path), moved)
           const next = to && redirect(to)
-          return next === null ? null : { pool: this.#pool('calls', origin), origin, path: next }
+          return next === null ? null : { pool: this.#pool(pool, origin), origin, path: next }
         },
       },
       events,
@@ -226,9 +237,8 @@ export class HttpServer {
   }
 
   async close(): Promise<void> {
-    await Promise.all(
-      [...this.#pools.calls.values(), ...this.#pools.streams.values(), ...this.#retired].map((pool) => pool.destroy()),
-    )
+    const current = Object.values(this.#pools).flatMap((pools) => [...pools.values()])
+    await Promise.all([...current, ...this.#retired].map((pool) => pool.destroy()))
   }
 
   #chargeFor(call: OutgoingCall | undefined): ExchangeRequest['chargeArrival'] {
@@ -294,16 +304,17 @@ export class HttpServer {
   #pool(name: PoolName, origin: string): Sender {
     if (this.#tls !== undefined) this.#followCertificates(this.#tls)
     if (this.#tls !== undefined && this.#tls.pem === undefined) return withoutCertificates
-    let pool = this.#pools[name].get(origin)
+    const pools = (this.#pools[name] ??= new Map<string, Pool>())
+    let pool = pools.get(origin)
     if (pool === undefined) {
       const { limits, latest, lookup, openPool } = this.#options
       const calls = (): number => 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
       // Every per-session connection may overlap with one that is closing.
       const requestsMax =
-        name === 'calls' ? calls : (): number => 2 * latest().isolatedMax + sparesMax + eventStreamsMax
+        name === 'streams' ? (): number => 2 * latest().isolatedMax + sparesMax + eventStreamsMax : calls
       const key = { origin, host: this.#headers['host'], guard: lookup, connectTimeoutMs: limits.connectTimeoutMs }
-      pool = openPool?.(key) ?? new PoolShare({ ...key, tls: this.#tls?.pem }, requestsMax)
-      this.#pools[name].set(origin, pool)
+      pool = openPool?.(key) ?? new PoolShare({ ...key, ...poolSettings[name], tls: this.#tls?.pem }, requestsMax)
+      pools.set(origin, pool)
     }
     return pool
   }

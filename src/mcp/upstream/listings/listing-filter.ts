@@ -70,7 +70,8 @@ export class ListingFilter {
     if (this.#allowsAll) return offer
     const seen = { ...offer }
     for (const list of allLists) seen[list] = this.#filtered(offer[list], kindOf(list), namingOf(list))
-    return { ...seen, tools: this.#pins?.filter(seen.tools) ?? seen.tools }
+    seen.tools = this.#pins?.filter(seen.tools) ?? seen.tools
+    return allLists.every((list) => seen[list] === offer[list]) ? offer : seen
   }
 
   /** Filters a list that was fetched for one client. */

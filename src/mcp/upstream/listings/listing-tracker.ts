@@ -7,6 +7,7 @@ import { within } from '../../../std/within.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { trailOf, withTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
+import type { LinkSource } from '../connection/link.ts'
 import { declares } from '../server/isolation-of.ts'
 import { allLists, capabilityOf, composeListings, fetchList } from './listings.ts'
 import type { FetchedList, ListKind, ListReply, ListSource } from './listings.ts'
@@ -15,16 +16,20 @@ import type { FetchedList, ListKind, ListReply, ListSource } from './listings.ts
  * Keeps the lists of one connection up to date. Each list is fetched on its own, so one that fails or hangs does not
  * affect the others; it keeps its previous entries and is retried.
  */
-export type ListingTrackerOptions = ListSource & {
-  readonly log: Log
-  readonly clock: Clock
-  /** A remote server can be redeployed without notice, so its change notifications are not enough. */
-  readonly isRemote: boolean
-  /** Called for each page that comes from a Quorate cluster. Throws an OperatingError to refuse it. Returns the trail for the offer. */
-  checkTrail(trail: Trail): Trail
-  /** Called for each change after `start`. */
-  changed(offer: Offer): void
-}
+export type ListingTrackerOptions = ListSource &
+  Pick<LinkSource, 'sharedTools'> & {
+    readonly log: Log
+    readonly clock: Clock
+    /** A remote server can be redeployed without notice, so its change notifications are not enough. */
+    readonly isRemote: boolean
+    /** Called for each page that comes from a Quorate cluster. Throws an OperatingError to refuse it. Returns the trail for the offer. */
+    checkTrail(trail: Trail): Trail
+    /** Called for each change after `start`. */
+    changed(offer: Offer): void
+  }
+
+/** Connections that share their tools list nothing else, so they share one offer too. */
+const sharedOffers = new WeakMap<FetchedList, ReturnType<typeof composeListings>>()
 
 export class ListingTracker {
   readonly #options: ListingTrackerOptions
@@ -128,7 +133,8 @@ export class ListingTracker {
     this.#stale.delete(kind)
     this.#fetching.set(kind, done.promise)
     const source: ListSource = { ...this.#options, ask: (method, params) => this.#askPage(method, params) }
-    void fetchList(source, kind).then((list) => {
+    const shared = kind === 'tools' ? this.#options.sharedTools?.() : undefined
+    void (shared ?? fetchList(source, kind)).then((list) => {
       this.#fetching.delete(kind)
       if (!this.#ended.aborted && (list.failure === null || this.#declared.includes(kind))) this.#store(kind, list)
       this.#schedule()
@@ -171,7 +177,12 @@ export class ListingTracker {
 
   /** Also logs each problem once for as long as it lasts. */
   #compose(initialize: JsonText): Offer {
-    const { offer, problems } = composeListings(this.#options, withTrail(initialize, this.#trail), this.#lists)
+    const shared = this.#options.sharedTools && this.#lists.get('tools')
+    const composed =
+      (shared && sharedOffers.get(shared)) ??
+      composeListings(this.#options, withTrail(initialize, this.#trail), this.#lists)
+    if (shared) sharedOffers.set(shared, composed)
+    const { offer, problems } = composed
     for (const error of problems)
       if (!this.#reported.includes(error.message)) this.#options.log.warn('upstream-offer-refused', { error })
     this.#reported = problems.map(({ message }) => message)

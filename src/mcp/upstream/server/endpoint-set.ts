@@ -138,7 +138,13 @@ export class EndpointSet implements Connections {
       else if (call.context?.workflow && isBound(call)) outcome = withTaskEndpoint(outcome, endpoint.index)
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt
-      const verdict = verdictOf(attempt, outcome, durationMs, timeOf({ ...call, timeoutMs: null }, server))
+      const verdict = verdictOf(
+        attempt,
+        outcome,
+        durationMs,
+        timeOf({ ...call, timeoutMs: null }, server),
+        Boolean(server.api),
+      )
       if (ticket !== null) this.#pool.end(endpoint, server.circuitBreaker, { ticket, verdict, durationMs, nowMs })
       if (outcome.kind === 'unknown') this.#unanswered.set(call.id, [...avoided, endpoint])
       if (outcome.kind !== 'not-sent' && (outcome.kind !== 'rejected' || endpoint === holder)) break

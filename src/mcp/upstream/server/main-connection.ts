@@ -211,6 +211,7 @@ export class MainConnection {
       limits,
       isRemote: server.link.kind === 'http' && !server.api,
       isListed,
+      sharedTools: this.#options.links.sharedTools,
       ask: (method, params) => connection.ask(method, params),
       checkTrail: (trail) => this.#checkTrail(connection, trail),
       changed: (offer) => this.#report({ offer }),

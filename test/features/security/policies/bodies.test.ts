@@ -8,9 +8,9 @@ const urlEncoded = 'application/x-www-form-urlencoded'
 const typed = (type, text) => ({ headers: { 'Content-Type': type }, text })
 const entry = (headers = {}, api = {}) => apiFactsOf(api, { kind: 'http', headers })
 
-function verdict(when, given, api = entry()) {
+function verdict(when, given, api = entry(), properties = { multipart: { title: 'multipart' } }) {
   const policy = { name: 'p', tools: ['*'], when, deny: 'denied', approval: null, check: null, mode: 'enforce' }
-  const rules = { ...new PolicySet([policy]).forTool('pay', 'post', undefined), api }
+  const rules = { ...new PolicySet([policy]).forTool('pay', 'post', undefined), api, inputSchema: { properties } }
   const [finding] = judge(rules, JSON.stringify({ arguments: { path: '/pay', ...given } }), null)
   return finding.reason ?? 'allowed'
 }
@@ -30,13 +30,15 @@ it('gives a payment the same verdict in every form, whichever form the condition
     urgent: fc.boolean(),
     to: fc.record({ account: fc.constantFrom('42', '43', '7', 'a&b') }),
   })
-  const forms = fc.constantFrom('body', 'form')
+  const forms = fc.constantFrom('body', 'form', 'multipart')
   fc.assert(
     fc.property(payments, fc.constantFrom(...conditions), forms, (payment, [when, applies], form) => {
       const flat = { amount: `${payment.amount}`, urgent: `${payment.urgent}`, 'to[account]': payment.to.account }
       const spellings = [
         { body: payment },
         { form: payment },
+        { multipart: payment },
+        { base64: btoa(JSON.stringify(payment)) },
         { text: JSON.stringify(payment) },
         typed('application/vnd.api+json; charset=UTF-8', JSON.stringify(payment, null, 2)),
         typed(urlEncoded, new URLSearchParams(flat).toString()),
@@ -52,6 +54,7 @@ describe('a body that servers read in several ways', () => {
   it.each([
     [{ form: { amount: [500] } }, /^denied/],
     [{ form: { Amount: 500 } }, /differs only in case/],
+    [{ multipart: { Amount: 500, scan: { file: 'a' } } }, /differs only in case/],
     [{ form: { ' amount': 500 } }, /in different ways/],
     [{ text: '{"Amount":500}' }, /differs only in case/],
     [{ text: '{"amount":500,"amount":1}' }, /is repeated/],
@@ -109,4 +112,52 @@ it("leaves the arguments of an MCP server, and a document's parameters, as they 
   const document = entry({}, { digest: 'd' })
   for (const api of [null, document]) expect(verdict(large, { text: '{"amount":500}' }, api)).toBe('allowed')
   expect(verdict('arguments.?body.to.sum.orValue(0) > 1', { body: { 'to[sum]': 5 } }, document)).toBe('denied')
+})
+
+describe.each([
+  ['without a document', entry()],
+  ['with a document', entry({}, { digest: 'd' })],
+])('files %s', (_, api) => {
+  const attached = (text) => ({ filename: 'a', base64: btoa(text) })
+  const streamed = [{ file: 'a' }, { multipart: { f: { file: 'a' } } }]
+  const holding = (text) => [
+    { base64: btoa(text) },
+    { base64: btoa(`\xFF${text}`) },
+    { multipart: { f: text } },
+    { multipart: { f: attached(text) } },
+  ]
+  const [text, form] = api.forms.length > 1 ? ['text', 'form'] : ['body', 'body']
+
+  it('do not get past a policy that forbids forms of a body', () => {
+    for (const given of [...holding('a'), ...streamed])
+      expect(verdict(`has(arguments.${text}) || has(arguments.${form})`, given, api)).not.toBe('allowed')
+  })
+
+  it.each(['toJson(arguments)', `toJson(arguments.?${text}.orValue(""))`])(
+    'do not get past a search in %s',
+    (where) => {
+      const when = `${where}.contains("DROP TABLE")`
+      for (const given of [...holding('DROP TABLE a'), ...streamed])
+        expect(verdict(when, given, api)).not.toBe('allowed')
+      expect(verdict(when, { multipart: { f: attached('hello') } }, api)).toBe('allowed')
+    },
+  )
+
+  it.each([
+    [{ multipart: { amount: 5, scan: { file: 'a' } } }, true],
+    [{ multipart: { amount: '500', scan: { file: 'a' } } }, false],
+    [{ multipart: { amount: attached('500') } }, false],
+    [{ base64: btoa('{"amount":500}') }, false],
+    [{ base64: Buffer.from('{"amount":500}', 'utf16le').toString('base64') }, false],
+    [{ file: 'a' }, false],
+    [{ body_file: 'a' }, false],
+  ])('are judged by their fields: %j', (given, isAllowed) => {
+    expect(verdict(large, given, api) === 'allowed').toBe(isAllowed)
+    expect(verdict(`${large} && arguments.path == "/other"`, given, api)).toBe('allowed')
+  })
+
+  it("can be exempted, and are not confused with a document's parameter", () => {
+    expect(verdict(`!has(arguments.file) && ${large}`, { file: 'a' }, api)).toBe('allowed')
+    expect(verdict(large, { file: 'a' }, api, { file: { type: 'string' } })).toBe('allowed')
+  })
 })

@@ -17,6 +17,7 @@ const partsOf = (state) => ({
   routingOf: () => [],
   absenceOf: () => null,
   openBreakers: () => [],
+  outageOf: () => undefined,
 })
 
 describe('the view of a server', () => {

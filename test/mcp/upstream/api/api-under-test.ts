@@ -1,7 +1,7 @@
 /** A scripted HTTP API on loopback, and the link to it. */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { text } from 'node:stream/consumers'
+import { buffer } from 'node:stream/consumers'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
 import { compileDocument } from '../../../../src/features/servers/apis/openapi/compile.ts'
 import { apiLinks } from '../../../../src/mcp/upstream/api/api-link.ts'
@@ -10,6 +10,7 @@ import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
 import { withCredentialValues } from '../../../../src/model/credential-references.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
+import { wholeText } from '../../../../src/std/large-json.ts'
 
 export const reply =
   (status: number, body: unknown = {}, headers = {}) =>
@@ -23,11 +24,20 @@ export async function startApi(usual: (response, request) => unknown = reply(200
   const requests = []
   const script = []
   const server = createServer((incoming, response) => {
-    void text(incoming).then((body) => {
-      const request = { method: incoming.method, url: incoming.url, headers: incoming.headers, body }
-      requests.push(request)
-      return (script.shift() ?? usual)(response, request)
-    })
+    void buffer(incoming).then(
+      (bytes) => {
+        const request = {
+          method: incoming.method,
+          url: incoming.url,
+          headers: incoming.headers,
+          body: String(bytes),
+          bytes,
+        }
+        requests.push(request)
+        return (script.shift() ?? usual)(response, request)
+      },
+      () => response.destroy(),
+    )
   })
   server.keepAliveTimeout = 0
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -52,7 +62,7 @@ export function tableOf(document) {
   return JSON.parse(compiled.text)
 }
 
-export function linkTo(entry, { document = null, secrets = {}, limits = {}, tokens } = {}) {
+export function linkTo(entry, { document = null, secrets = {}, limits = {}, tokens, stepFiles } = {}) {
   const api = { ...(document && { openapi: 'document.json' }), ...entry.api }
   const server = withCredentialValues({ ...parseServerEntry('s', { ...entry, api }).server, secrets })
   const mask = makeMask(server.link, {}, { api: server.api, credentials: Object.values(secrets) })
@@ -63,7 +73,8 @@ export function linkTo(entry, { document = null, secrets = {}, limits = {}, toke
   )
   let settle
   const link = source.open({
-    message(raw) {
+    message(message) {
+      const raw = wholeText(message)
       const { result } = JSON.parse(raw)
       const kind = result.isError ? 'tool-error' : 'result'
       settle({ kind, raw, text: result.content?.[0].text, output: result.structuredContent, tools: result.tools })
@@ -74,7 +85,7 @@ export function linkTo(entry, { document = null, secrets = {}, limits = {}, toke
   const request = (method, params) =>
     new Promise((resolve) => {
       settle = resolve
-      link.request(1, `{"id":1,"method":"${method}","params":${params}}`)
+      link.request(1, `{"id":1,"method":"${method}","params":${params}}`, stepFiles && { stepFiles })
     })
   const json = (value) => (typeof value === 'string' ? value : JSON.stringify(value))
   return {

@@ -24,6 +24,8 @@ export class PersonalListings {
   readonly #offers = new Map<string, Offer | undefined>()
   /** The write in progress, by account and server. */
   readonly #writes = new Map<string, Promise<void>>()
+  /** The accounts of an HTTP API have one offer, which is compressed once. */
+  readonly #compressed = new WeakMap<Offer, string>()
   #ownLists: OwnListings['of'] = () => undefined
   #built: (catalog: Catalog) => void = () => undefined
 
@@ -85,7 +87,9 @@ export class PersonalListings {
     const digest = sealer.sign(text, `listings/${server}`)
     const stored = personal.state.tables.offers.get(`${account}/${server}`)
     if (stored?.digest === digest && [instance, ...runningInstances(server)].includes(stored.instance)) return
-    const sealed = await sealer.seal(deflateRawSync(text).toString('base64'), `listings/${digest}`)
+    const compressed = this.#compressed.get(offer) ?? deflateRawSync(text).toString('base64')
+    this.#compressed.set(offer, compressed)
+    const sealed = await sealer.seal(compressed, `listings/${digest}`)
     if ((await personal.state.propose('publish', { account, name: server, digest, instance, sealed })) === 'full')
       throw new OperatingError('too-large', 'the stored listings of personal servers have reached their limit')
   }

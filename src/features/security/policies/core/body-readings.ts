@@ -14,7 +14,7 @@ import {
   type ApiFacts,
   type BodyForm,
   type Decoding,
-  type RequestBody,
+  type SentBody,
 } from './request-body.ts'
 
 /** What a condition reads of a body. */
@@ -57,7 +57,7 @@ export type BodyReading = {
 
 type Subject = {
   readonly given: Arguments
-  readonly body: RequestBody
+  readonly body: SentBody
   readonly api: ApiFacts
   readonly caller: unknown
 }
@@ -68,7 +68,8 @@ export function* bodyReadings(use: BodyUse, { given, body, api, caller }: Subjec
   for (const form of use.forms.filter((each) => api.forms.includes(each))) {
     const holding = (...values: unknown[]): Arguments[] => values.map((value) => ({ ...rest, [form]: value }))
     if (form === 'text') {
-      if (!use.forms.includes(body.form)) yield { candidates: holding(body.text) }
+      if (body.text === null) yield { candidates: [withUnknown(rest, form)], unknown: 'it has a file of the step' }
+      else if (!use.forms.includes(body.form)) yield { candidates: holding(body.text) }
       continue
     }
     const ownJson: Decoding[] = body.form === 'body' && form !== 'body' ? [{ kind: 'json', value: body.given }] : []
@@ -77,7 +78,8 @@ export function* bodyReadings(use: BodyUse, { given, body, api, caller }: Subjec
       else if (decoding.kind === 'json' && form === 'body') yield { candidates: holding(decoding.value) }
       else {
         // A list with one item is sent like a single value, so only the caller's own spelling may fit the condition.
-        const written = body.form === 'form' && !hasBracketedName(body.given) ? [body.given] : []
+        const written =
+          (body.form === 'form' || body.form === 'multipart') && !hasBracketedName(body.given) ? [body.given] : []
         const candidates = holding(...typings(decoding.value, `${use.source} ${JSON.stringify(caller)}`), ...written)
         yield { candidates, isOptional: decoding.kind === 'form' && decoding.isVariant }
       }
@@ -86,7 +88,7 @@ export function* bodyReadings(use: BodyUse, { given, body, api, caller }: Subjec
 }
 
 /** `&&` and `||` ignore the error of an operand that their value does not depend on. */
-function withUnknown(rest: Arguments, form: BodyForm): Arguments {
+export function withUnknown(rest: Arguments, form: string): Arguments {
   const get = (): never => {
     throw new ValueError('the body is unknown')
   }

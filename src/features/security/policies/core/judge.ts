@@ -13,6 +13,7 @@ import { caseAmbiguity, numberReadings, ReadAmbiguities, textAmbiguity } from '.
 import type { Rule, ToolRules } from './policy-set.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
 import { bodyReadings, type BodyReading } from './body-readings.ts'
+import { fileBodyOf, fileUseOf, withMultipart, type FileBody, type FileUse } from './file-body.ts'
 import { RequestBody } from './request-body.ts'
 
 /** What one policy makes of a call. `none`: its condition is false. */
@@ -40,19 +41,35 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   })
   const { api } = rules
   const given = readings[0] as Arguments
-  const body = api && RequestBody.of(given, api)
+  const fileUse = api ? fileUseOf(given, rules.inputSchema) : {}
+  const ordinary = api && RequestBody.of(given, api)
+  const upload = api && !ordinary ? fileBodyOf(fileUse, given, api) : null
+  const body = ordinary ?? upload?.body
+  const subject = api &&
+    body && { given, body, api: withMultipart(api, body, rules.inputSchema), caller: known.principal }
   return rules.rules.map((rule): Finding => {
     const { policy } = rule
     const work = (works[policy.mode] ??= newWork())
     let holds = conditionHolds(rule, variables, rules, work)
-    if (holds === false && body && rule.bodyUse !== null)
-      for (const reading of bodyReadings(rule.bodyUse, { given, body, api, caller: known.principal }))
+    if (upload && rule.reads.length > 0) holds ||= holdsOnBody(rule, upload.equivalent, { known, rules, work })
+    if (holds === false && subject && rule.bodyUse !== null)
+      for (const reading of bodyReadings(rule.bodyUse, subject))
         holds ||= holdsOnBody(rule, reading, { known, rules, work })
     if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }
     if (!holds) return { policy, effect: 'none' }
-    if (policy.deny !== null) return { policy, effect: 'deny', reason: policy.deny }
+    const reason = policy.deny ?? unseenBytes(policy, fileUse, upload)
+    if (reason !== null) return { policy, effect: 'deny', reason }
     return { policy, effect: policy.approval === null ? 'check' : 'approval' }
   })
+}
+
+/** Why the policy's guard could not do its work, or null. */
+function unseenBytes({ check }: PolicyConfig, { saveAs }: FileUse, upload: FileBody | null): string | null {
+  if (check?.on === 'arguments' && upload?.isStreamed)
+    return 'its guard cannot see the bytes of file; put the content into the arguments'
+  if (check?.on === 'result' && saveAs !== undefined)
+    return "its guard cannot see the bytes of saveAs; leave that out, and use the result's body"
+  return null
 }
 
 /** The enforced policies with this effect. */

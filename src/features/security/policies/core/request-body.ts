@@ -9,8 +9,8 @@ import { isJson } from '../../../../std/json-syntax.ts'
 import { textAmbiguity } from './ambiguity.ts'
 import { decodeForm } from './form-fields.ts'
 
-/** The arguments that can carry a body. */
-export const bodyForms = ['body', 'form', 'text'] as const
+/** The arguments that can carry a body, and whose content a condition can read. See also file-body.ts. */
+export const bodyForms = ['body', 'form', 'text', 'multipart'] as const
 export type BodyForm = (typeof bodyForms)[number]
 
 /** What policies know about the entry of an API. */
@@ -23,7 +23,7 @@ export type ApiFacts = {
 export function apiFactsOf(api: ApiSettings, link: ConfiguredServer['link'] | undefined): ApiFacts {
   return {
     // In a document, `form` and `text` are ordinary names of parameters.
-    forms: hasDocument(api) ? ['body'] : bodyForms,
+    forms: hasDocument(api) ? ['body'] : ['body', 'form', 'text'],
     contentType: link?.kind === 'http' ? contentTypeIn(link.headers) : undefined,
   }
 }
@@ -33,6 +33,9 @@ export type Decoding =
   /** All values are strings. `isVariant`: it keeps only one value of a repeated name, as many servers do. */
   | { readonly kind: 'form'; readonly value: Arguments; readonly isVariant: boolean }
   | { readonly kind: 'unknown'; readonly reason: string }
+
+/** `text` is null if it is unknown. */
+export type SentBody = Pick<RequestBody, 'form' | 'given' | 'decodings'> & { readonly text: string | null }
 
 export class RequestBody {
   readonly form: BodyForm
@@ -44,7 +47,7 @@ export class RequestBody {
   #asJson: Decoding[] | undefined
   #asForm: Decoding[] | undefined
 
-  private constructor(form: BodyForm, given: Arguments, api: ApiFacts) {
+  constructor(form: BodyForm, given: Arguments, api: ApiFacts) {
     this.form = form
     this.given = given[form]
     this.#contentType = api.contentType ?? contentTypeIn(given['headers'])

@@ -7,6 +7,7 @@ import { pathProblem, percentDecoded } from '../../../../mcp/upstream/api/paths.
 import {
   apiMethods,
   type ApiOperation,
+  type ApiUploads,
   type OperationTable,
   type SkippedOperation,
 } from '../../../../model/http-api.ts'
@@ -24,6 +25,7 @@ import {
 } from './references.ts'
 import { Schemas } from './schemas.ts'
 import { fromSwagger } from './swagger.ts'
+import { uploadsOf } from './uploads.ts'
 
 /** The table as JSON text, or a predicate about the document. It quotes nothing of a text that is no such document. */
 export type Compiled = { readonly text: string } | { readonly problem: string }
@@ -50,7 +52,7 @@ export function compileDocument(bytes: Uint8Array): Compiled {
     if (document === null) return { problem: 'is neither OpenAPI 3 nor Swagger 2; name the JSON or YAML file itself' }
     const table = tableOf(document)
     const [first] = table.skipped
-    if (table.operations.length === 0)
+    if (table.operations.length === 0 && table.fileOperations === undefined)
       return { problem: `has no operation${first ? ` that can be served, because ${first.reason}` : ''}` }
     const text = JSON.stringify(table)
     if (table.operations.length + table.skipped.length <= operationsMax && text.length <= tableLengthMax)
@@ -92,6 +94,7 @@ function tableOf(document: Members): OperationTable {
   const schemas = new Schemas(document)
   const names = new Set<string>()
   const operations: ApiOperation[] = []
+  const fileOperations: ApiOperation[] = []
   const skipped: SkippedOperation[] = []
   const definitions: Record<string, string> = {}
   const orSkip = (subject: Subject, read: () => void): void => {
@@ -102,14 +105,35 @@ function tableOf(document: Members): OperationTable {
       skipped.push({ ...subject, reason: error.message })
     }
   }
+  const namesReachedBy = (references: ReadonlySet<string>): string[] => {
+    const reached = schemas.reachedBy(references)
+    for (const [key, text] of reached) definitions[key] = text
+    return [...reached.keys()]
+  }
+  const readUploads = (requestBody: unknown, reading: Reading, isOnlyBody: boolean): ApiUploads | null => {
+    const references = new Set<string>()
+    try {
+      const uploads = uploadsOf(requestBody, { ...reading, references })
+      return uploads && { ...uploads, definitions: namesReachedBy(references) }
+    } catch (error) {
+      if (isOnlyBody || !(error instanceof Unsupported)) throw error
+      reading.lacks.add('files')
+      return null
+    }
+  }
   const readOperation = (subject: Subject, own: Members, item: Members): void => {
     const parameters = [item, own].flatMap((each) => resolvedList(document, each['parameters']))
     const reading = { document, schemas, references: new Set<string>(), lacks: new Set<string>() }
-    const operation = operationOf(subject, { servers: item['servers'], ...own, parameters }, reading)
-    const reached = schemas.reachedBy(reading.references)
-    for (const [key, text] of reached) definitions[key] = text
-    const lacks = [...reading.lacks]
-    operations.push({ ...operation, definitions: [...reached.keys()], ...(lacks.length > 0 && { lacks }) })
+    const head = operationOf(subject, { servers: item['servers'], ...own, parameters }, reading)
+    const body = head.method === 'GET' ? null : bodyOf(own['requestBody'], reading)
+    const reached = namesReachedBy(reading.references)
+    const uploads = body === null ? null : readUploads(own['requestBody'], reading, body === undefined)
+    const lacks = reading.lacks.size > 0 && { lacks: [...reading.lacks] }
+    const operation = { ...head, body: body ?? null, definitions: reached, ...lacks, ...(uploads && { uploads }) }
+    if (body !== undefined) return void operations.push(operation)
+    if (uploads === null) throw new Unsupported('the only multipart type that is supported is multipart/form-data')
+    fileOperations.push(operation)
+    throw new Unsupported('multipart and binary bodies need api.files')
   }
   const readPath = (path: string, item: Members, read: typeof readOperation): void => {
     for (const [key, given] of operationsIn(item)) {
@@ -132,7 +156,13 @@ function tableOf(document: Members): OperationTable {
     throw new Unsupported('x-ms-paths is not supported; call these through a server without a document')
   })
   const basePath = (serverUrls(document)[0] ?? '').replace(/^[^/]*\/\/[^/]*/, '')
-  return { basePath: /^\/[\w./-]{1,200}$/.test(basePath) ? basePath : '', operations, skipped, definitions }
+  return {
+    basePath: /^\/[\w./-]{1,200}$/.test(basePath) ? basePath : '',
+    operations,
+    skipped,
+    definitions,
+    ...(fileOperations.length > 0 && { fileOperations }),
+  }
 }
 
 function operationsIn(item: Members): [method: string, operation: unknown][] {
@@ -149,7 +179,11 @@ function toolName(id: string, taken: Set<string>): string {
   return id
 }
 
-function operationOf(subject: Subject, operation: Members, reading: Reading): Omit<ApiOperation, 'definitions'> {
+function operationOf(
+  subject: Subject,
+  operation: Members,
+  reading: Reading,
+): Omit<ApiOperation, 'body' | 'definitions'> {
   const { document } = reading
   const method = apiMethods.find((each) => each === subject.method)
   if (method === undefined) throw new Unsupported(`the method ${subject.method} is not supported`)
@@ -169,7 +203,6 @@ function operationOf(subject: Subject, operation: Members, reading: Reading): Om
     path,
     accept: acceptOf(operation),
     parameters: parametersOf(path, listOf(operation['parameters']), reading),
-    body: method === 'GET' ? null : bodyOf(operation['requestBody'], reading),
   }
 }
 

@@ -65,7 +65,10 @@ const bodyKinds = [
   [/^text\/|[/+-](?:xml|yaml|ndjson|graphql|sql)\b/i, 'text'],
 ] as const
 
-export function bodyOf(requestBody: unknown, { document, schemas, references }: Reading): ApiBody | null {
+export const isBodyType = (type: string): boolean => bodyKinds.some(([pattern]) => pattern.test(type))
+
+/** Null without a body. Undefined if it is neither JSON, a form nor text. */
+export function bodyOf(requestBody: unknown, { document, schemas, references }: Reading): ApiBody | null | undefined {
   const body = resolved(document, requestBody)
   const content = resolved(document, body['content'])
   const offered = Object.keys(content).filter((type) => /^[ -~]+$/.test(type))
@@ -89,10 +92,10 @@ export function bodyOf(requestBody: unknown, { document, schemas, references }: 
       styles: Object.fromEntries([...styles, ...(kind === 'form' ? keptStyles(membersOf(given)) : [])]),
     }
   }
-  throw new Unsupported('multipart and binary bodies are not supported')
+  return undefined
 }
 
-function styleOf({ style: given, explode }: Members, mediaType: string, usual: string): ValueStyle {
+export function styleOf({ style: given, explode }: Members, mediaType: string, usual: string): ValueStyle {
   const style = textOf(given) || (mediaType.includes('json') ? 'json' : usual)
   return { style, explode: typeof explode === 'boolean' ? explode : style === 'form' }
 }
@@ -107,7 +110,7 @@ function isCallersHeader(name: string): boolean {
 }
 
 /** A `token` outside the headers may also be a cursor or the subject of the request, so its description decides. */
-function isCredential(document: Members, name: string, { in: place, description }: Members): boolean {
+export function isCredential(document: Members, name: string, { in: place, description }: Members): boolean {
   const schemes = Object.values(membersOf(membersOf(document['components'])['securitySchemes'])).map(membersOf)
   if (schemes.some((each) => each['in'] === place && textOf(each['name']).toLowerCase() === name.toLowerCase()))
     return true

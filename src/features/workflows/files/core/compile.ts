@@ -1,4 +1,7 @@
 /** Checks the `files` of a tool step. */
+import { levelOf } from '../../../../model/feature-level.ts'
+import { fileArgumentOf } from '../../../../model/http-api.ts'
+import { noteNeed, type LevelNeeds } from '../../definition/level-needs.ts'
 import type { Path, Report } from '../../definition/problems.ts'
 import type { StepDefinition } from '../../definition/schema.ts'
 import type { Template } from '../../definition/template.ts'
@@ -6,15 +9,30 @@ import { fileNameProblem } from './names.ts'
 
 export type FileTemplates = { readonly in: Template; readonly out: Template }
 
-/** Null: the step needs neither a directory nor a URL. */
+/** The arguments that would name the step's files to an HTTP API. */
+function streamingArguments({ arguments: given }: StepDefinition): string[] {
+  return Object.keys(given ?? {}).filter((name) => (fileArgumentOf(name) ?? 'base64') !== 'base64')
+}
+
+/** Null: the step has no files, and needs neither a directory nor a URL. */
 export function compileFiles(
-  { files }: StepDefinition,
+  step: StepDefinition,
   args: Template,
-  { template, report }: { template: (value: unknown, path: Path) => Template; report: Report },
+  {
+    template,
+    report,
+    needs,
+  }: { template: (value: unknown, path: Path) => Template; report: Report; needs: LevelNeeds },
 ): FileTemplates | null {
+  const { files } = step
   const isLocated = args.variables.has('step')
   if (files === undefined && !isLocated) return null
-  if (!isLocated) report(['files'], 'the tool cannot find the files; pass it step.dir or step.url in "arguments"')
+  if (!isLocated && streamingArguments(step).length === 0)
+    report(
+      ['files'],
+      'the tool cannot find the files; pass it step.dir or step.url in "arguments", or to an HTTP API, file or saveAs',
+    )
+  else if (!isLocated) noteNeed(needs, 'files for an HTTP API', levelOf.streamedFiles)
   const { in: inputs = {}, out = [] } = files ?? {}
   const check = (name: string, path: Path): void => {
     const problem = fileNameProblem(name)

@@ -1,0 +1,106 @@
+/**
+ * With `api.files`, a body may also be given as `base64`, `file` or `multipart`. A policy need not know these: its
+ * condition also judges the call as if `text` or `form` had that content, or for a document's tool, `body`. The caller's
+ * own argument stays beside it, so that a condition can exempt uploads.
+ */
+import { isUtf8 } from 'node:buffer'
+import { isFileField } from '../../../../mcp/upstream/api/multipart.ts'
+import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
+import { isMap } from '../../../../mcp/upstream/api/values.ts'
+import { fileArgumentOf, type FileArgument } from '../../../../model/http-api.ts'
+import { withUnknown, type BodyReading } from './body-readings.ts'
+import { RequestBody, type ApiFacts, type Decoding, type SentBody } from './request-body.ts'
+
+export type FileBody = {
+  /** The call with its content in the usual argument. */
+  readonly equivalent: BodyReading
+  readonly body: SentBody
+  /** Whether it sends a step's file, whose bytes are not in the arguments. */
+  readonly isStreamed: boolean
+}
+
+export type FileUse = Readonly<Partial<Record<FileArgument, unknown>>>
+
+export function fileUseOf(given: Arguments, inputSchema: unknown): FileUse {
+  const used = Object.entries(given).flatMap(([name, value]) => {
+    const kind = value === null ? undefined : fileArgumentOf(name, inputSchema)
+    return kind === undefined ? [] : [[kind, value] as const]
+  })
+  return Object.fromEntries(used)
+}
+
+/** Lets a condition on `multipart` see the other forms too, if the tool has that argument. */
+export function withMultipart(api: ApiFacts, { form }: SentBody, inputSchema: unknown): ApiFacts {
+  const isListed = isMap(inputSchema) && isMap(inputSchema['properties']) && 'multipart' in inputSchema['properties']
+  const isAdded = isListed && form !== 'multipart' && fileArgumentOf('multipart', inputSchema) !== undefined
+  return isAdded ? { ...api, forms: [...api.forms, 'multipart'] } : api
+}
+
+const streamed = 'it has a file of the step'
+const undecodable = (reason: string): Decoding[] => [{ kind: 'unknown', reason }]
+
+/** Null without such a body. The API's link refuses a call that has several, or a malformed one. */
+export function fileBodyOf({ base64, file, multipart }: FileUse, given: Arguments, api: ApiFacts): FileBody | null {
+  const usual = (form: 'text' | 'form'): string => (api.forms.includes(form) ? form : 'body')
+  if (isMap(multipart)) return multipartOf(multipart, usual('form'), given, api)
+  if (file !== undefined)
+    return {
+      equivalent: { candidates: [withUnknown(given, usual('text'))], unknown: streamed },
+      body: { form: 'text', given: null, text: null, decodings: () => undecodable(streamed) },
+      isStreamed: true,
+    }
+  if (typeof base64 !== 'string') return null
+  const bytes = Buffer.from(base64, 'base64')
+  const text = textIn(bytes)
+  // A document's tool has a content type of its own, which is not known here.
+  const headers = { ...(isMap(given['headers']) && given['headers']) }
+  headers['content-type'] ??= 'application/octet-stream'
+  const body: SentBody =
+    isUtf8(bytes) && !bytes.includes(0)
+      ? new RequestBody('text', { headers, text }, api)
+      : { form: 'text', given: text, text, decodings: () => undecodable('it is not text') }
+  return { equivalent: { candidates: [{ ...given, [usual('text')]: text }] }, body, isStreamed: false }
+}
+
+function multipartOf(multipart: Arguments, usual: string, given: Arguments, api: ApiFacts): FileBody {
+  const texts: string[] = []
+  const fileFields = new Set<string>()
+  let isStreamed = false
+  const shown = mapLeaves(multipart, null, (value, field) => {
+    if (!isFileField(value)) {
+      texts.push(String(value))
+      return value
+    }
+    fileFields.add(field)
+    const { base64, ...described } = value
+    if (typeof base64 !== 'string') {
+      isStreamed = true
+      return withUnknown(described, 'text')
+    }
+    const opened = { ...described, text: textIn(Buffer.from(base64, 'base64')) }
+    texts.push(...Object.values(opened))
+    return opened
+  })
+  const fields = mapLeaves(multipart, null, (value) => (isFileField(value) ? '' : value))
+  const form = new RequestBody('form', { form: fields }, api)
+  // Some servers take the content of a file for the value of its field.
+  const decodings: SentBody['decodings'] = (isRead) =>
+    [...fileFields].some(isRead) ? undecodable('one of those fields is a file') : form.decodings(isRead)
+  return {
+    equivalent: { candidates: [{ ...given, [usual]: shown }], ...(isStreamed ? { unknown: streamed } : {}) },
+    body: { form: 'multipart', given: fields, text: isStreamed ? null : [form.text, ...texts].join('\n'), decodings },
+    isStreamed,
+  }
+}
+
+/** A leaf is a scalar or a file. `field` is the outermost name above the value. */
+function mapLeaves(value: unknown, field: string | null, change: (leaf: unknown, field: string) => unknown): unknown {
+  if (Array.isArray(value)) return value.map((item) => mapLeaves(item, field, change))
+  if (!isMap(value) || (field !== null && isFileField(value))) return change(value, field ?? '')
+  return Object.fromEntries(
+    Object.entries(value).map(([key, member]) => [key, mapLeaves(member, field ?? key, change)]),
+  )
+}
+
+/** Words in UTF-16 show too. */
+const textIn = (bytes: Buffer): string => bytes.toString().replaceAll('\0', '')

@@ -1,0 +1,133 @@
+/**
+ * Tells from its calls whether an HTTP API is down. A node sends no request of its own, because it cannot know which one
+ * is harmless. So a report ends with the next answer, or lapses when the calls stop.
+ *
+ * All replicas reach the same API, and perhaps only one gets calls. So each node gossips its reports, and answers those
+ * of others with the time of its own latest success. This informs the status and alerts, and never routing.
+ */
+import { stateValueBytesMax } from '../../../cluster/gossip/limits.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import type { GossipSource } from '../../cluster/drain/draining-members.ts'
+
+/** Its value is a JSON list of entries, of which the oldest are left out beyond the limit of a value. */
+export const outagesKey = 'apis.outages'
+
+/** Times are wall times. A success anywhere after `since` disproves a report. */
+type Report = readonly [server: string, since: number, until: number, reason: string]
+type Success = readonly [server: string, at: number]
+type Entry = Report | Success
+
+type Gossip = Pick<GossipSource, 'published'> & { members(): readonly { node: NodeId; status: string }[] }
+
+/** An outage has this many failures in a row, over this long. */
+const failuresMin = 3
+const durationMinMs = 30_000
+/** A report lasts for twice the pause between its failures, within these bounds. */
+const lapseMinMs = 120_000
+const lapseMaxMs = 1_800_000
+/** A success on another node speaks for the API for this long. */
+const successKeptMs = 300_000
+const refreshMs = 10_000
+const reasonLengthMax = 60
+
+/** What reports are about. They do not outlast a change of the entry, which may have corrected its URL. */
+export const outageSubject = (server: string, revision = 0): string => `${server}@${revision}`
+
+/** Why the API with this subject is down, if it is. */
+export function apiOutage(gossip: Gossip, self: NodeId, subject: string, now: number): string | undefined {
+  const entries = entriesIn(gossip, self).filter(([server]) => server === subject)
+  const isDisproved = ([, since]: Report): boolean => entries.some((each) => each.length === 2 && each[1] > since)
+  const [, , , reason] = reportsAmong(entries, now).find((report) => !isDisproved(report)) ?? []
+  return reason && `its latest calls have all failed: ${reason}`
+}
+
+function entriesIn(gossip: Gossip, self: NodeId): Entry[] {
+  const others = gossip.members().filter(({ status }) => status === 'alive' || status === 'suspect')
+  return [self, ...others.map(({ node }) => node)].flatMap(
+    (node) => JSON.parse(gossip.published(node).state.get(outagesKey) ?? '[]') as Entry[],
+  )
+}
+
+function reportsAmong(entries: readonly Entry[], now: number): Report[] {
+  return entries.filter((each): each is Report => each.length === 4 && each[2] > now)
+}
+
+type Streak = { readonly since: number; count: number; latestAt: number; pauseMs: number }
+
+type ReporterPorts = {
+  readonly gossip: Gossip & { setState(key: string, value: string): unknown }
+  readonly self: NodeId
+  readonly now: () => number
+  readonly isEnabled: () => boolean
+}
+
+export class OutageReporter {
+  readonly #ports: ReporterPorts
+  readonly #streaks = new Map<string, Streak>()
+  readonly #succeededAt = new Map<string, number>()
+  /** The `since` of the latest report of each server, from any node. */
+  #reported: ReadonlyMap<string, number> = new Map()
+  #own: readonly Entry[] = []
+
+  constructor(ports: ReporterPorts) {
+    this.#ports = ports
+  }
+
+  /** `server` is an `outageSubject`. `failure` is null if the API has answered. */
+  record(server: string, failure: string | null): void {
+    const now = Math.round(this.#ports.now())
+    if (failure !== null) return this.#failed(server, failure, now)
+    this.#streaks.delete(server)
+    if (!this.#succeededAt.has(server)) this.#forgetOld(now)
+    this.#succeededAt.set(server, now)
+    if (this.#entryOf(server)?.length === 4) this.#publish([server, now])
+    else this.#dispute(server)
+  }
+
+  /** Call it when a node's entries have changed. */
+  review(): void {
+    const { gossip, self, now } = this.#ports
+    const reports = reportsAmong(entriesIn(gossip, self), now()).toSorted((a, b) => a[1] - b[1])
+    this.#reported = new Map(reports.map(([server, since]) => [server, since]))
+    for (const server of this.#reported.keys()) this.#dispute(server)
+  }
+
+  #dispute(server: string): void {
+    const since = this.#reported.get(server)
+    const succeededAt = this.#succeededAt.get(server) ?? 0
+    if (since === undefined || succeededAt <= since) return
+    const own = this.#entryOf(server)
+    if (own === undefined || (own.length === 2 && own[1] <= since)) this.#publish([server, succeededAt])
+  }
+
+  #failed(server: string, reason: string, now: number): void {
+    this.#forgetOld(now)
+    const streak = this.#streaks.get(server) ?? { since: now, count: 0, latestAt: now, pauseMs: 0 }
+    streak.count += 1
+    streak.pauseMs = Math.max(streak.pauseMs, now - streak.latestAt)
+    streak.latestAt = now
+    this.#streaks.set(server, streak)
+    if (streak.count < failuresMin || now - streak.since < durationMinMs) return
+    const keptMs = Math.min(lapseMaxMs, Math.max(lapseMinMs, 2 * streak.pauseMs))
+    const own = this.#entryOf(server)
+    if (own?.length === 4 && now + keptMs - own[2] < refreshMs) return
+    const since = Math.max(streak.since, now - Math.max(successKeptMs, keptMs))
+    this.#publish([server, since, now + keptMs, reason.slice(0, reasonLengthMax)])
+  }
+
+  #forgetOld(now: number): void {
+    for (const [server, { latestAt }] of this.#streaks) if (now - latestAt > lapseMaxMs) this.#streaks.delete(server)
+    for (const [server, at] of this.#succeededAt) if (now - at > lapseMaxMs) this.#succeededAt.delete(server)
+  }
+
+  #entryOf(server: string): Entry | undefined {
+    return this.#own.find(([name]) => name === server)
+  }
+
+  #publish(entry: Entry): void {
+    if (!this.#ports.isEnabled()) return
+    this.#own = [entry, ...this.#own.filter(([server]) => server !== entry[0])]
+    while (Buffer.byteLength(JSON.stringify(this.#own)) > stateValueBytesMax) this.#own = this.#own.slice(0, -1)
+    this.#ports.gossip.setState(outagesKey, JSON.stringify(this.#own))
+  }
+}
