@@ -5,7 +5,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
 export PATH="$PATH:/usr/sbin" PUBLISHED_DIR=${PUBLISHED_DIR:-$PWD/node_modules/.cache/quorate-published}
-for program in bwrap cc chromium git ip micromamba; do
+for program in bwrap cc chromium git ip micromamba nginx rclone; do
   command -v "$program" >/dev/null || { echo "$program is not in PATH; see docs/internals/testing.md" >&2; exit 1; }
 done
 mkdir -p "$PUBLISHED_DIR"
@@ -29,6 +29,10 @@ if [ -z "${PUBLISHED_ONLY:-}" ] && [ ! -d "$PUBLISHED_DIR/workflows/done" ]; the
 fi
 if [ -z "${PUBLISHED_ONLY:-}" ] && [ ! -x "$PUBLISHED_DIR/gitea/bin/gitea" ]; then
   micromamba create -y -q -p "$PUBLISHED_DIR/gitea" -c conda-forge gitea=1.25.5
+fi
+if [ -z "${PUBLISHED_ONLY:-}" ] && [ ! -x "$PUBLISHED_DIR/django/bin/gunicorn" ]; then
+  "$PUBLISHED_DIR/conda/bin/python" -m venv "$PUBLISHED_DIR/django"
+  "$PUBLISHED_DIR/django/bin/pip" install --quiet django==5.2.20 djangorestframework==3.18.3 gunicorn==27.0.1
 fi
 [ -z "${PUBLISHED_ONLY:-}" ] || set -- servers.test "$@"
 # The test gives its stand-ins their names in the hosts file. Debian's Chromium stands in for Chrome, which browser servers expect.
