@@ -83,3 +83,11 @@ it('lets a report lapse once the calls stop, and sends no request of its own', (
     await cluster.time.sleep(180_000)
     expect([await reports(cluster), api.requests.length]).toEqual([['healthy'], 3])
   }))
+
+it('sends each write once to the endpoint that is up', () => {
+  const entry = { url: undefined, endpoints: [{ url: 'http://gone.test/v1' }, { url: 'http://api.test/v1' }] }
+  return withApi({ entry }, async ({ api, call }) => {
+    for (let count = 0; count < 4; count++) expect((await call('post')).result.structuredContent.status).toBe(200)
+    expect(api.requests).toHaveLength(4)
+  })
+})

@@ -9,7 +9,7 @@ import { withVolume, type ProcessVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
-export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksWith' | 'mask'> &
+export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksWith' | 'apiLinks' | 'mask'> &
   Pick<ConnectionCredentials, 'tokens'>
 
 /** What all connections of one server share. */
@@ -52,5 +52,5 @@ export function connectionOptions(
   const remote: ApiLinks = apiLinks ?? ((options) => programs.http(options))
   const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? remote({ ...common, link }) : given
   assert(links !== undefined, 'an in-process server comes with its links')
-  return { server, links, linksWith: linksOf, mask, tokens }
+  return { server, links, linksWith: linksOf, apiLinks, mask, tokens }
 }

@@ -172,7 +172,7 @@ export class EndpointSet implements Connections {
     const options = { ...this.#options, server: { ...server, link }, log: log.child({ endpoint: index }) }
     const upstream = new ServerUpstreams({
       ...options,
-      links: options.programs.http({ ...options, link }),
+      links: options.apiLinks?.({ ...options, link }) ?? options.programs.http({ ...options, link }),
       isEndpoint: true,
       reconnects: true,
       onSessionGone: (session) => this.#pins.get(session) === endpoint && this.#pins.delete(session),

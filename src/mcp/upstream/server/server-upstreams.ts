@@ -35,6 +35,7 @@ import {
 import { keyEnded } from '../connection/unanswered.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
+import type { ApiLinks } from '../programs.ts'
 import { EraLinks } from '../eras/era-links.ts'
 import { Filters } from '../listings/filters.ts'
 import { allLists, ownListMethod, refreshListMethod } from '../listings/listings.ts'
@@ -67,6 +68,8 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly pins?: ToolPins | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
+  /** Set for a plain HTTP API, whose endpoints each need their own. */
+  readonly apiLinks?: ApiLinks | undefined
   /** No replica stands above it, as for an endpoint or an account, so the main connection reopens by itself. */
   readonly reconnects?: boolean
   /** It is one of several endpoints, whose `EndpointSet` decides which holds a session's subscriptions. */
