@@ -102,12 +102,14 @@ async function answer(node: LocalNode): Promise<void> {
 
 async function accounts(node: LocalNode): Promise<void> {
   await add(node, 's', { api: { openapi: `${url}/openapi` }, headers: bearer('${personal:token}'), deny: ['get_op0'] })
-  async function connect(index: number): Promise<void> {
+  const keys: string[] = []
+  for (let index = 0; index < 30; index += 1) {
     const { key } = await admin<{ key: string }>(node, 'POST /v1/keys', { name: `u${index}`, roles: ['client'] })
     await api(node, 'PUT /v1/credentials/token?personal=true', { value: randomBytes(20).toString('hex') }, bearer(key))
-    await api(node, 'POST /v1/tools/s__get_op1/call', {}, bearer(key))
+    keys.push(key)
   }
-  await measure('30 accounts at once', [node], () => Promise.all(listOf(30, connect)))
+  const call = (key: string): Promise<unknown> => api(node, 'POST /v1/tools/s__get_op1/call', {}, bearer(key))
+  await measure('30 accounts at once', [node], () => Promise.all(keys.map(call)))
 }
 
 async function copy(node: LocalNode, nodes: readonly LocalNode[]): Promise<void> {
@@ -130,7 +132,10 @@ async function copy(node: LocalNode, nodes: readonly LocalNode[]): Promise<void>
 
 const cli = process.env['BENCH_CLI']
 const chosen = process.argv.slice(2)
-const config = { auth: { apiKeys: [{ name: 'admin', key: adminKey, roles: ['admin'] }] } }
+const config = {
+  consensus: { electionTimeoutMs: 4000 },
+  auth: { apiKeys: [{ name: 'admin', key: adminKey, roles: ['admin'] }] },
+}
 for (const [name, run] of Object.entries({ answer, accounts, copy })) {
   if (chosen.length > 0 && !chosen.includes(name)) continue
   const cluster = await startLocalCluster({ nodes: run === copy ? 3 : 1, config, ...(cli && { cli }) })

@@ -40,6 +40,7 @@ export class EraLinks implements LinkSource {
   readonly open: LinkSource['open']
   readonly close: LinkSource['close']
   readonly check?: NonNullable<LinkSource['check']>
+  readonly sharedTools: LinkSource['sharedTools']
   /** Links that have completed their handshake, oldest first. */
   readonly established = new Set<{ probe(): void }>()
   readonly #options: EraOptions
@@ -50,6 +51,7 @@ export class EraLinks implements LinkSource {
     this.open = (events) => links.open(events)
     this.close = () => source.close()
     if (source.check !== undefined) this.check = source.check.bind(source)
+    this.sharedTools = source.sharedTools
   }
 
   /** Other links to the same server, which share what is known of its era. */

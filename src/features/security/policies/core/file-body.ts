@@ -3,7 +3,6 @@
  * condition also judges the call as if `text` or `form` had that content, or for a document's tool, `body`. The caller's
  * own argument stays beside it, so that a condition can exempt uploads.
  */
-import { isUtf8 } from 'node:buffer'
 import { isFileField } from '../../../../mcp/upstream/api/multipart.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
@@ -55,10 +54,9 @@ export function fileBodyOf({ base64, file, multipart }: FileUse, given: Argument
   // A document's tool has a content type of its own, which is not known here.
   const headers = { ...(isMap(given['headers']) && given['headers']) }
   headers['content-type'] ??= 'application/octet-stream'
-  const body: SentBody =
-    isUtf8(bytes) && !bytes.includes(0)
-      ? new RequestBody('text', { headers, text }, api)
-      : { form: 'text', given: text, text, decodings: () => undecodable('it is not text') }
+  const body: SentBody = bytes.equals(Buffer.from(text))
+    ? new RequestBody('text', { headers, text }, api)
+    : { form: 'text', given: text, text, decodings: () => undecodable('it is not text') }
   return { equivalent: { candidates: [{ ...given, [usual('text')]: text }] }, body, isStreamed: false }
 }
 
