@@ -10,7 +10,7 @@ it('shows a relayed link at both of its ends, until it is direct again', async (
   const cluster = await startLocalCluster({
     nodes: 3,
     config: { alerts: { resolveAfterMs: 0, rules: { link_down: { forMs: 0 } } } },
-    fronted: async (plans) => void (await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))),
+    fronted: (plans) => Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts))),
   })
   onTestFinished(() => cluster.stop())
   const page = await open(cluster.node('n1').url)

@@ -81,8 +81,8 @@ export async function partition(context: EventContext) {
 }
 
 /**
- * Cuts the wire between two nodes before the users come, and waits for a relay. This excuses nothing until the faults
- * begin. A quiet seed gets its wire back during its changes, and any other during or after its faults.
+ * Cuts the wire between two nodes before the users come, and waits for a relay. From then on it excuses nothing until
+ * the faults begin. A quiet seed gets its wire back during its changes, and any other during or after its faults.
  */
 export async function relayOneLink(stage: Stage): Promise<{ readonly repaired: Promise<void> }> {
   const { cluster, troubles, plan } = stage
@@ -90,6 +90,7 @@ export async function relayOneLink(stage: Stage): Promise<{ readonly repaired: P
   const first = random.pick(cluster.machines)
   const pair = [first.id, random.pick(cluster.machines.filter((each) => each !== first)).id]
   const repair = cluster.network.cut([pair[0]], [pair[1]])
+  await troubles.during('unrelayed', pair, () => time.sleep(relayFoundMs))
   await time.sleep(relaySettlesMs)
   const wait = async (): Promise<void> => {
     if (plan.isQuiet) return time.sleep(random.below(10_000))
@@ -99,8 +100,9 @@ export async function relayOneLink(stage: Stage): Promise<{ readonly repaired: P
   return { repaired: wait().then(repair) }
 }
 
+const relayFoundMs = 10_000
 /** Until the replicas that the cut has displaced are back. */
-const relaySettlesMs = 30_000
+const relaySettlesMs = 20_000
 
 export async function freeze(context: EventContext) {
   const machine = pickHost(context)

@@ -107,7 +107,7 @@ it.each([
   await untilCallWorks(n2)
   recordDuration(performance.now() - cutAt, 10_000)
   const { body: run } = await post(n2, '/workflows/w/runs')
-  await until('the run', async () => (await getJson(`${n2.url}/v1/runs/${run.id}`)).status === 'succeeded')
+  await until('the run', async () => (await getJson(`${n2.url}/v1/runs/${String(run.id)}`)).status === 'succeeded')
 
   const lines = ports.map((port) => `n2 cannot reach n3 on its ${port} port; n1 relays`).sort()
   const viewAt = async (node) => {

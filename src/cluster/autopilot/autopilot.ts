@@ -198,10 +198,6 @@ class Evaluation {
 
 const unseen: Health = { problem: 'is not a member', isDead: false, healthyMs: 0, deadMs: 0 }
 
-function majorityOf(voters: number): number {
-  return Math.floor(voters / 2) + 1
-}
-
 function seconds(ms: number): string {
   return `${ms / 1000} s`
 }

@@ -14,6 +14,8 @@ export const nodesOf = ({ via, process }): string[] => [...new Set([via, process
 
 /** Whether the node had reached a majority by `from`, on a network that did not change until `to`. */
 export function wasInTouch(history: History, node: string, from: number, to: number): boolean {
+  // The only cut before the faults is the one that waits for its relay.
+  if (history.troubles.between(to, to, ['unrelayed'], node)) return false
   const changedAt = history.networkChanges.findLast((at) => at <= to)
   if (changedAt === undefined || to < history.faultsBeganAt) return true
   return proofsOf(history, node).some(({ began, ended }) => began >= changedAt && ended <= from)

@@ -200,6 +200,13 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
     },
   },
   exclusive: {
+    'two processes of a volume while a link is relayed'(story, isWrong) {
+      story.server.volume = true
+      story.start('n1', { volume: 'a' })
+      if (isWrong) story.pastTrouble('unrelayed', 'n1', 'n2')
+      else story.trouble('unrelayed', 'n1', 'n2')
+      story.start('n2', { volume: 'a' })
+    },
     'an exclusive server on both sides of a partition'(story, isWrong) {
       story.server.exclusive = true
       story.start('n1')

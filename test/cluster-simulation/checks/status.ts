@@ -70,7 +70,7 @@ function checkServer(stage: Stage, view, explainedAt: Map<string, number>): void
 
 function checkClaims(stage: Stage, { node, alerts = [], warnings = [], links = [] }): void {
   for (const { from, to, message } of links)
-    if (!mayBeListedAsCut(stage, from, to)) stage.cluster.violate('false-alert', `${node} says: ${message}`)
+    if (!mayBeListedAsCut(stage, from, to)) stage.cluster.violate('false-alert', `${node} says: ${String(message)}`)
   for (const alert of alerts)
     if (!(alertCauses[alert.rule]?.(stage, alert.subject, node) ?? false))
       stage.cluster.violate('false-alert', `${node} shows the alert ${alert.rule}: ${alert.message}`)

@@ -155,9 +155,11 @@ describe('no tunnel is opened', () => {
   )
 
   it('below the feature level', () =>
-    withCluster({ settings: { featureLevelMax: levelOf.linkRelays - 1 } }, async ({ cut, network, linksAt }) => {
+    withCluster({ settings: { featureLevelMax: levelOf.linkRelays - 1 } }, async ({ cut, network, linksAt, send }) => {
       await cut()
       expect([network.tunnelsOpened, await linksAt('n1')]).toEqual([0, []])
+      const sections = { alerts: { rules: { link_down: { forMs: 0 } } } }
+      expect((await send('n1', 'PATCH /settings', { sections })).text).toMatch(/link_down.*level/)
     }))
 
   const outages = {

@@ -174,7 +174,8 @@ describe('a second process with the same node id', () => {
     expect([first.recorder.refusals, second.recorder.opens]).toEqual([[], []])
   })
 
-  it.each(['stops', 'stays'])('ends a first one that has served only if it stays: it %s', async (how) => {
+  /** The first one has served with `a`, and is then refused by `b`, which is linked to the second. */
+  async function refusedAfterServing() {
     const [a, b, first, second] = await Promise.all(['a', 'b', 'twin', 'twin'].map((node) => station(node)))
     first.transport.dial(a.address)
     second.transport.dial(b.address)
@@ -183,7 +184,16 @@ describe('a second process with the same node id', () => {
     await waitFor('the refusal', () => first.recorder.refusals.length > 0)
     expect(first.recorder.refusals[0]).toMatchObject({ code: 'duplicate-node', fatal: false })
     const fatal = () => first.recorder.refusals.find((refusal) => refusal.fatal)
-    if (how === 'stays') return expect((await waitFor('the end', fatal)).message).toContain('node replace twin')
+    return { b, first, second, fatal }
+  }
+
+  it('ends a first one that has served if it keeps its link', async () => {
+    const { fatal } = await refusedAfterServing()
+    expect((await waitFor('the end', fatal)).message).toContain('node replace twin')
+  })
+
+  it('spares a first one that has served if it stops', async () => {
+    const { b, first, second, fatal } = await refusedAfterServing()
     await second.transport.close()
     await linked(b, first)
     // Longer than the grace period.
