@@ -185,6 +185,17 @@ it('reads a document again only when asked, and rolls back to the earlier one', 
   await offers('filed', 'list more')
 })
 
+it('needs consent for a document, or a rollback, that would lift a deny list', async () => {
+  await admin('POST /servers', { name: 'narrow', ...common, api: true, deny: ['get'] })
+  await offers('narrow', 'delete patch post put')
+  const update = ['server', 'update', 'narrow', '--openapi', docs.url]
+  await expect(cli(...update)).rejects.toThrow(/deny restricts get.*add --yes/s)
+  expect((await admin('GET /servers/narrow')).body.version).toBe(1)
+  await cli(...update, '--yes')
+  await cli('server', 'rollback', 'narrow')
+  await expect(cli('server', 'rollback', 'narrow', '2')).rejects.toThrow('add --yes')
+})
+
 it('refuses too many tools with advice, and follows a change of allow', async () => {
   const large = documentWith('userA', 'userB', 'repoA')
   for (const { get = {} } of Object.values(large.paths))
