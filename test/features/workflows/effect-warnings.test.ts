@@ -2,14 +2,14 @@ import { expect, it } from 'vitest'
 import { compileWorkflow } from '../../../src/features/workflows/definition/compile.ts'
 import { workflowWarnings } from '../../../src/features/workflows/warnings/warnings.ts'
 
-function warningsOf(definition: object, other?: object): string {
+function warningsOf(definition: object, ...others): string {
   const surroundings = {
     toolNames: () => new Set(),
     tool: () => ({}),
     requires: () => [],
     isReadOnly: (tool) => tool === 'read',
-    workflow: () => other,
-    parentsOf: () => (other ? [other] : []),
+    workflow: (name) => others.find((other) => other.name === name),
+    parentsOf: () => others,
   }
   return workflowWarnings(compileWorkflow({ name: 'w', ...definition }), surroundings).join('\n')
 }
@@ -57,4 +57,12 @@ it.each([
 ])('compares the schedule %s with keepMs %s', (schedule, keepMs, advised) => {
   const warnings = warningsOf({ schedule, steps: { a: { ...write, once: { key: '"k"', keepMs } } } })
   expect(/at least (\w+)/.exec(warnings)?.[1]).toBe(advised)
+})
+
+it('warns of the last write of a grandchild, which a later failure of the child rolls back', () => {
+  const child = { name: 'child', steps: chain({ workflow: 'inner' }, undone) }
+  const inner = { name: 'inner', steps: chain(undone, write) }
+  expect(warningsOf({ steps: { a: { workflow: 'child', retry: {} } } }, child, inner)).toMatch(
+    /"inner" .* a second time/,
+  )
 })

@@ -23,15 +23,18 @@ export function* checkChildRetries(workflow: CompiledWorkflow, surroundings: Ret
   const found = new Map<string, string[]>()
 
   /** Of that workflow and its descendants. */
-  function hazardsOf(name: string): string[] {
-    if (found.has(name) || found.size === workflowsMax) return found.get(name) ?? []
-    found.set(name, [])
+  function hazardsOf(name: string, isNested = false): string[] {
+    const id = `${name} ${isNested}`
+    if (found.has(id) || found.size === workflowsMax) return found.get(id) ?? []
+    found.set(id, [])
     const child = name === definition.name ? definition : surroundings.workflow(name)
     if (child === undefined || Object.keys(child.steps).length === 0) return []
-    const own = hazardsIn(child === definition ? workflow : compileWorkflow(child), surroundings)
-    const inner = stepsOf(child).flatMap(({ call }) => (call.workflow === undefined ? [] : hazardsOf(call.workflow)))
-    found.set(name, [...new Set([...own, ...inner])])
-    return found.get(name) ?? []
+    const own = hazardsIn(child === definition ? workflow : compileWorkflow(child), surroundings, isNested)
+    const inner = stepsOf(child).flatMap(({ call }) =>
+      call.workflow === undefined ? [] : hazardsOf(call.workflow, true),
+    )
+    found.set(id, [...new Set([...own, ...inner])])
+    return found.get(id) ?? []
   }
 
   for (const { path, call } of retriedChildrenOf(definition))
@@ -48,7 +51,8 @@ function retriedChildrenOf(definition: Definition): ReturnType<typeof stepsOf> {
   return stepsOf(definition).filter(({ call: { workflow, retry } }) => workflow && retry && retry.maxAttempts !== 1)
 }
 
-function* hazardsIn(workflow: CompiledWorkflow, surroundings: WriteSurroundings): Generator<string> {
+/** `isNested`: it runs within the retried child, which can roll it back even after it has succeeded. */
+function* hazardsIn(workflow: CompiledWorkflow, surroundings: WriteSurroundings, isNested: boolean): Generator<string> {
   const writes = new Writes(workflow, surroundings)
   const { name } = workflow.definition
   const steps = [...workflow.steps.values()].filter(({ isGenerated }) => !isGenerated)
@@ -69,7 +73,7 @@ function* hazardsIn(workflow: CompiledWorkflow, surroundings: WriteSurroundings)
   }
   for (const step of steps.some((each) => writes.isUndone(each)) ? lasting.slice(0, stepsMax) : []) {
     const undone = writes.before(step).find((each) => writes.isUndone(each))
-    if (undone === undefined || !(step.action.kind === 'workflow' || canBeFollowed(step))) continue
+    if (undone === undefined || !(isNested || step.action.kind === 'workflow' || canBeFollowed(step))) continue
     yield `a retry of "${name}" can run its step "${step.name}" a second time, because it follows "${undone.name}", which is undone; give it a "compensate", or put "retry" on the steps of "${name}" instead`
     return
   }

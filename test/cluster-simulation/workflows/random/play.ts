@@ -23,8 +23,9 @@ export async function play(seed: number, reached: Map<string, number>) {
     for (const warning of (await cluster.apply(definition)).warnings) operator.warnings.add(warning)
   const workflows = stringify({ policies, ...definitions.workflows }, { aliasDuplicateObjects: false, lineWidth: 0 })
 
-  await cluster.play(() => disturb(world, operator))
-  const violations = await cluster.play(() => recover(world, operator))
+  const violations = await cluster
+    .play(() => disturb(world, operator).then(() => recover(world, operator)))
+    .catch((error) => Promise.reject(new Error([error.message, workflows, ...events].join('\n'), { cause: error })))
   const failedKeys = await cluster.play(() => operator.failedKeys())
   for (const { id, status, error } of operator.runs.values())
     note(`run ${status}`, `${id} ${JSON.stringify(error) ?? ''}`)
