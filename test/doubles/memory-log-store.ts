@@ -142,11 +142,14 @@ export class MemoryLogStore implements LogStore {
     if (this.#dead !== undefined) throw this.#dead
     assert(!this.#writing, 'a second write is started before the first has ended')
     this.#writing = true
+    const { generation } = this.#disk
     try {
       await new Promise((resume) => setImmediate(resume))
       if (this.#disk.failure !== null) {
         throw new OperatingError('storage-failed', 'write to the disk in memory failed', { cause: this.#disk.failure })
       }
+      // Its process was killed meanwhile, and the next one has already read the disk.
+      if (this.#disk.generation !== generation) await new Promise(() => undefined)
       write()
     } catch (error) {
       this.#dead = error instanceof Error ? error : new Error(String(error))
