@@ -124,7 +124,7 @@ async function copy(node: LocalNode, nodes: readonly LocalNode[]): Promise<void>
     const { id } = await admin<{ id: string }>(node, 'POST /v1/workflows/copy/runs', {})
     const hasEnded = async (): Promise<unknown> =>
       (await admin<{ finishedAt: unknown }>(node, `GET /v1/runs/${id}`)).finishedAt
-    await waitFor('the run', hasEnded, 600_000, 500)
+    await waitFor('the run', () => hasEnded().catch(() => false), 600_000, 500)
   })
   const original = blocks.reduce((hash, part) => hash.update(part), createHash('sha256'))
   if (uploaded.digest('hex') !== original.digest('hex')) throw new Error('the copy differs')
@@ -139,6 +139,10 @@ const config = {
 for (const [name, run] of Object.entries({ answer, accounts, copy })) {
   if (chosen.length > 0 && !chosen.includes(name)) continue
   const cluster = await startLocalCluster({ nodes: run === copy ? 3 : 1, config, ...(cli && { cli }) })
-  await run(cluster.node('n1'), cluster.nodes).finally(() => cluster.stop())
+  try {
+    await run(cluster.node('n1'), cluster.nodes)
+  } finally {
+    await cluster.stop()
+  }
 }
 upstream.close().closeAllConnections()

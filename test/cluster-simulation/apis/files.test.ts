@@ -45,9 +45,8 @@ it.each(['text', 'body', 'base64'])('sends bytes in %s as bytes, or not at all',
     api.serve = serve
     const copy = { tool: 's__put', arguments: { [argument]: '${{ base64.decode(steps.read.output.body) }}' } }
     const { error } = await run({ steps: { read: { tool: 's__get' }, copy } })
-    expect([error?.message, copies(api)]).toEqual(
-      argument === 'base64' ? [undefined, [true]] : [expect.stringContaining('api.files'), []],
-    )
+    expect(copies(api)).toEqual(argument === 'base64' ? [true] : [])
+    expect(error?.message ?? 'sent').toContain(argument === 'base64' ? 'sent' : 'api.files')
   }),
 )
 

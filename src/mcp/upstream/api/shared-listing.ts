@@ -20,7 +20,9 @@ export function sharedListing(api: ApiServer, document: ApiDocument, mask: Mask)
     await nextTurn()
     return { kind: 'result', text }
   }
-  const list = fetchList({ server: server.name, limits, isListed: () => true, ask }, 'tools').finally(nextTurn)
+  const list = fetchList({ server: server.name, limits, isListed: () => true, ask }, 'tools').then((fetched) =>
+    nextTurn().then(() => fetched),
+  )
   listings.set(document, { filters, list })
   return list
 }

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { judge } from '../../../../src/features/security/policies/core/judge.ts'
 import { PolicySet } from '../../../../src/features/security/policies/core/policy-set.ts'
@@ -146,6 +146,7 @@ describe.each([
   it.each([
     [{ multipart: { amount: 5, scan: { file: 'a' } } }, true],
     [{ multipart: { amount: '500', scan: { file: 'a' } } }, false],
+    [{ multipart: { Amount: 500, meta: { ['k'.repeat(300)]: 1 }, scan: { file: 'a' } } }, false],
     [{ multipart: { amount: attached('500') } }, false],
     [{ base64: btoa('{"amount":500}') }, false],
     [{ base64: Buffer.from('{"amount":500}', 'utf16le').toString('base64') }, false],

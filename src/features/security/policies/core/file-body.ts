@@ -81,9 +81,12 @@ function multipartOf(multipart: Arguments, usual: string, given: Arguments, api:
   })
   const fields = mapLeaves(multipart, null, (value) => (isFileField(value) ? '' : value))
   const form = new RequestBody('form', { form: fields }, api)
-  // Some servers take the content of a file for the value of its field.
-  const decodings: SentBody['decodings'] = (isRead) =>
-    [...fileFields].some(isRead) ? undecodable('one of those fields is a file') : form.decodings(isRead)
+  const decodings: SentBody['decodings'] = (isRead) => {
+    // A part in JSON is sent even if it exceeds the limits of a form.
+    if (form.text === '' && texts.length > 0) return undecodable('its fields do not fit a form')
+    // Some servers take the content of a file for the value of its field.
+    return [...fileFields].some(isRead) ? undecodable('one of those fields is a file') : form.decodings(isRead)
+  }
   return {
     equivalent: { candidates: [{ ...given, [usual]: shown }], ...(isStreamed ? { unknown: streamed } : {}) },
     body: { form: 'multipart', given: fields, text: isStreamed ? null : [form.text, ...texts].join('\n'), decodings },
