@@ -21,11 +21,12 @@ export function Topology({ status, servers }: { status: Status; servers?: readon
 
 function NodeBox({
   member,
-  links,
+  links = [],
   servers,
 }: {
   member: Member
-  links: Status['links']
+  /** Behind a load balancer, a node of an older release may have answered. */
+  links?: Status['links']
   servers?: readonly Server[]
 }): VNode {
   const { id, raft, status } = member
