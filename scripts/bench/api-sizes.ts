@@ -62,7 +62,7 @@ async function measure(what: string, nodes: readonly LocalNode[], work: () => Pr
     let [stallMs, peakBytes] = [0, 0]
     while (!ended.signal.aborted) {
       const before = threadMs()
-      await sleep(20)
+      await sleep(nodes.length > 1 ? 200 : 20)
       await (await fetch(`${address}/healthz`)).text()
       stallMs = Math.max(stallMs, threadMs() - before)
       peakBytes = Math.max(peakBytes, residentBytes(pid) ?? NaN)

@@ -43,7 +43,9 @@ export class KnownSecrets {
     if (this.isEmpty) return false
     const starts = (this.#starts ??= startsOf(this.#values))
     const views = viewsOf(text, true, layers.slice(0, -1))
-    return views.some((view, depth) => view !== views[depth - 1] && starts.test(view))
+    // Binary data often looks as if it had a colour, and `find` steps over none in a long text.
+    const mayHide = (view: string): boolean => text.length <= decodedCharactersMax && hasColour.test(view)
+    return views.some((view, depth) => view !== views[depth - 1] && (starts.test(view) || mayHide(view)))
   }
 
   /** Sorted, without overlaps. */
@@ -110,7 +112,7 @@ function startsOf(values: readonly string[]): RegExp {
   const starts = Array.from(forms, (form) =>
     form.replaceAll(new RegExp(filler, 'g'), '').slice(0, startLength).split('').map(escaped).join(`${filler}*`),
   )
-  return new RegExp([colour, ...new Set(starts)].join('|'))
+  return new RegExp([...new Set(starts)].join('|'))
 }
 
 const startLength = 16
@@ -182,6 +184,7 @@ const mayHaveEscapes = /[%\\&\s+'"\p{Cc}]/u
 const hasOtherJsonEscapes = /\\[u/\\]/
 
 const colour = String.raw`[\0-\x1f\x7f-\x9f]\[[\d;]{0,20}m`
+const hasColour = new RegExp(colour)
 const filler = String.raw`[\s+'"\\]`
 
 const layers: readonly Layer[] = [
