@@ -1,7 +1,7 @@
 import { unescape } from 'node:querystring'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { redactText, secretsInCommand } from '../../src/model/secrets.ts'
+import { redactSetting, redactText, secretsInCommand } from '../../src/model/secrets.ts'
 import { recordDuration } from '../durations.ts'
 
 const joinToken =
@@ -58,9 +58,18 @@ it.each([
   'from:ada@example.org.',
   'jwt:a1b2@corp has no role',
   'at 12:30@home',
+  'jdbc:mysql://[redacted]@db/shop',
   'node:20@sha256:0123',
   '{"a":"x:y","b":"c@d"}',
 ])('finds no login in %s', (text) => expect(redactText(text)).toBe(text))
+
+it.each([
+  ['Server=tcp:db,1433;Uid=app;Password=P@ssw0rd123;Encrypt=yes', 'Server=tcp:db,1433;Uid=app;Password=#;Encrypt=yes'],
+  ['mysql:host=db;password=my@secret', 'mysql:host=db;password=#'],
+  ["pgsql:password='my@long secret'", 'pgsql:password=#'],
+])('redacts the whole password in %s, which also has the form of a login', (text, expected) => {
+  for (const redact of [redactText, redactSetting]) expect(redact(text)).toBe(expected.replace('#', '[redacted]'))
+})
 
 it("decodes a URL's password as the releases did that named sandbox homes after it", () => {
   const passwords = fc.string({ unit: fc.constantFrom('%', '%%', '4', 'e9', 'z', 'é', '€'), minLength: 1 })

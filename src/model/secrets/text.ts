@@ -5,11 +5,16 @@ export const redacted = '[redacted]'
 
 /**
  * Redacts credentials in free text: bearer and basic tokens, join tokens, invitations, API keys, the cluster's OAuth
- * tokens, URL user information, the passwords of connection strings, and the values of secret names in JSON or in `name=value` form (parameters,
- * environment, flags).
+ * tokens, URL user information, the passwords of connection strings, and the values of secret names in JSON or in
+ * `name=value` form (parameters, environment, flags).
  */
 export function redactText(text: string): string {
-  return withoutLogins(text)
+  // Logins come last. `tcp:db;Password=P@ssword` has the form of one, which ends in the middle of the password.
+  return withoutLogins(withoutLabelledSecrets(text))
+}
+
+function withoutLabelledSecrets(text: string): string {
+  return text
     .replaceAll(/\b(Bearer|Basic)\s+[\w.~+/=-]+/gi, `$1 ${redacted}`)
     .replaceAll(/q(?:[ijk]|o[acr])\d{1,4}\.[\w-]{8,}(?:\.[\w-]*)*/g, redacted)
     .replaceAll(/:\/\/[^/?#\s"':]*(?::[^/?#\s"]*)?@/g, `://${redacted}@`)
@@ -53,15 +58,19 @@ function withoutLogins(text: string): string {
 }
 
 function withoutPasswords(text: string): string {
-  const hide = (login: string, password: string, at: number, whole: string): string =>
-    loginLookalike.test(whole.slice(at, at + 1024)) ? login : `${login.slice(0, -password.length - 1)}${redacted}@`
+  const hide = (login: string, password: string, at: number, whole: string): string => {
+    const isRedactedUrl = password.replace(/^[\w+:-]+:\/\//, '') === redacted
+    if (isRedactedUrl || loginLookalike.test(whole.slice(at, at + 1024))) return login
+    return `${login.slice(0, -password.length - 1)}${redacted}@`
+  }
   return loginForms.reduce((rest, form) => rest.replaceAll(form, hide), text)
 }
 
 /** For a configured value, where whatever has the form of a login counts as one. */
 export function redactSetting(text: string): string {
   const hidden = (rest: string, password: string): string => rest.replaceAll(`${password}@`, `${redacted}@`)
-  return redactText(connectionPasswords(text).reduce(hidden, text))
+  const shown = withoutLabelledSecrets(text)
+  return withoutLogins(connectionPasswords(shown).reduce(hidden, shown))
 }
 
 /** Hides query values, and every long word that mixes letters and digits. */

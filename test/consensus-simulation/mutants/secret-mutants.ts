@@ -54,8 +54,8 @@ const leaks: readonly Omit<Mutant, 'within'>[] = [
     name: 'audit-keeps-a-password',
     what: 'the audit log keeps the password of a connection string',
     file: 'src/model/secrets/text.ts',
-    search: 'return withoutLogins(text)',
-    replace: 'return text',
+    search: 'return withoutLogins(withoutLabelledSecrets(text))',
+    replace: 'return withoutLabelledSecrets(text)',
   },
 ]
 
