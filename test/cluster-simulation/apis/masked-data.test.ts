@@ -62,3 +62,17 @@ it("passes on a declared secret's marker, and one that the API itself wrote", ()
     expect((await run(copy)).status).toBe('succeeded')
     expect(writesOf(api)).toEqual([['[redacted]', '[redacted]']])
   }))
+
+it('remembers the masking when a guard replaces the result', () => {
+  const policies = [{ name: 'p', tools: ['s__get'], check: { tool: 'g__check', on: 'result' } }]
+  const check = ({ result: { content, structuredContent } }) =>
+    JSON.stringify({ decision: 'redact', result: { content, structuredContent } })
+  const scripts = { g: () => ({ tools: { check } }) }
+  return withApi({ entry, config: { policies }, scripts }, async ({ cluster, api, run }) => {
+    await cluster.admin('POST /servers', { name: 'g', url: 'http://g/mcp' })
+    await cluster.serverWhen('g', ({ isServing }) => isServing)
+    api.serve = () => ({ body: record })
+    expect((await run(copy)).error?.message).toContain('api.public')
+    expect(writesOf(api)).toEqual([])
+  })
+})

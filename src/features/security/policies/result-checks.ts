@@ -1,11 +1,12 @@
 /** Passes what a server answered through guards. The call has run, so a denial is a tool error and never a refusal. */
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
-import { objectAt, patched, resultTypeOf, textAt } from '../../../mcp/protocol/modern.ts'
+import { objectAt, patched, resultTypeOf, textAt, withMeta } from '../../../mcp/protocol/modern.ts'
 import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { GuardVerdict } from './guards.ts'
 import { withheldResultText } from '../../../model/withheld-result.ts'
 import { effectOfCall, type Replacement } from '../../../mcp/calls/effect.ts'
+import { maskedSettingKey } from '../../../model/http-api.ts'
 
 /** Asks one policy's guard about a tool result. */
 export type AskGuard = (policy: PolicyConfig, result: JsonText) => Promise<GuardVerdict>
@@ -21,7 +22,7 @@ export async function checkOutcome<Given extends Outcome>(
     for (const policy of policies) {
       const verdict = await ask(policy, result)
       if (verdict.decision === 'deny') return toolError(withheldResultText(policy.name, verdict.reason))
-      if (verdict.decision === 'redact') result = verdict.replacement
+      if (verdict.decision === 'redact') result = withMaskingOf(result, verdict.replacement)
     }
     return result === original ? null : result
   }
@@ -50,6 +51,12 @@ export async function checkOutcome<Given extends Outcome>(
     result: patched(replaced, { resultType: toJsonText('complete') }),
   }
   return { kind: 'result', result: patched(result, changes), effect: effectOfCall({ kind: 'result', result: final }) }
+}
+
+/** A guard need not copy `_meta`, but its replacement may still hold the marker, which a run must not write. */
+function withMaskingOf(result: JsonText, replacement: JsonText): JsonText {
+  const isMasked = jsonScalarAt(result, '_meta', maskedSettingKey) === true
+  return isMasked ? withMeta(replacement, { [maskedSettingKey]: toJsonText(true) }) : replacement
 }
 
 const contentMembers = new Set(['content', 'structuredContent'])
