@@ -91,12 +91,31 @@ it.each([typed('application/xml', '<p><amount>500</amount></p>'), { text: 'amoun
   },
 )
 
+it.each([
+  ['arguments.?body.force.orValue(false) == true || arguments.?query.force.orValue("") == "true"', { force: true }],
+  ['arguments.?body.to.id.orValue(0) in [1, 2] || arguments.path.endsWith("1")', { to: { id: 1 } }],
+  ['7 in arguments.?body.ids.orValue([]) || arguments.?body.name.orValue("") == "7"', { ids: [6, 7] }],
+])('gives a field the type with which %s compares it', (when, fields) => {
+  for (const form of ['body', 'form', 'multipart']) expect(verdict(when, { [form]: fields })).toBe('denied')
+})
+
+it.each([
+  'arguments.form.account != arguments.query.account',
+  '!(arguments.form.account in "41,42,43".split(","))',
+  'type(arguments.form.account) != string',
+])('leaves the strings of a form as they are for %s', (when) => {
+  expect(verdict(when, { form: { account: '42' }, query: { account: '42' } })).toBe('allowed')
+})
+
 it('finds no fields in prose', () => {
   expect(verdict(large, { text: '[backup] It has finished: 500 files.' })).toBe('allowed')
 })
 
 it('shows a condition on text what is sent', () => {
-  expect(verdict('arguments.?text.orValue("").contains("DROP")', { body: 'DROP TABLE a' })).toBe('denied')
+  const when = 'arguments.?text.orValue("").contains("DROP TABLE")'
+  for (const given of [{ body: 'DROP TABLE a' }, { form: { q: 'DROP TABLE a' } }])
+    expect(verdict(when, given)).toBe('denied')
+  expect(verdict(when, { form: { q: 'SELECT 1' } })).toBe('allowed')
 })
 
 it.each([

@@ -5,9 +5,8 @@
 import { ValueError } from '../../../../expressions/budget.ts'
 import { presenceTestsIn } from '../../../../expressions/comparisons.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
-import { isMap } from '../../../../mcp/upstream/api/values.ts'
-import { ExactNumber, parseExact } from '../../../../std/exact-json.ts'
 import { foldCase } from './ambiguity.ts'
+import { typeHintsIn, typings, type TypeHints } from './form-types.ts'
 import {
   bodyForms,
   hasBracketedName,
@@ -23,7 +22,7 @@ export type BodyUse = {
   readonly forms: readonly BodyForm[]
   /** The words that may name a field, in folded case. */
   readonly fields: ReadonlySet<string>
-  readonly source: string
+  readonly hints: TypeHints
 }
 
 /** `reads` has the path within `arguments` of each reference, also of repeated ones. Null if it reads no body. */
@@ -41,7 +40,7 @@ export function bodyUseOf(source: string, reads: readonly (readonly string[])[])
   const fields = passedOn.some((form) => form !== 'text')
     ? words
     : fieldPaths.flatMap(([, field = '']) => wordsIn(field))
-  return forms.length === 0 ? null : { forms, fields: new Set(fields), source }
+  return forms.length === 0 ? null : { forms, fields: new Set(fields), hints: typeHintsIn(source) }
 }
 
 const wordsIn = (text: string): string[] => foldCase(text).match(/[\p{L}\p{N}_]+/gu) ?? []
@@ -69,7 +68,11 @@ export function* bodyReadings(use: BodyUse, { given, body, api, caller }: Subjec
     const holding = (...values: unknown[]): Arguments[] => values.map((value) => ({ ...rest, [form]: value }))
     if (form === 'text') {
       if (body.text === null) yield { candidates: [withUnknown(rest, form)], unknown: 'it has a file of the step' }
-      else if (!use.forms.includes(body.form)) yield { candidates: holding(body.text) }
+      else if (!use.forms.includes(body.form)) {
+        yield { candidates: holding(body.text) }
+        // The escapes of a form would hide a phrase such as "DROP TABLE".
+        if (body.form === 'form') yield { candidates: holding(decodeURIComponent(body.text)), isOptional: true }
+      }
       continue
     }
     const ownJson: Decoding[] = body.form === 'body' && form !== 'body' ? [{ kind: 'json', value: body.given }] : []
@@ -80,7 +83,8 @@ export function* bodyReadings(use: BodyUse, { given, body, api, caller }: Subjec
         // A list with one item is sent like a single value, so only the caller's own spelling may fit the condition.
         const written =
           (body.form === 'form' || body.form === 'multipart') && !hasBracketedName(body.given) ? [body.given] : []
-        const candidates = holding(...typings(decoding.value, `${use.source} ${JSON.stringify(caller)}`), ...written)
+        const own = body.form === form ? written : []
+        const candidates = holding(...typings(decoding.value, { form, hints: use.hints, caller, own }), ...written)
         yield { candidates, isOptional: decoding.kind === 'form' && decoding.isVariant }
       }
     }
@@ -93,24 +97,4 @@ export function withUnknown(rest: Arguments, form: string): Arguments {
     throw new ValueError('the body is unknown')
   }
   return Object.defineProperty({ ...rest }, form, { enumerable: true, get })
-}
-
-/**
- * A form has no types, so `5` may be a number or a string. An operator fails on the wrong type, and the next typing is
- * tried. Only equality is silent, so a value stays a string if `constants` has it in quotes.
- */
-function typings(value: unknown, constants: string): unknown[] {
-  const quoted = new Set(constants.match(/(?<=["'])[\w.+-]+(?=["'])/g))
-  const typed = (text: string): unknown => (jsonScalar.test(text) && !quoted.has(text) ? parseExact(text) : text)
-  return [mapScalars(value, typed), mapScalars(value, (text) => text)]
-}
-
-const jsonScalar = /^(?:true|false|-?(?:0|[1-9]\d{0,40})(?:\.\d{1,40})?(?:[eE][+-]?\d{1,2})?)$/
-
-function mapScalars(value: unknown, change: (text: string) => unknown): unknown {
-  if (Array.isArray(value)) return value.map((item) => mapScalars(item, change))
-  if (isMap(value))
-    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, mapScalars(member, change)]))
-  if (value instanceof ExactNumber) return change(value.text)
-  return value === null ? null : change(typeof value === 'string' ? value : JSON.stringify(value))
 }
