@@ -164,6 +164,7 @@ export type ToolOutline = {
   readonly method: ApiMethod
   readonly path: string | null
   readonly arguments: readonly string[]
+  readonly hasBody: boolean
 }
 
 /** Without a table, those of the tools for the five methods. */
@@ -174,11 +175,13 @@ export function toolOutlinesOf(table: OperationTable | undefined, api?: ApiSetti
       method,
       path: null,
       arguments: ['path', 'query'],
+      hasBody: method !== 'GET',
     }))
-  return servedOperations(table, api).map(({ name, method, path, parameters }) => ({
+  return servedOperations(table, api).map(({ name, method, path, parameters, body, uploads }) => ({
     name,
     method,
     path,
     arguments: parameters.map(({ argument }) => argument),
+    hasBody: body !== null || uploads !== undefined,
   }))
 }

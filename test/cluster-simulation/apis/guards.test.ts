@@ -65,3 +65,47 @@ it('names the roles, groups and policies that would be lifted, and no others', (
       'role "reader" restricts post, not getToken',
     ])
   }))
+
+it('names a condition that loses its tool, its argument or its form of the body', () =>
+  withApi({}, async ({ cluster, upload: store }) => {
+    const documentWith = (flag) => {
+      const parameters = [
+        { name: 'path', in: 'path', required: true },
+        { name: flag, in: 'query' },
+      ]
+      const requestBody = { content: { 'application/x-www-form-urlencoded': { schema: { type: 'object' } } } }
+      const post = { operationId: 'save', requestBody }
+      const item = { parameters, get: { operationId: 'read' }, post, delete: { operationId: 'drop' } }
+      return store({ openapi: '3.1.0', info: {}, paths: { '/files/{path}': item } })
+    }
+    const denying = (conditions) =>
+      cluster.admin(
+        'PUT /settings/policies',
+        Object.entries(conditions).map(([name, when]) => ({ name, when, tools: ['s__*'], deny: 'No' })),
+      )
+    await denying({
+      form: 'arguments.?form.amount.orValue(0) > 1',
+      path: 'arguments.path.startsWith("/files/private")',
+      suffix: 'tool.endsWith("delete") && principal.id != "key:ada"',
+      bothForms: 'arguments.?form.amount.orValue(0) > 1 || arguments.?body.amount.orValue(0) > 1',
+      onlyJson: 'has(arguments.text) || has(arguments.form)',
+      onlyGet: 'tool != "s__get"',
+      otherServer: 'tool == "t__get" && has(arguments.query)',
+    })
+    const api = await documentWith('force')
+    expect(await liftedBy(cluster, { api })).toEqual([
+      'policy "form" restricts post, not save',
+      expect.stringMatching(/^policy "path" restricts get, post.* delete, not read, save.* drop$/),
+      'policy "suffix" restricts delete, not drop',
+    ])
+
+    await cluster.admin('PATCH /servers/s', { api })
+    await denying({
+      renamed: 'tool == "s__drop" && arguments.path == "a" && has(arguments.force)',
+      prepared: 'arguments.path == "a" && (has(arguments.force) || has(arguments.hard))',
+      kept: 'arguments.path == "force"',
+    })
+    expect(await liftedBy(cluster, { api: await documentWith('hard') })).toEqual([
+      'policy "renamed" restricts drop, not drop',
+    ])
+  }))

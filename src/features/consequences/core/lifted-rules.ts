@@ -12,6 +12,7 @@ import { shortList } from '../../../std/short-list.ts'
 import { matchesWildcard } from '../../../std/wildcard.ts'
 import { Grants } from '../../security/access/core/grants.ts'
 import type { Consequence } from '../operations.ts'
+import { policyCoverage } from './policy-coverage.ts'
 import type { PolicyFacts, Situation, ToolChange } from './situation.ts'
 
 type Rule = Pick<Consequence, 'kind' | 'name'> & {
@@ -97,16 +98,7 @@ function rulesOn(situation: Situation, server: ServerName, { before, allow, deny
   ]
 }
 
-/** A condition can also lose its subject: the tool that it compares with, or all arguments that it reads but the body. */
-function policyRule(server: ServerName, { name, tools, when }: PolicyFacts): Rule {
-  const words = new Set(when?.match(/[\w-]+/g))
-  const isCompared = (tool: ToolOutline): boolean => words.has(`${server}__${tool.name}`)
-  const readOf = (tool: ToolOutline): readonly string[] =>
-    words.has('arguments') ? tool.arguments.filter((argument) => words.has(argument)) : []
-  const restricts = (tool: ToolOutline): boolean =>
-    tools.some((pattern) => namesOf(server, tool.name).some((each) => matchesWildcard(pattern, each)))
-  const covers = (next: ToolOutline, earlier: ToolOutline): boolean =>
-    restricts(next) &&
-    (isCompared(next) || (!isCompared(earlier) && (readOf(earlier).length === 0 || readOf(next).length > 0)))
-  return { kind: 'policy', name, subject: `policy "${name}"`, restricts, covers }
+function policyRule(server: ServerName, policy: PolicyFacts): Rule {
+  const { name } = policy
+  return { kind: 'policy', name, subject: `policy "${name}"`, ...policyCoverage(server, policy) }
 }

@@ -197,18 +197,22 @@ function looseName(name: string): string {
 
 function compile(policy: PolicyConfig): Rule {
   const matchers = policy.tools.map((pattern) => wildcardMatcher(pattern))
+  return { policy, ...compileCondition(policy.when), matches: (name) => matchers.some((each) => each(name)) }
+}
+
+export function compileCondition(when: string | null): Pick<Rule, 'condition' | 'reads' | 'bodyUse'> {
   const references: (readonly string[])[] = []
   const noteRead = (variable: string, keys: readonly string[]): void => {
     if (variable === 'arguments') references.push(keys)
   }
   let condition: Rule['condition']
   try {
-    condition = policy.when === null ? null : compileExpression(policy.when, noteRead)
+    condition = when === null ? null : compileExpression(when, noteRead)
   } catch (error) {
     if (!(error instanceof ValueError)) throw error
     condition = error
   }
   const reads = [...new Map(references.map((keys) => [JSON.stringify(keys), keys])).values()]
-  const bodyUse = policy.when === null || condition instanceof ValueError ? null : bodyUseOf(policy.when, references)
-  return { policy, condition, reads, bodyUse, matches: (name) => matchers.some((each) => each(name)) }
+  const bodyUse = when === null || condition instanceof ValueError ? null : bodyUseOf(when, references)
+  return { condition, reads, bodyUse }
 }
