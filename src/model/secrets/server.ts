@@ -3,8 +3,10 @@ import type { ConfiguredServer } from '../configured-server.ts'
 import type { ApiSettings } from '../http-api.ts'
 import { isDescriptiveHeader, isScopeHeader, isSecretName, isSecretVariable, mayBeSecretVariable } from './names.ts'
 import {
+  cookieValues,
   embeddedCredentials,
   embeddedSecrets,
+  headerCredentials,
   headerParts,
   secretArguments,
   unnamedSecrets,
@@ -64,7 +66,7 @@ export function declaredSecrets(settings: ServerSettings): string[] {
       : [link.oauth?.clientSecret ?? '', ...urlsOf(settings).flatMap(urlCredentials), ...variablesInRequests(settings)]
   const ofNamed = namedSettings(settings).flatMap(([name, value]) => {
     if (!isSecretName(name)) return embeddedCredentials(value)
-    return link.kind === 'http' || /authorization/i.test(name) ? headerParts(name, value) : [value]
+    return link.kind === 'http' || /authorization/i.test(name) ? headerCredentials(value) : [value]
   })
   return [...ofLink, ...ofNamed, ...credentials].flatMap(withParts)
 }
@@ -76,7 +78,8 @@ export function guessedSecrets(kind: TextKind, settings: ServerSettings): string
   const ofNamed = namedSettings(settings).flatMap((setting) =>
     hidesSetting[kind](setting, nodeEnv) ? setting[1] : embeddedSecrets(setting[1]),
   )
-  const values = [...args.flatMap(generatedTokens), ...urlsOf(settings).flatMap(urlSecrets), ...ofNamed]
+  const cookies = link.kind === 'http' ? namedSettings(settings).flatMap((setting) => cookieValues(...setting)) : []
+  const values = [...args.flatMap(generatedTokens), ...urlsOf(settings).flatMap(urlSecrets), ...ofNamed, ...cookies]
   const declared = new Set(declaredSecrets(settings))
   const isPublic = (value: string): boolean => api?.public?.some((listed) => listed.includes(value)) === true
   return values.flatMap(withParts).filter((value) => !declared.has(value) && !isPublic(value))

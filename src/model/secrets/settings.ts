@@ -13,10 +13,19 @@ export function secretsInHeaders(headers: Readonly<Record<string, string>>): str
   )
 }
 
-/** A secret header's value, its token without a scheme such as `Bot`, and each cookie that is no plain setting. */
 export function headerParts(name: string, value: string): string[] {
+  return [...headerCredentials(value), ...cookieValues(name, value)]
+}
+
+/** A secret header's value, and its token without a scheme such as `Bot`. */
+export function headerCredentials(value: string): string[] {
+  return [value, value.replace(/^[\w-]+ +/, '')]
+}
+
+/** Each cookie that is no plain setting. It may be a session, or only the id of a user. */
+export function cookieValues(name: string, value: string): string[] {
   const cookies = /^cookie$/i.test(name) ? value.split(';').map((each) => each.replace(/^[^=]*=/, '').trim()) : []
-  return [value, value.replace(/^[\w-]+ +/, ''), ...cookies.filter((each) => !isPlainWords(each.replace('/', ' ')))]
+  return cookies.filter((each) => !isPlainWords(each.replace('/', ' ')))
 }
 
 /** The secrets of a request that the node itself sends, such as an alert. Its receiver may quote any part of it. */

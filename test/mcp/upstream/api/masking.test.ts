@@ -44,6 +44,13 @@ it.each([
   expect(await listed.catch(({ message }) => message)).toMatch(fate === 'declared' ? 'always masked' : 'kept')
 })
 
+it('only guesses that a single cookie is secret, unless its name says so', async () => {
+  const headers = { Cookie: 'auth_token=Xk2fP9qLmZ81; uid=48151623' }
+  expect(await fateOf('Xk2fP9qLmZ81', { headers })).toBe('declared')
+  expect(await fateOf('48151623', { headers })).toBe('guessed')
+  expect(await fateOf('48151623', { headers, api: { public: ['48151623'] } })).toBe('kept')
+})
+
 it('masks a stored credential under any name, even if api.public lists it', async () => {
   const entry = { headers: { 'X-Tenant': '${credential:c}' }, api: { public: ['production'] } }
   expect(await fateOf('production', entry, { secrets: { c: 'production' } })).toBe('declared')
