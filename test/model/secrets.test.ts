@@ -1,5 +1,5 @@
 import { unescape } from 'node:querystring'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { redactSetting, redactText, secretsInCommand } from '../../src/model/secrets.ts'
 import { recordDuration } from '../durations.ts'
