@@ -1,7 +1,7 @@
 /** Finds the secret values within single settings: a URL, a header, a variable or a command's arguments. */
 import { basicAuthorization } from '../url-credentials.ts'
 import { isSecretName, mayBeSecretVariable } from './names.ts'
-import { generatedTokens, isPlainWords, secretLengthMin } from './shapes.ts'
+import { generatedTokens, secretLengthMin } from './shapes.ts'
 import { connectionPasswords } from './text.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
@@ -22,10 +22,10 @@ export function headerCredentials(value: string): string[] {
   return [value, value.replace(/^[\w-]+ +/, '')]
 }
 
-/** Each cookie that is no plain setting. It may be a session, or only the id of a user. */
+/** Each cookie that could be a session. Masking a user's number or a time zone would damage results and listings. */
 export function cookieValues(name: string, value: string): string[] {
   const cookies = /^cookie$/i.test(name) ? value.split(';').map((each) => each.replace(/^[^=]*=/, '').trim()) : []
-  return cookies.filter((each) => !isPlainWords(each.replace('/', ' ')))
+  return cookies.filter((each) => generatedTokens(each).length > 0)
 }
 
 /** The secrets of a request that the node itself sends, such as an alert. Its receiver may quote any part of it. */

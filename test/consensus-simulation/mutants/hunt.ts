@@ -139,7 +139,7 @@ type TestResult = { readonly status: string; readonly fullName: string; readonly
 
 async function runTests(copy: string, file: string): Promise<Failure | null> {
   if (file.startsWith('test/e2e/')) {
-    const built = await node(root, ['--import', 'tsx', 'scripts/build.ts', copy])
+    const built = await node(copy, ['--import', 'tsx', 'scripts/build.ts'])
     if (built.code !== 0) throw new Error(`the build has failed:\n${built.output.slice(-2000)}`)
   }
   const command = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--reporter', 'json']

@@ -45,10 +45,11 @@ it.each([
 })
 
 it('only guesses that a single cookie is secret, unless its name says so', async () => {
-  const headers = { Cookie: 'auth_token=Xk2fP9qLmZ81; uid=48151623' }
+  const headers = { Cookie: `auth_token=Xk2fP9qLmZ81; uid=48151623; sid=${zone}` }
   expect(await fateOf('Xk2fP9qLmZ81', { headers })).toBe('declared')
-  expect(await fateOf('48151623', { headers })).toBe('guessed')
-  expect(await fateOf('48151623', { headers, api: { public: ['48151623'] } })).toBe('kept')
+  expect(await fateOf('48151623', { headers })).toBe('kept')
+  expect(await fateOf(zone, { headers })).toBe('guessed')
+  expect(await fateOf(zone, { headers, api: { public: [zone] } })).toBe('kept')
 })
 
 it('masks a stored credential under any name, even if api.public lists it', async () => {
