@@ -105,11 +105,13 @@ async function accounts(node: LocalNode): Promise<void> {
   const keys: string[] = []
   for (let index = 0; index < 30; index += 1) {
     const { key } = await admin<{ key: string }>(node, 'POST /v1/keys', { name: `u${index}`, roles: ['client'] })
-    await api(node, 'PUT /v1/credentials/token?personal=true', { value: randomBytes(20).toString('hex') }, bearer(key))
     keys.push(key)
   }
-  const call = (key: string): Promise<unknown> => api(node, 'POST /v1/tools/s__get_op1/call', {}, bearer(key))
-  await measure('30 accounts at once', [node], () => Promise.all(keys.map(call)))
+  async function connect(key: string): Promise<void> {
+    await api(node, 'PUT /v1/credentials/token?personal=true', { value: randomBytes(20).toString('hex') }, bearer(key))
+    await api(node, 'POST /v1/tools/s__get_op1/call', {}, bearer(key))
+  }
+  await measure('30 accounts at once', [node], () => Promise.all(keys.map(connect)))
 }
 
 async function copy(node: LocalNode, nodes: readonly LocalNode[]): Promise<void> {
