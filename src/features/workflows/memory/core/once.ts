@@ -1,7 +1,7 @@
 /** The engine's part of `once`. state/tables.ts has the design. */
 import { ValueError } from '../../../../expressions/budget.ts'
 import type { Draft, TaskRef } from '../../core/draft.ts'
-import { evaluate, unexpected } from '../../core/evaluate.ts'
+import { evaluate, evaluateCondition, unexpected } from '../../core/evaluate.ts'
 import { evaluateKey, keyExpectation, keyText } from '../../definition/key.ts'
 import type { Once } from '../../definition/step.ts'
 import { knownItem } from '../../state/records.ts'
@@ -32,21 +32,32 @@ export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
 }
 
 /**
- * Renews the keys of a listed item and of the steps in its block, because the run may never reach them. A key that
- * reads a result from inside the item must wait for its step.
+ * Renews the keys of a listed item and of the steps in its block, because the run may never reach them. Within the
+ * block, a key or a condition that reads a result must wait for its step.
  */
 export function renewKeysOfItem(draft: Draft, ref: TaskRef): void {
   const { once, name, parts } = ref.step
+  if (once === null && parts.length === 0) return
   const isKnownYet = ref.item === null ? once?.key.steps.size === 0 && !once.isPerItem : once?.isPerItem
   try {
+    if (!isKnownToPass(draft, ref)) return
     if (once !== null && isKnownYet)
       renew(draft, draft.ports.memory.keyId(name, keyText(keyOf(draft, ref, once))), once)
   } catch (error) {
-    // The step reports an invalid key, unless its `when` skips the item.
-    if (!(error instanceof ValueError)) throw error
+    // The step reports an invalid key or condition when it starts.
+    if (error instanceof ValueError) return
+    throw error
   }
   if (ref.item === null && ref.step.forEach !== null) return
   for (const part of parts) renewKeysOfItem(draft, draft.ref(pathIn(ref.key, localNameOf(part.name))))
+}
+
+/** The key of an item that `when` skips must expire, so that the item is handled when the condition holds again. */
+function isKnownToPass(draft: Draft, ref: TaskRef): boolean {
+  const condition = ref.item === null ? ref.step.when : ref.step.whenItem
+  if (condition === null) return true
+  const mayReadPendingStep = ref.item === null && condition.steps.size > 0
+  return !mayReadPendingStep && evaluateCondition(draft, condition, ref)
 }
 
 function renew(draft: Draft, id: string, once: Once): void {
