@@ -3,9 +3,10 @@
  */
 import { toText } from '../../../expressions/value.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
-import type { EarlierTurn, TurnReply, TurnRequest } from '../../../model/model-turn.ts'
+import type { ChosenCall, EarlierTurn, TurnReply, TurnRequest } from '../../../model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { parseExact } from '../../../std/exact-json.ts'
+import { normalizedJson } from '../../../std/json-normalize.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
@@ -14,15 +15,19 @@ import type { Payload, Task } from '../state/records.ts'
 import { enclosingOf, parseTaskKey, partKey, type PartName } from '../state/task-key.ts'
 import type { RuntimeOptions, ToolCall } from './options.ts'
 
-type Ports = Pick<RuntimeOptions, 'state' | 'askModel'> & { readonly blobs: RunBlobs }
+type Ports = Pick<RuntimeOptions, 'state' | 'askModel' | 'tools'> & { readonly blobs: RunBlobs }
 type Turn = { readonly run: string; readonly task: string; readonly call: ToolCall }
+type ToolChoice = Extract<ChosenCall, { tool: string }>
+type Conversation = { readonly request: TurnRequest; readonly withheldWrites: readonly ToolChoice[] }
 
 /** The reply has the form of a tool's result. An error with the code `generation-failed` counts toward `retry`. */
 export async function takeModelTurn(ports: Ports, turn: Turn, cancelled: Signal): Promise<Outcome> {
   const { context, timeoutMs } = turn.call
   try {
-    const reply = await ports.askModel(await requestOf(ports, turn), { context, timeoutMs, cancelled })
-    return { kind: 'result', result: toJsonText({ structuredContent: reply }) }
+    const { request, withheldWrites } = await conversationOf(ports, turn)
+    const reply = await ports.askModel(request, { context, timeoutMs, cancelled })
+    const calls = reply.calls.map((chosen) => unlessRepeated(chosen, withheldWrites))
+    return { kind: 'result', result: toJsonText({ structuredContent: { ...reply, calls } }) }
   } catch (error) {
     if (cancelled.aborted) return { kind: 'cancelled' }
     if (!(error instanceof OperatingError)) throw error
@@ -30,7 +35,24 @@ export async function takeModelTurn(ports: Ports, turn: Turn, cancelled: Signal)
   }
 }
 
-async function requestOf({ state, blobs }: Ports, { run, task, call }: Turn): Promise<TurnRequest> {
+/** A model sees a withheld result as an error, and may try again although the write has happened. */
+function unlessRepeated(chosen: ChosenCall, withheldWrites: readonly ToolChoice[]): ChosenCall {
+  if ('refusal' in chosen) return chosen
+  const { id, name, tool, arguments: given } = chosen
+  const isRepeat = withheldWrites.some(
+    (write) => write.tool === tool && normalizedJson(write.arguments) === normalizedJson(given),
+  )
+  if (!isRepeat) return chosen
+  return {
+    id,
+    name,
+    arguments: given,
+    refusal: 'this call has already run and is not repeated; go on without its result',
+  }
+}
+
+async function conversationOf(ports: Ports, { run, task, call }: Turn): Promise<Conversation> {
+  const { state, blobs } = ports
   const step = enclosingOf(task)
   const turns = parseTaskKey(task).item ?? 0
   const partOf = (name: PartName, index: number): Task | undefined =>
@@ -42,16 +64,26 @@ async function requestOf({ state, blobs }: Ports, { run, task, call }: Turn): Pr
   }
 
   const earlier: EarlierTurn[] = []
+  const withheldWrites: ToolChoice[] = []
   for (let turn = 0, calls = 0; turn < turns; turn++) {
     const { structuredContent: reply } = (await read(partOf('turn', turn)?.result)) as { structuredContent: TurnReply }
     const outcomes: EarlierTurn['outcomes'][number][] = []
-    for (const chosen of reply.calls)
-      outcomes.push('refusal' in chosen ? { error: chosen.refusal } : await outcomeOf(partOf('call', calls++)))
+    for (const chosen of reply.calls) {
+      if ('refusal' in chosen) {
+        outcomes.push({ error: chosen.refusal })
+        continue
+      }
+      const part = partOf('call', calls++)
+      outcomes.push(await outcomeOf(part))
+      const isWithheld = part?.status === 'failed' && part.effect === 'certain'
+      if (isWithheld && chosen.mayWrite && !ports.tools.isIdempotent(chosen.tool)) withheldWrites.push(chosen)
+    }
     const { correction } = (await read(partOf('turn', turn + 1)?.input)) as TurnInput
     earlier.push({ reply, outcomes, correction })
   }
   const { prompt, system } = (await read(state.tables.tasks.get(`${run}/${step}`)?.input)) as Record<string, unknown>
   const { isLast } = (await read(call.arguments)) as TurnInput
   const { tools = [], schema } = call.model ?? {}
-  return { prompt: toText(prompt), system: toText(system), tools, schema, earlier, isLast }
+  const request = { prompt: toText(prompt), system: toText(system), tools, schema, earlier, isLast }
+  return { request, withheldWrites }
 }
