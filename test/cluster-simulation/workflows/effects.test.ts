@@ -12,11 +12,11 @@ describe.each([
   ['denies', { structuredContent: { decision: 'deny' } }],
   ['is down', 'unknown'],
 ])('a write whose guard %s', (_, verdict) => {
-  async function guarded() {
+  async function guarded({ behavior = reading, before = [] } = {}) {
     const policies = [{ name: 'p', tools: ['s__pay', 's__quote'], check: { tool: 's__check', on: 'result' } }]
     const cluster = await startWorkflows({
-      config: { policies, mcp: { naming: 'never', builtinTools: 'all' } },
-      behavior: reading,
+      config: { policies: [...before, ...policies], mcp: { naming: 'never', builtinTools: 'all' } },
+      behavior,
     })
     cluster.serve = ({ tool, args }) => (tool === 'check' ? verdict : { content: [], isError: args.fail === true })
     return cluster
@@ -35,6 +35,55 @@ describe.each([
     expect(error.message).toContain('withheld its result')
     expect([callsOf(cluster, 'pay').length, (await memoryOf(cluster)).failed.length]).toEqual([1, 1])
     expect((await cluster.call('run.retry', { id, dryRun: true })).repeats).toMatchObject([{ effect: 'certain' }])
+  })
+
+  it('counts if its server runs it as a task', async () => {
+    const task = { taskId: 'job-1', status: 'completed' }
+    let starts = 0
+    const behavior = () => ({
+      capabilities: { tools: {}, tasks: { requests: { tools: { call: {} } } } },
+      listings: { pay: { execution: { taskSupport: 'required' } } },
+      methods: {
+        'tools/call': ({ name }) => {
+          if (name === 'check') return verdict === 'unknown' ? { content: [], isError: true } : verdict
+          starts += 1
+          return { task }
+        },
+        'tasks/get': () => task,
+        'tasks/result': () => ({ content: [] }),
+      },
+    })
+    const cluster = await guarded({ behavior })
+    const { error } = await cluster.run({ steps: { a: { tool: 'pay', once: '"k"', retry: {} } } })
+    expect(error.message).toContain('withheld its result')
+    expect([starts, (await memoryOf(cluster)).failed.length]).toEqual([1, 1])
+  })
+
+  it('counts if it was held for approval', async () => {
+    const cluster = await guarded({ before: [{ name: 'ask', tools: ['s__pay'], approval: {} }] })
+    const id = await cluster.start({ steps: { a: { tool: 'pay', once: '"k"' } } })
+    await cluster.advance(1000)
+    const { approvals } = await cluster.call('approval.list', {})
+    await cluster.call('approval.approve', { id: approvals[0].id })
+    expect((await cluster.reach(id)).error.message).toContain('withheld its result')
+    expect([callsOf(cluster, 'pay').length, (await memoryOf(cluster)).failed.length]).toEqual([1, 1])
+  })
+
+  it('is not repeated by a model, which may still read and make other writes', async () => {
+    const cluster = await guarded()
+    const pay = (given: object) => ({ name: 'pay', arguments: given })
+    const quote = { name: 'quote', arguments: {} }
+    const replies = [
+      { toolCalls: [pay({ to: 'a', sum: 1 }), quote] },
+      { toolCalls: [pay({ sum: 1, to: 'a' }), pay({ to: 'b', sum: 1 }), quote] },
+      'done',
+    ]
+    const requests = []
+    cluster.useModel((request) => replies[requests.push(request) - 1])
+    const { status } = await cluster.run({ steps: { a: { model: { prompt: 'Pay', tools: ['pay', 'quote'] } } } })
+    expect(callsOf(cluster, 'pay').map(({ args }) => args.to)).toEqual(['a', 'b'])
+    expect([status, callsOf(cluster, 'quote').length]).toEqual(['succeeded', 2])
+    expect(requests[2].messages.at(-3).text).toContain('is not repeated')
   })
 
   it('is undone, also if the result of the compensation is withheld', async () => {
@@ -192,6 +241,20 @@ describe('a key', () => {
       await cluster.skip(20 * dayMs)
     }
     expect(cluster.effects.map(({ args }) => args.body.id)).toEqual([1, 0])
+  })
+
+  const alert = { tool: 'notify', once: { key: 'item.host', keepMs: '3d' } }
+  it.each([
+    ['its step', { ...alert, when: 'item.isDown' }],
+    ['its block', { when: 'item.isDown', steps: { alert } }],
+    ['a result', { steps: { b: { value: '${{ item.isDown }}' }, alert: { ...alert, when: 'steps.b.output' } } }],
+  ])('expires while a condition on %s skips the item', async (_, step) => {
+    const cluster = await startWorkflows()
+    for (const isDown of [true, false, true, true]) {
+      await cluster.run({ steps: { a: { ...step, forEach: 'inputs.hosts' } } }, { hosts: [{ host: 'h', isDown }] })
+      await cluster.skip(2 * dayMs)
+    }
+    expect(cluster.effects.length).toBe(2)
   })
 
   it('gets the longer time of a new definition', async () => {
