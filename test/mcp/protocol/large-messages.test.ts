@@ -128,7 +128,7 @@ function bodyReader(type) {
       id: seen,
       retry: ignore,
     })
-    if (chunks.every((chunk) => body.feed(chunk))) body.finish()
+    if (chunks.every((chunk) => body.feed(chunk))) void body.finish()
     else seen('too large')
   }
 }

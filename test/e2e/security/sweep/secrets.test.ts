@@ -107,7 +107,7 @@ async function plant() {
 }
 
 const secretArguments = { password: planted['named-argument'], dsn: `app:${planted['dsn-in-call']}@tcp(db)/shop` }
-const callsOf = (server: string) =>
+const callsOf = (server: string): [string, object][] =>
   server.startsWith('api')
     ? [200, 302, 404, 500].map((status) => ['get', { query: { status } }])
     : [
@@ -151,7 +151,12 @@ async function useMcp(role: string, endpoint: string, requests: [string, object?
   }
   const hello = { protocolVersion: '2025-06-18', capabilities: {}, clientInfo: { name: 'sweep', version: '1' } }
   const lists = ['tools', 'prompts', 'resources', 'resources/templates'].map((list) => [`${list}/list`])
-  const all = [['initialize', hello], ['logging/setLevel', { level: 'debug' }], ...lists, ...requests]
+  const all: [string, object?][] = [
+    ['initialize', hello],
+    ['logging/setLevel', { level: 'debug' }],
+    ...lists,
+    ...requests,
+  ]
   for (const [id, [method, params]] of all.entries()) {
     const body = JSON.stringify({ jsonrpc: '2.0', id, method, params: { ...params, _meta: { progressToken: id } } })
     const response = await fetch(cluster.nodes[0].url + endpoint, { method: 'POST', headers, body })

@@ -73,7 +73,8 @@ it('keeps a parameter within its segment, and away from other operations', () =>
       const [path] = url.split('?')
       expect(path.split('/').map(decodeURIComponent)).toEqual(['', 'v1', 'a', x])
       // A GET may end in an empty value.
-      if (x !== '') expect(unescape(unescape(path))).not.toMatch(/^\/v1\/a(?:\/|\/b|\/[^/]+\/b)\/?$/i)
+      if (x === '') continue
+      expect(unescape(unescape(path))).not.toMatch(/^\/v1\/a(?:\/|\/b|\/[^/]+\/b)\/?$/i)
     }
   }))
 
