@@ -55,21 +55,41 @@ it('warns of files that the tool cannot reach', () =>
     expect((await cluster.admin('PUT /workflows/w', { steps: { read } })).warnings.join()).toContain('set api.files')
   }))
 
+const guarded = (on: string, policy = {}) => ({
+  entry,
+  config: {
+    mcpServers: { g: { command: 'g' } },
+    policies: [{ name: 'p', tools: ['s__*'], check: { tool: 'g__look', on }, ...policy }],
+  },
+  scripts: { g: () => ({ tools: { look: () => '{"decision":"allow"}' } }) },
+})
+
 it.each([
   ['arguments', 'file', 1],
   ['result', 'saveAs', 0],
-])('under a check of the %s, refuses %s', (on, argument, requests) => {
-  const config = {
-    mcpServers: { g: { command: 'g' } },
-    policies: [{ name: 'p', tools: ['s__*'], check: { tool: 'g__look', on } }],
-  }
-  const scripts = { g: () => ({ tools: { look: () => '{"decision":"allow"}' } }) }
-  return withApi({ entry, config, scripts }, async ({ api, run }) => {
+])('under a check of the %s, refuses %s', (on, argument, requests) =>
+  withApi(guarded(on), async ({ api, run }) => {
     api.serve = serve
     expect((await run({ steps: { read, write } })).error.message).toContain(`cannot see the bytes of ${argument}`)
     expect(api.requests).toHaveLength(requests)
-  })
-})
+  }),
+)
+
+it.each([
+  [{}, 'cannot see the bytes of base64', 1],
+  [{ mode: 'report' }, 'sent', 4],
+  [{ when: 'arguments.path != "/uploads"' }, 'sent', 4],
+])('refuses base64 only where a check of the arguments is enforced: %j', (policy, expected, requests) =>
+  withApi(guarded('arguments', policy), async ({ api, call }) => {
+    const post = async (given) => (await call('post', { path: '/uploads', ...given })).error?.message ?? 'sent'
+    const base64 = btoa('confidential')
+    const file = { filename: 'a', base64 }
+    for (const given of [{ base64 }, { multipart: { file } }, { multipart: { a: [{ b: file }] } }])
+      expect(await post(given)).toContain(expected)
+    expect(await post({ multipart: { title: 'hello' } })).toBe('sent')
+    expect(api.requests).toHaveLength(requests)
+  }),
+)
 
 it('sends the file of a held step once it is approved', () => {
   const config = { policies: [{ name: 'p', tools: ['s__put'], approval: {} }] }

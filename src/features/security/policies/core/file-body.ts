@@ -14,8 +14,8 @@ export type FileBody = {
   /** The call with its content in the usual argument. */
   readonly equivalent: BodyReading
   readonly body: SentBody
-  /** Whether it sends a step's file, whose bytes are not in the arguments. */
-  readonly isStreamed: boolean
+  /** Where it has content that the arguments do not show as text. Null if it has only fields. */
+  readonly bytesIn: 'file' | 'base64' | null
 }
 
 export type FileUse = Readonly<Partial<Record<FileArgument, unknown>>>
@@ -46,7 +46,7 @@ export function fileBodyOf({ base64, file, multipart }: FileUse, given: Argument
     return {
       equivalent: { candidates: [withUnknown(given, usual('text'))], unknown: streamed },
       body: { form: 'text', given: null, text: null, decodings: () => undecodable(streamed) },
-      isStreamed: true,
+      bytesIn: 'file',
     }
   if (typeof base64 !== 'string') return null
   const bytes = Buffer.from(base64, 'base64')
@@ -57,7 +57,7 @@ export function fileBodyOf({ base64, file, multipart }: FileUse, given: Argument
   const body: SentBody = bytes.equals(Buffer.from(text))
     ? new RequestBody('text', { headers, text }, api)
     : { form: 'text', given: text, text, decodings: () => undecodable('it is not text') }
-  return { equivalent: { candidates: [{ ...given, [usual('text')]: text }] }, body, isStreamed: false }
+  return { equivalent: { candidates: [{ ...given, [usual('text')]: text }] }, body, bytesIn: 'base64' }
 }
 
 function multipartOf(multipart: Arguments, usual: string, given: Arguments, api: ApiFacts): FileBody {
@@ -90,7 +90,7 @@ function multipartOf(multipart: Arguments, usual: string, given: Arguments, api:
   return {
     equivalent: { candidates: [{ ...given, [usual]: shown }], ...(isStreamed ? { unknown: streamed } : {}) },
     body: { form: 'multipart', given: fields, text: isStreamed ? null : [form.text, ...texts].join('\n'), decodings },
-    isStreamed,
+    bytesIn: isStreamed ? 'file' : fileFields.size > 0 ? 'base64' : null,
   }
 }
 

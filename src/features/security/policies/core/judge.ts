@@ -65,8 +65,8 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
 
 /** Why the policy's guard could not do its work, or null. */
 function unseenBytes({ check }: PolicyConfig, { saveAs }: FileUse, upload: FileBody | null): string | null {
-  if (check?.on === 'arguments' && upload?.isStreamed)
-    return 'its guard cannot see the bytes of file; put the content into the arguments'
+  if (check?.on === 'arguments' && upload?.bytesIn)
+    return `its guard cannot see the bytes of ${upload.bytesIn}; send the content as text, or have the policy's condition exempt uploads`
   if (check?.on === 'result' && saveAs !== undefined)
     return "its guard cannot see the bytes of saveAs; leave that out, and use the result's body"
   return null
