@@ -133,6 +133,15 @@ it("leaves the arguments of an MCP server, and a document's parameters, as they 
   expect(verdict('arguments.?body.to.sum.orValue(0) > 1', { body: { 'to[sum]': 5 } }, document)).toBe('denied')
 })
 
+it("judges a document's form even if a field exceeds the limits, as one in JSON may", () => {
+  const judged = (body) => verdict('arguments.?body.to.sum.orValue(0) > 1', { body }, entry({}, { digest: 'd' }))
+  const meta = { ['k'.repeat(300)]: 1 }
+  expect(judged({ 'to[sum]': 5, meta })).toBe('denied')
+  expect(judged({ 'to[sum]': 1, meta })).toBe('allowed')
+  expect(judged({ 'to[sum]': 5, to: meta })).toContain('cannot be decoded')
+  expect(judged({ to: { sum: 1, meta }, 'tags[]': 1 })).toBe('allowed')
+})
+
 describe.each([
   ['without a document', entry()],
   ['with a document', entry({}, { digest: 'd' })],

@@ -60,10 +60,10 @@ export class RequestBody {
     return form === undefined ? null : new RequestBody(form, given, api)
   }
 
-  /** What is sent. */
+  /** What is sent. The API's link refuses a `form` that cannot be encoded. */
   get text(): string {
     const { form, given } = this
-    this.#text ??= form === 'form' ? encodeForm(given) : form === 'text' ? textOf(given) : stringifyExact(given)
+    this.#text ??= form === 'form' ? (encodeForm(given) ?? '') : form === 'text' ? textOf(given) : stringifyExact(given)
     return this.#text
   }
 
@@ -73,7 +73,7 @@ export class RequestBody {
     if (this.form === 'form') return this.#formDecodings()
     if (hidesFields.test(type)) return [unknown(`its content type is ${JSON.stringify(type.slice(0, 100))}`)]
     const isForm = type.includes('x-www-form-urlencoded')
-    const json = this.form === 'body' ? this.#bracketedFields() : this.#jsonDecodings()
+    const json = this.form === 'body' ? this.#bracketedFields(isRead) : this.#jsonDecodings()
     if (this.form === 'body' || json.length > 0) {
       // A string within JSON can hold `&amount=5&`, which is a field to a server that expects a form.
       const asForm = isForm || this.#api.contentType === undefined ? this.#formDecodings() : []
@@ -99,9 +99,16 @@ export class RequestBody {
   }
 
   /** An operation may send its `body` as a form, where the name `a[b]` is the member `b` of `a`. */
-  #bracketedFields(): Decoding[] {
-    const mayBeForm = !this.#api.forms.includes('form') && hasBracketedName(this.given)
-    return mayBeForm ? formDecodings(encodeForm(this.given)) : []
+  #bracketedFields(isRead: (field: string) => boolean): Decoding[] {
+    const { given } = this
+    if (this.#api.forms.includes('form') || !hasBracketedName(given)) return []
+    const whole = encodeForm(given)
+    if (whole !== null) return formDecodings(whole)
+    // It may still be sent, because a document can put one field, or the whole body, into JSON.
+    const read = Object.fromEntries(Object.entries(given as Arguments).filter(([name]) => isRead(name)))
+    if (!hasBracketedName(read)) return []
+    const part = encodeForm(read)
+    return part === null ? [unknown('its fields do not fit a form')] : formDecodings(part)
   }
 }
 
@@ -128,12 +135,12 @@ export function hasBracketedName(value: unknown): boolean {
   return isMap(value) && Object.entries(value).some(([name, member]) => name.includes('[') || hasBracketedName(member))
 }
 
-function encodeForm(fields: unknown): string {
+/** Null if the fields exceed the limits of a form. */
+function encodeForm(fields: unknown): string | null {
   try {
     return isMap(fields) ? joinPairs(fieldsOf(fields)) : ''
   } catch (error) {
-    // The API's link refuses such a form, so nothing is sent.
-    if (error instanceof ArgumentError) return ''
+    if (error instanceof ArgumentError) return null
     throw error
   }
 }
