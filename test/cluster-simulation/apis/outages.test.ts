@@ -75,13 +75,16 @@ it('raises no alert while another node reaches the API', () => {
   })
 })
 
-it('lets a report lapse once the calls stop, and sends no request of its own', () =>
+it('keeps a report when the calls stop, and sends no request of its own', () =>
   withApi({}, async ({ cluster, api, call }) => {
     api.serve = () => ({ status: 502 })
     for (let count = 0; count < 3; count++) await call('post').then(() => cluster.time.sleep(30_000))
     expect(await reports(cluster)).toEqual([expect.stringContaining('HTTP status 502')])
     await cluster.time.sleep(180_000)
-    expect([await reports(cluster), api.requests.length]).toEqual([['healthy'], 3])
+    expect([await reports(cluster), api.requests.length]).toEqual([[expect.stringContaining('HTTP status 502')], 3])
+    api.serve = () => ({ status: 404 })
+    await call('get').then(() => cluster.time.sleep(15_000))
+    expect(await reports(cluster)).toEqual(['healthy'])
   }))
 
 it('sends each write once to the endpoint that is up', () => {

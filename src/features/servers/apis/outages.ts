@@ -1,6 +1,6 @@
 /**
  * Tells from its calls whether an HTTP API is down. A node sends no request of its own, because it cannot know which one
- * is harmless. So a report ends with the next answer, or lapses when the calls stop.
+ * is harmless. So a report lasts until the next answer: a pause in the calls is no recovery.
  *
  * All replicas reach the same API, and perhaps only one gets calls. So each node gossips its reports, and answers those
  * of others with the time of its own latest success. This informs the status and alerts, and never routing.
@@ -22,10 +22,9 @@ type Gossip = Pick<GossipSource, 'published'> & { members(): readonly { node: No
 /** An outage has this many failures in a row, over this long. */
 const failuresMin = 3
 const durationMinMs = 30_000
-/** A report lasts for twice the pause between its failures, within these bounds. */
-const lapseMinMs = 120_000
-const lapseMaxMs = 1_800_000
-/** A success on another node speaks for the API for this long. */
+/** An API without a call for this long is out of use. A daily schedule stays within it. */
+const lapseMs = 26 * 3_600_000
+/** A success on another node speaks for the API for at least this long. */
 const successKeptMs = 300_000
 const refreshMs = 10_000
 const reasonLengthMax = 60
@@ -36,9 +35,13 @@ export const outageSubject = (server: string, revision = 0): string => `${server
 /** Why the API with this subject is down, if it is. */
 export function apiOutage(gossip: Gossip, self: NodeId, subject: string, now: number): string | undefined {
   const entries = entriesIn(gossip, self).filter(([server]) => server === subject)
-  const isDisproved = ([, since]: Report): boolean => entries.some((each) => each.length === 2 && each[1] > since)
+  const isDisproved = (report: Report): boolean => entries.some((each) => disproves(each, report))
   const [, , , reason] = reportsAmong(entries, now).find((report) => !isDisproved(report)) ?? []
   return reason && `its latest calls have all failed: ${reason}`
+}
+
+function disproves(entry: Entry, [server, since]: Report): boolean {
+  return entry.length === 2 && entry[0] === server && entry[1] > since
 }
 
 function entriesIn(gossip: Gossip, self: NodeId): Entry[] {
@@ -52,7 +55,8 @@ function reportsAmong(entries: readonly Entry[], now: number): Report[] {
   return entries.filter((each): each is Report => each.length === 4 && each[2] > now)
 }
 
-type Streak = { readonly since: number; count: number; latestAt: number; pauseMs: number }
+/** `latest` has the times of up to `failuresMin` failures. */
+type Streak = { readonly since: number; readonly latest: readonly number[] }
 
 type ReporterPorts = {
   readonly gossip: Gossip & { setState(key: string, value: string): unknown }
@@ -87,7 +91,13 @@ export class OutageReporter {
   /** Call it when a node's entries have changed. */
   review(): void {
     const { gossip, self, now } = this.#ports
-    const reports = reportsAmong(entriesIn(gossip, self), now()).toSorted((a, b) => a[1] - b[1])
+    const entries = entriesIn(gossip, self)
+    // A report would count again if the node that has disproved it stopped.
+    for (const report of reportsAmong(this.#own, now())) {
+      const success = entries.find((each) => disproves(each, report))
+      if (success !== undefined) this.#publish(success)
+    }
+    const reports = reportsAmong(entries, now()).toSorted((a, b) => a[1] - b[1])
     this.#reported = new Map(reports.map(([server, since]) => [server, since]))
     for (const server of this.#reported.keys()) this.#dispute(server)
   }
@@ -102,22 +112,23 @@ export class OutageReporter {
 
   #failed(server: string, reason: string, now: number): void {
     this.#forgetOld(now)
-    const streak = this.#streaks.get(server) ?? { since: now, count: 0, latestAt: now, pauseMs: 0 }
-    streak.count += 1
-    streak.pauseMs = Math.max(streak.pauseMs, now - streak.latestAt)
-    streak.latestAt = now
-    this.#streaks.set(server, streak)
-    if (streak.count < failuresMin || now - streak.since < durationMinMs) return
-    const keptMs = Math.min(lapseMaxMs, Math.max(lapseMinMs, 2 * streak.pauseMs))
+    const { since, latest: earlier } = this.#streaks.get(server) ?? { since: now, latest: [] }
+    const latest = [...earlier, now].slice(-failuresMin)
+    this.#streaks.set(server, { since, latest })
+    if (latest.length < failuresMin || now - since < durationMinMs) return
+    const reportedSince = Math.max(since, Math.min(now - successKeptMs, ...latest))
+    const report: Report = [server, reportedSince, now + lapseMs, reason.slice(0, reasonLengthMax)]
     const own = this.#entryOf(server)
-    if (own?.length === 4 && now + keptMs - own[2] < refreshMs) return
-    const since = Math.max(streak.since, now - Math.max(successKeptMs, keptMs))
-    this.#publish([server, since, now + keptMs, reason.slice(0, reasonLengthMax)])
+    const isRecent = own?.length === 4 && now + lapseMs - own[2] < refreshMs
+    if (isRecent || (own !== undefined && disproves(own, report))) return
+    this.#publish(report)
+    this.review()
   }
 
   #forgetOld(now: number): void {
-    for (const [server, { latestAt }] of this.#streaks) if (now - latestAt > lapseMaxMs) this.#streaks.delete(server)
-    for (const [server, at] of this.#succeededAt) if (now - at > lapseMaxMs) this.#succeededAt.delete(server)
+    for (const [server, { latest }] of this.#streaks)
+      if (now - Math.max(...latest) > lapseMs) this.#streaks.delete(server)
+    for (const [server, at] of this.#succeededAt) if (now - at > lapseMs) this.#succeededAt.delete(server)
   }
 
   #entryOf(server: string): Entry | undefined {
