@@ -1,15 +1,23 @@
 /** The tools of an API with a document: one for each operation. A caller can send only what its operation declares. */
-import type { ApiDocument, ApiMethod, ApiOperation, ApiParameter, OperationTable } from '../../../model/http-api.ts'
+import type {
+  ApiBody,
+  ApiDocument,
+  ApiMethod,
+  ApiOperation,
+  ApiParameter,
+  OperationTable,
+} from '../../../model/http-api.ts'
 import { servedOperations } from '../../../model/http-api.ts'
 import { parseExact } from '../../../std/exact-json.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { StepFiles } from '../../calls/step-files.ts'
+import { refuseMethodOverride } from './base-url.ts'
 import { FileArguments } from './file-arguments.ts'
 import { encodePath, pathProblem, withSlashesDecoded } from './paths.ts'
 import { checkFields, headerValue, type RequestRules } from './request-rules.ts'
 import { placeholder, Routes } from './routes.ts'
-import { allowedTypes, hasMinimum, type Definitions } from './schema-facts.ts'
+import { allowedTypes, hasMinimum, propertyNames, type Definitions } from './schema-facts.ts'
 import { annotationsOf, ArgumentError, descriptionOf, quoted, refuseUnknown } from './tool.ts'
 import type { ApiRequest, ApiTool, ApiTools, Arguments, Pair, Target } from './tool.ts'
 import { encode, fieldsOf, groupPairs, inlineText, isMap, joinPairs, mapOf, pairsOf, splitPairs } from './values.ts'
@@ -185,14 +193,29 @@ class OperationTool implements ApiTool {
       throw new ArgumentError(`the argument ${this.#bodies.map(quoted).join(' or ')} is required`)
     if (value === null || body === null) return null
     checkFields(value)
-    const { kind, mediaType, styles } = body
+    const { kind, mediaType } = body
     const types = typeof value === 'string' ? allowedTypes(body.schema, this.#definitions) : null
     if (types?.includes('string') === false)
       throw new ArgumentError(`body must be of type ${types.join(' or ')}; give the value itself, not its JSON text`)
     if (kind === 'json') return { mediaType, text: bodyText }
-    if (kind === 'form') return { mediaType, text: joinPairs(fieldsOf(mapOf('body', value), styles)) }
+    if (kind === 'form') return { mediaType, text: this.#formOf(mapOf('body', value), body) }
     if (typeof value !== 'string') throw new ArgumentError(`body must be a string of type ${mediaType}`)
     return { mediaType, text: value }
+  }
+
+  /** The members of an exploded map become fields, and must not pass for another field, which a policy may read. */
+  #formOf(fields: Arguments, { schema, styles }: ApiBody): string {
+    const text = joinPairs(fieldsOf(fields, styles))
+    for (const [name, style] of Object.entries(styles)) {
+      if (!isMap(fields[name])) continue
+      const sent = new Set(pairsOf(name, fields[name], style).map(([key]) => outermost(decodeURIComponent(key))))
+      sent.delete(outermost(name))
+      for (const each of sent) refuseMethodOverride(each)
+      const other = propertyNames(schema, this.#definitions).find((each) => sent.has(outermost(each)))
+      if (other !== undefined)
+        throw new ArgumentError(`give ${quoted(other)} in body itself, not within ${quoted(name)}`)
+    }
+    return text
   }
 
   /** Null unless declared parameters give exactly that target. */
@@ -234,6 +257,9 @@ function fileArgumentsOf({ body, uploads, parameters }: ApiOperation): FileArgum
     taken: parameters.map(({ argument }) => argument),
   })
 }
+
+/** The field that a server may find in a name such as ` Items[0]`. */
+const outermost = (name: string): string => /[^[\]\s][^[\]]*/.exec(name.toLowerCase())?.[0] ?? ''
 
 function pathText(parameter: ApiParameter, value: unknown): string {
   const text = inlineText(parameter.name, value, parameter, encode)

@@ -28,16 +28,23 @@ export function allowedTypes(root: unknown, definitions: Definitions): readonly 
 
 /** Whether the schema, or one of its parts or alternatives, sets one of these minimums above zero. */
 export function hasMinimum(root: unknown, keywords: readonly string[], definitions: Definitions): boolean {
-  const pending = [root]
-  for (const schema of pending) {
-    if (!isObject(schema)) continue
-    if (keywords.some((keyword) => Number(schema[keyword]) > 0)) return true
-    if (pending.length < visitsMax) pending.push(...alternativesOf(schema), ...partsOf(schema, definitions))
-  }
-  return false
+  return schemasIn(root, definitions).some((schema) => keywords.some((keyword) => Number(schema[keyword]) > 0))
+}
+
+/** The names of the properties in the schema, its parts and its alternatives. */
+export function propertyNames(root: unknown, definitions: Definitions): string[] {
+  return schemasIn(root, definitions).flatMap(({ properties }) => (isObject(properties) ? Object.keys(properties) : []))
 }
 
 type Schema = Readonly<Record<string, unknown>>
+
+function schemasIn(root: unknown, definitions: Definitions): Schema[] {
+  const found = [root]
+  for (const schema of found)
+    if (isObject(schema) && found.length < visitsMax)
+      found.push(...alternativesOf(schema), ...partsOf(schema, definitions))
+  return found.filter((each) => isObject(each))
+}
 
 function alternativesOf({ anyOf, oneOf }: Schema): unknown[] {
   return [anyOf ?? oneOf ?? []].flat()
