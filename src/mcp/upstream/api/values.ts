@@ -120,5 +120,6 @@ export function refuseLarge(collection: object): void {
 function itemsOf(name: string, value: unknown, explode: boolean, escape: (text: string) => string): string[] {
   const text = (item: unknown): string => escape(scalarText(name, item))
   if (!isMap(value)) return [value].flat().map(text)
-  return Object.entries(value).map(([key, member]) => `${escape(key)}${explode ? '=' : ','}${text(member)}`)
+  const members = Object.entries(value).map(([key, member]) => [escape(key), text(member)])
+  return explode ? members.map((pair) => pair.join('=')) : members.flat()
 }

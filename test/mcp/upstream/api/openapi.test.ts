@@ -25,6 +25,8 @@ it.each([
   ['query', 'form', false, ['a,b', 'c'], '/a?p=a%2Cb,c'],
   ['query', 'form', true, { r: 1, g: false }, '/a?r=1&g=false'],
   ['query', 'pipeDelimited', undefined, [1, 2], '/a?p=1%7C2'],
+  ['query', 'pipeDelimited', undefined, { r: 1, g: 2 }, '/a?p=r%7C1%7Cg%7C2'],
+  ['query', 'form', false, { r: 1, g: 2 }, '/a?p=r,1,g,2'],
   ['query', 'deepObject', true, { r: [1] }, '/a?p%5Br%5D%5B0%5D=1'],
   ['path', undefined, undefined, 'x/y', '/a/x%2Fy'],
   ['path', 'simple', true, { r: 1, g: 2 }, '/a/r=1,g=2'],
