@@ -57,6 +57,13 @@ describe('a request', () => {
     }
   })
 
+  it('has its whole file again after an OAuth token is replaced', async () => {
+    api.answer(reply(401, {}, { 'www-authenticate': 'Bearer' }))
+    const tokens = { current: () => 'old', replace: async () => 'new' }
+    expect((await open({ tokens }).call('put', { file: 'in.db' })).kind).toBe('result')
+    expect([api.requests[1].headers.authorization, api.requests[1].bytes.equals(data)]).toEqual(['Bearer new', true])
+  })
+
   it('has fields and files as multipart', async () => {
     const note = { filename: 'é "1".txt', contentType: 'text/plain', base64: btoa('hi') }
     const multipart = {
