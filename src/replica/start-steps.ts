@@ -20,7 +20,6 @@ import { assert } from '../std/assert.ts'
 import type { Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { asksForGpu } from './spec.ts'
-import { makeMask, type Mask } from '../mcp/upstream/mask.ts'
 import { hasDocument, type ApiDocument } from '../model/http-api.ts'
 import { volumeAccessOf } from '../model/volume-access.ts'
 
@@ -84,9 +83,10 @@ function httpApi(launch: Launch, context: StartContext): Launch | Promise<Launch
   if (!server.api) return launch
   const serve = async (document: ApiDocument | null): Promise<Launch> => {
     const links = await context.programs.api(document)
-    const commonMask = commonMaskOf(server, context.programs)
+    // Endpoints share no listing, because each URL hides the parameters that it sets.
+    const sharesListing = isPersonal(server) && server.endpoints.length <= 1
     const onContact = (failure: string | null): void => context.onApiContact?.(server.name, failure)
-    return { ...launch, apiLinks: (options) => links({ ...options, commonMask, onContact }) }
+    return { ...launch, apiLinks: (options) => links({ ...options, sharesListing, onContact }) }
   }
   if (!hasDocument(server.api)) return serve(null)
   if (context.documents === undefined)
@@ -94,13 +94,6 @@ function httpApi(launch: Launch, context: StartContext): Launch | Promise<Launch
   const { restartedAt, rolledAt } = context.instance.launched
   const opening = context.documents.open(server, Math.max(restartedAt, rolledAt))
   return context.fetching('its OpenAPI operations', opening).then(serve)
-}
-
-/** Endpoints share no listing, because each URL hides the parameters that it sets. */
-function commonMaskOf(server: ConfiguredServer, { env }: Programs): Mask | undefined {
-  if (!isPersonal(server) || server.endpoints.length > 1) return undefined
-  const sources = { api: server.api, credentials: Object.values(server.secrets ?? {}) }
-  return makeMask(withCredentialValues(server).link, env, sources)
 }
 
 /** Fills in the shared credentials. A personal server gets each principal's when that principal connects. */

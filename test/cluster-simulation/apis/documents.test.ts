@@ -38,7 +38,7 @@ it('names the pinned tools that a document changes', () =>
     ])
   }))
 
-it("lists the same tools for every account, without the entry's secret, and follows a change of allow", () => {
+it('masks the listing of each account with its own secrets, and follows a change of allow', () => {
   const headers = { 'X-Api-Key': 'secret-of-the-team', Authorization: '${personal:token}' }
   const get = { summary: 'Try secret-of-the-team, or token-of-ann.' }
   const document = { openapi: '3.1.0', paths: { '/a': { get }, '/b': { get } } }
@@ -53,9 +53,23 @@ it("lists the same tools for every account, without the entry's secret, and foll
     expect(api.requests.map((request) => request.headers.authorization)).toEqual(['token-of-ann', 'token-of-bob'])
     await cluster.admin('PATCH /servers/s', { allow: ['get_b'] })
     await cluster.time.sleep(30_000)
-    for (const key of keys)
+    for (const [key, shown] of [
+      [keys[0], '[redacted]'],
+      [keys[1], 'token-of-ann'],
+    ])
       expect((await cluster.must(key, 'GET /tools')).tools.filter(({ name }) => name.startsWith('s__'))).toMatchObject([
-        { name: 's__get_b', definition: { description: 'Try [redacted], or token-of-ann.' } },
+        { name: 's__get_b', definition: { description: `Try [redacted], or ${shown}.` } },
       ])
+  })
+})
+
+it('lets no member of an exploded map pass for another field of a form', () => {
+  const schema = { allOf: [{ properties: { amount: { type: 'integer' }, extra: { type: 'object' } } }] }
+  const content = { 'application/x-www-form-urlencoded': { schema, encoding: { extra: { explode: true } } } }
+  const document = { openapi: '3.1.0', paths: { '/pay': { post: { requestBody: { content } } } } }
+  return withApi({ document }, async ({ api, call }) => {
+    for (const name of ['amount', ' Amount[0]', '_method', 'colour'])
+      await call('post_pay', { body: { amount: 1, extra: { [name]: 500 } } })
+    expect(api.requests.map(({ bytes }) => String(bytes))).toEqual(['amount=1&colour=500'])
   })
 })

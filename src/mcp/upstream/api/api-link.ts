@@ -27,9 +27,8 @@ import { ArgumentError } from './tool.ts'
 
 export function apiLinks(options: ApiOptions, document: ApiDocument | null): LinkSource {
   const api = new ApiServer(options, document)
-  const { commonMask } = options
   return {
-    ...(document && commonMask && { sharedTools: () => sharedListing(api, document, commonMask) }),
+    ...(document && options.sharesListing && { sharedTools: sharedListing(api, document) }),
     open: (events) => new ApiLink(api, events),
     check: (...request) => api.http.check(...request),
     close: () => api.http.close(),

@@ -18,8 +18,8 @@ import type { ApiTools } from './tool.ts'
 export type ApiOptions = Omit<HttpServerOptions, 'latest'> & {
   readonly latest: () => Pick<ConfiguredServer, 'isolatedMax' | 'allow' | 'deny' | 'timeoutMs'>
   readonly mask: Mask
-  /** Set if the accounts of a personal server share one listing. It hides the secrets that they have in common. */
-  readonly commonMask?: Mask | undefined
+  /** Set if the accounts of a personal server share one listing. */
+  readonly sharesListing?: boolean
   /** Gets null if the API has answered a request, or else why it has not. */
   readonly onContact?: ((failure: string | null) => void) | undefined
 }
