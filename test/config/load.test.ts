@@ -382,6 +382,7 @@ describe('a valid configuration', () => {
     const { config, warnings } = load(secretLine)
     expect(config.cluster).toEqual({
       name: 'quorate',
+      relay: true,
       statefulSet: null,
       serviceAccountDir: null,
       join: [],

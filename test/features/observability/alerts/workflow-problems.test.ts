@@ -22,6 +22,8 @@ function messages(history, rule = {}, workflows = ['w']) {
     specs: { get: (id) => ({ id, workflow: 'w' }) },
     workflows: new Set(workflows),
     records: new Map(),
+    webhooks: new Map(),
+    schedules: new Map(),
     failedKeys: { usage: { records: new Budget() } },
   }
   return new WorkflowProblems(tables)
