@@ -80,9 +80,12 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
   const { resumableCalls } = servers
   const apiOf = (server: string): ApiFacts | undefined => {
     const entry = servers.registry.entries.get(server)
-    if (!entry?.policy.api) return undefined
+    const [api, ...other] = [entry, entry?.update?.previous, entry?.update?.next].flatMap(
+      (each) => each?.policy.api ?? [],
+    )
+    if (entry === undefined || api === undefined) return undefined
     const resolved = entry.resolve()
-    return apiFactsOf(entry.policy.api, 'server' in resolved ? resolved.server.link : undefined)
+    return apiFactsOf(api, 'server' in resolved ? resolved.server.link : undefined, other)
   }
   return {
     enforcer: new Enforcer({

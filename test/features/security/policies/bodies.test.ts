@@ -190,3 +190,20 @@ describe.each([
     expect(verdict(large, { file: 'a' }, api, { file: { type: 'string' } })).toBe('allowed')
   })
 })
+
+it('judges the forms of both versions while an update changes the document', () => {
+  const next = { digest: 'next', files: true }
+  const during = (...other) => apiFactsOf(next, { kind: 'http', headers: {} }, other)
+  expect(verdict(large, { text: '{"amount":500}' }, during({ digest: null }))).toBe('denied')
+
+  const policy = { name: 'p', tools: ['*'], when: large, deny: 'denied', approval: null, check: null, mode: 'enforce' }
+  const rules = {
+    ...new PolicySet([policy]).forTool('pay', 'post', undefined),
+    inputSchema: { properties: { base64: {} } },
+  }
+  const params = JSON.stringify({ arguments: { base64: btoa('{"amount":500}') } })
+  const effects = [during(), during({ digest: 'earlier' })].map(
+    (api) => judge({ ...rules, api }, params, null)[0].effect,
+  )
+  expect(effects).toEqual(['none', 'deny'])
+})

@@ -41,7 +41,7 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   })
   const { api } = rules
   const given = readings[0] as Arguments
-  const fileUse = api ? fileUseOf(given, rules.inputSchema) : {}
+  const fileUse = api ? fileUseOf(given, api.isSchemaInDoubt ? undefined : rules.inputSchema) : {}
   const ordinary = api && RequestBody.of(given, api)
   const upload = api && !ordinary ? fileBodyOf(fileUse, given, api) : null
   const body = ordinary ?? upload?.body

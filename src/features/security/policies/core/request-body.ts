@@ -18,13 +18,22 @@ export type ApiFacts = {
   readonly forms: readonly BodyForm[]
   /** Null if the entry sets none. Undefined if only other nodes' files have the entry. */
   readonly contentType: string | null | undefined
+  /** A replica may take for a file what the listed schema has as a parameter. */
+  readonly isSchemaInDoubt: boolean
 }
 
-export function apiFactsOf(api: ApiSettings, link: ConfiguredServer['link'] | undefined): ApiFacts {
+/** During an update, a replica of one of the `other` versions may get the call. */
+export function apiFactsOf(
+  api: ApiSettings,
+  link: ConfiguredServer['link'] | undefined,
+  other: readonly ApiSettings[] = [],
+): ApiFacts {
+  const versions = [api, ...other]
   return {
     // In a document, `form` and `text` are ordinary names of parameters.
-    forms: hasDocument(api) ? ['body'] : ['body', 'form', 'text'],
+    forms: versions.every(hasDocument) ? ['body'] : ['body', 'form', 'text'],
     contentType: link?.kind === 'http' ? contentTypeIn(link.headers) : undefined,
+    isSchemaInDoubt: versions.some(({ files }) => files) && other.some(({ digest }) => digest !== api.digest),
   }
 }
 
