@@ -17,8 +17,9 @@ afterEach(closeStations)
 async function frontOf(address: string, rule): Promise<string> {
   const server = createServer({ noDelay: true }, (socket) => {
     socket.on('error', () => undefined)
-    if (rule.action === 'reject') return void socket.resetAndDestroy()
-    if (rule.action === 'drop') return void socket.resume()
+    const action = rule.openTo === address ? 'accept' : rule.action
+    if (action === 'reject') return void socket.resetAndDestroy()
+    if (action === 'drop') return void socket.resume()
     const onward = connect({ ...parseAddress(address), noDelay: true }).on('error', () => undefined)
     const copy = (from: Socket, to: Socket) =>
       from
@@ -33,7 +34,7 @@ async function frontOf(address: string, rule): Promise<string> {
 }
 
 async function relayedPair({ action = 'reject', dialers = ['a', 'b'] } = {}) {
-  const firewall = { action }
+  const firewall = { action, openTo: null }
   // Slower than the direct path, so that frames on a new connection overtake those on the old one.
   const tunnels = { delayMs: 30, isLosing: false }
   const members = { a: ['a', 'b', 'r'], b: ['a', 'b', 'r'], r: ['a', 'b', 'r'] }
@@ -100,6 +101,14 @@ describe('a relayed link', () => {
       expect([end.recorder.closes, end.transport.relays.broken()]).toEqual([[], []])
     }
     expect(r.recorder.frames).toEqual([])
+  })
+
+  it.each(['a', 'b'])('becomes direct if the firewall lets connections pass only to %s', async (end) => {
+    const pair = await relayedPair()
+    pair.firewall.openTo = pair[end].address
+    await pair.untilTunnels(0)
+    for (const { recorder, transport } of [pair.a, pair.b])
+      expect([recorder.closes, transport.relays.broken()]).toEqual([[], []])
   })
 
   it('closes, and delivers nothing behind the gap, if its relay fails during the move', async () => {
