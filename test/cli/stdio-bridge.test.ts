@@ -44,6 +44,9 @@ async function open(nodes: readonly ScriptedNode[], deliveryTimeoutMs?: number, 
   return under
 }
 
+/** Longer than the allowance of a link on a busy machine. */
+const untilQuiet = () => new Promise((resolve) => setTimeout(resolve, 1500))
+
 function call(id: string, name = 'x'): string {
   return `{"jsonrpc":"2.0","id":${id},"method":"tools/call","params":{"name":"${name}"}}`
 }
@@ -429,11 +432,46 @@ describe('failover', () => {
     await under.bridge.take(call('1'))
     await answered(under)
     isFrozen = true
-    // Longer than the allowance of a link on a busy machine.
-    await new Promise((resolve) => setTimeout(resolve, 1500))
+    await untilQuiet()
     await under.bridge.take(call('2'))
     expect((await answered(under, 2))[1]).toMatchObject({ id: 2, result: {} })
     expect(named(first, 'tools/call').map(({ id }) => id)).not.toContain(2)
+  })
+
+  it('keeps no call behind a probe that lies in the backlog of a node that answers', async () => {
+    const isBacklogged = (path) => path === '/readyz' && named(first, 'tools/call').length > 0
+    const first = await startNode(({ id, path }) => id === 1 || isBacklogged(path))
+    const under = await open([first, await startNode()], 3000, { ...patient, headMaxMs: 60_000 })
+    await under.bridge.take(call('1'))
+    const held = await waitFor('the call', () => named(first, 'tools/call')[0])
+    await untilQuiet()
+    await under.bridge.take(call('2'))
+    await waitFor('the probe', () =>
+      first.asked.some(({ path, response }) => path === '/readyz' && !response.headersSent),
+    )
+    answerJson(held.response, { id: 1, result: {} })
+    await answered(under, 2)
+    await untilQuiet()
+    await under.bridge.take(call('3'))
+    expect((await answered(under, 3))[2]).toMatchObject({ id: 3, result: {} })
+  })
+
+  it('sends no probe before a call to a node that keeps answering late', async () => {
+    const first = await startNode(({ name, id, response }) => {
+      if (name === 'tools/call') setTimeout(() => answerJson(response, { id, result: {} }), 600)
+      return name === 'tools/call'
+    })
+    const unready = await startNode(({ response }) => !!response.writeHead(503).end())
+    const under = await open([first, unready], 3000, { ...patient, headLateMs: 300 })
+    for (const id of [1, 2]) {
+      await under.bridge.take(call(String(id)))
+      await answered(under, id)
+    }
+    await untilQuiet()
+    const before = first.asked.length
+    await under.bridge.take(call('3'))
+    await answered(under, 3)
+    expect(first.asked[before].name).toBe('tools/call')
   })
 
   it('stays with a node that has a slow call and answers a probe', async () => {

@@ -8,12 +8,19 @@ import { pause } from '../../std/pause.ts'
 export class NodeProbe {
   readonly #ask: () => Promise<boolean>
   #pending: Promise<boolean> | null = null
+  #askedAtMs = 0
 
   constructor(ask: () => Promise<boolean>) {
     this.#ask = ask
   }
 
+  /** When the unanswered request was made. Infinity if there is none. */
+  get pendingSinceMs(): number {
+    return this.#pending === null ? Infinity : this.#askedAtMs
+  }
+
   isReady(): Promise<boolean> {
+    if (this.#pending === null) this.#askedAtMs = performance.now()
     return (this.#pending ??= this.#ask().finally(() => (this.#pending = null)))
   }
 

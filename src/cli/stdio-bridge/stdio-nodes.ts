@@ -168,14 +168,12 @@ export class BridgedNodes {
         : undefined
     const dispatch: Sender['dispatch'] = (outgoing, handler) => {
       const send = (): void => {
-        // Pings would only add to the load of a node that is known to be slow.
-        const isSlow = this.#patience.msFor(node, performance.now()) > quickProbeMs
-        if (greeting !== undefined && !isSlow) doubt?.expectAnswer()
+        if (greeting !== undefined && !this.#isSlow(node)) doubt?.expectAnswer()
         target.pool.dispatch({ ...outgoing, greeting }, handler)
       }
-      if (greeting === undefined || doubt?.isQuiet !== true) return send()
+      if (greeting === undefined || !this.#mustAskFirst(node, target)) return send()
       delayed.set(exchange, send)
-      doubt.ask()
+      doubt?.ask()
     }
     const pool = new SilenceWatch({ dispatch }, this.#options.silence, {
       heard: () => {
@@ -247,6 +245,19 @@ export class BridgedNodes {
       abort: () => giveUp('cancelled'),
       ended: ended.promise,
     }
+  }
+
+  /** Pings would only add to the load of a node that is known to be slow. */
+  #isSlow(node: number): boolean {
+    return this.#patience.msFor(node, performance.now()) > quickProbeMs
+  }
+
+  #mustAskFirst(node: number, { doubt, delayed, probe, heardAtMs }: Node): boolean {
+    if (doubt?.isQuiet !== true) return false
+    if (doubt.isDoubted || delayed.size > 0) return true
+    // A saturated node serves its open connections, while a probe on a new one lies in its backlog for seconds.
+    const isProbeOvertaken = probe.pendingSinceMs < heardAtMs
+    return !isProbeOvertaken && !this.#isSlow(node)
   }
 
   #doubtAbout(node: number): LinkDoubt {
