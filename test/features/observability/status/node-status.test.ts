@@ -38,6 +38,7 @@ const statusParts: Partial<StatusParts> = {
   cluster: { state: new ClusterState() },
   checks: { outcome: { index: 0, agreed: 0, diverged: [] } } as unknown as StatusParts['checks'],
   autopilot: { verdict: null } as StatusParts['autopilot'],
+  linkFaults: () => [],
   gossip: { published: () => ({ state: new Map() }) } as unknown as StatusParts['gossip'],
   warnings: () => ['named otherwise'],
 }
