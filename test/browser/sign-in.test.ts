@@ -93,5 +93,5 @@ it('leads from the notice of an approval through the sign-in to that approval', 
   const alerts = async () => (await fetch(`${url}/v1/alerts`, { headers })).text()
   await expect.poll(async () => (address = /decide at ([^"]+)/.exec(await alerts())?.[1])).toContain(`${url}/#/`)
   const page = await signInAs('ada', 'Continue', address)
-  await expectText(page.locator('main'), /ship \/ review\[0\].*Ship it\?/)
+  await expectText(page.locator('main'), /Ship it\?.*ship \/ review\[0\]/)
 })

@@ -2,6 +2,7 @@
 // needs.
 import { execFile } from 'node:child_process'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { SourceMap } from 'node:module'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
@@ -20,6 +21,13 @@ const report = (thread: string): Loaded => JSON.parse(readFileSync(path.join(dir
 const matching = (names: string[], pattern: RegExp): string[] => names.filter((name) => pattern.test(name))
 let status: Loaded, bridge: Loaded, node: Loaded, consensus: Loaded
 let caches: string[][]
+
+/** The size of the lines that the script's source map attributes to our own source. */
+function ownBytesOf(script: string): number {
+  const map = new SourceMap(JSON.parse(readFileSync(`${script}.map`, 'utf8')))
+  const lines = readFileSync(script, 'utf8').split('\n')
+  return lines.filter((_, line) => map.findEntry(line, 0).originalSource?.startsWith('../../src/')).join('\n').length
+}
 
 /** Runs the commands in a fresh copy of the CLI, and returns the purposes of the code caches that exist after each. */
 async function cachesAfter(...commands: string[][]): Promise<string[][]> {
@@ -56,8 +64,8 @@ afterAll(() => rmSync(dir, { recursive: true }))
 
 it('starts a node, and serves a write and a status, from a few files', () => {
   expect(node.files.length).toBeLessThan(10)
-  // The script holds all of our own source, also the modules that are evaluated only on first use.
-  expect(node.bytes).toBeLessThan(6_250_000)
+  // The script holds all of our own source, which grows with each feature. A large library belongs in a file of its own.
+  expect(node.bytes - ownBytesOf(path.join(path.dirname(builtCli), 'program.script'))).toBeLessThan(1_100_000)
   expect(node.evaluated).toContain('src/node/services.ts')
   expect(node.evaluated.length).toBeLessThan(1650)
   expect(matching(consensus.files, /\.node$/)).toHaveLength(2)
