@@ -22,7 +22,7 @@ const links = new Links(1)
 const servers = new UnreliableServers()
 const cluster = await startLocalCluster({
   nodes: 3,
-  cli: values.release === undefined ? builtCli : (await releasedBuild(values.release)).cli,
+  cli: values.release === undefined ? builtCli : (await releasedBuild({ commit: values.release })).cli,
   labels: { n3: { role: 'host' } },
   servers: { s: { ...servers.stdio(), isolation: 'shared', placement: { where: { role: 'host' } } } },
   async fronted(plans) {
