@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto'
+import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
 import path from 'node:path'
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
 import { releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { devTerminals, listedNodes } from '../dev-terminals.ts'
 import { DevUser } from '../dev-user.ts'
@@ -19,17 +21,33 @@ it('starts the data of the last release with a drained node and without n1, and 
   await user.restart('SIGKILL', 'dev')
 })
 
-it('runs without a voter that has lost its data, which can then be replaced', async () => {
+it('exits with 1 if a voter has lost its data, and its advice replaces the voter', async () => {
   const user = await DevUser.start()
-  const { open, run, listen } = user.terminals
+  const { open, listen } = user.terminals
   user.dev.child.kill('SIGINT')
   await user.dev.ended
-  const dev = open('rm -r data/n3/* && quorate dev --config base.json', listen)
-  await dev.prints(/Ctrl-C/)
-  expect(dev.output()).toMatch(/warning: node n3 exited with code 1.*\nerror: .*node replace n3/)
-  expect(dev.output()).not.toContain('has not joined')
-  await run('quorate node replace n3 --force')
-  await open('rm -r data/n3 && quorate dev --join').prints(/node n3 is ready/)
+  const failed = open('rm -r data/n3/* && quorate dev --config base.json', listen)
+  await failed.prints(/all nodes have stopped|Ctrl-C/)
+  expect(failed.output()).toMatch(/error: node n3 exited with code 1.*\nerror: .*node replace n3/)
+  expect(failed.output()).not.toContain('has not joined')
+  expect(await failed.ended).toBe(1)
+  const [, folder, advice] = await failed.prints(/is lost, delete (\S+), start again, and run: (.*)/)
+  await open(`rm -r ${folder} && quorate dev --config base.json`, listen).prints(/Ctrl-C/)
+  await open(advice).prints(/node n3 is ready/)
+})
+
+it('exits with 1 if a port of an existing node is busy', async () => {
+  const user = await DevUser.start()
+  const { open, listen } = user.terminals
+  user.dev.child.kill('SIGINT')
+  await user.dev.ended
+  const other = createServer((socket) => socket.destroy())
+  onTestFinished(() => void other.close())
+  await once(other.listen(Number(listen.QUORATE_LISTEN_RAFT.split(':')[1]) + 10, '127.0.0.1'), 'listening')
+  const dev = open('quorate dev --config base.json', listen)
+  await dev.prints(/all nodes have stopped|Ctrl-C/)
+  expect(dev.output()).toMatch(/error: node n2 exited with code 1.*\nerror: .*in use/)
+  expect(await dev.ended).toBe(1)
 })
 
 it('says how to go on after an interrupted join, also once its token is no longer valid', async () => {

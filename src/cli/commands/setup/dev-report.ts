@@ -31,6 +31,12 @@ export function reportFailure(launcher: Launcher, outcome: Outcome, level: 'warn
   if (hasNotJoined) say(terminal, `node ${node.id} has not joined; to try again: ${replaceCommand(launcher, node)}`)
 }
 
+/** A node is replaced through a running cluster, which `dev` starts once that node has no folder. */
+export function adviseOnLostData(launcher: Launcher, { id, dataDir }: DevNode, serving: DevNode): void {
+  const replace = `${launcher.commandAt(serving, `node replace ${id} --force`)} && ${launcher.joinCommand}`
+  say(launcher.terminal, `if the data of ${id} is lost, delete ${shellWord(dataDir)}, start again, and run: ${replace}`)
+}
+
 /** Resolves on an interrupt, or when the last process has ended. It has failed unless all of their nodes have left. */
 export async function reportUntilEnd(launcher: Launcher, children: readonly DevProcess[]): Promise<ExitCode> {
   const { terminal, signal } = launcher

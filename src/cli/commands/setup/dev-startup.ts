@@ -28,6 +28,8 @@ export type Outcome = StartedNode &
   State & {
     /** The node has no Raft log and the cluster does not count it, so its folder is safe to delete. */
     readonly hasNotJoined: boolean
+    /** The launcher has no key to ask whether the node was drained or removed. */
+    readonly mayBeOutOfService: boolean
   }
 
 const readyWithinMs = 60_000
@@ -56,7 +58,8 @@ export async function awaitOutcomes(
         const view = raft === 'denied' ? null : raft
         const isAdmitted = admitted.includes(each)
         const hasNotJoined = !isAdmitted && view !== null && !isMember(view, each.node)
-        return { ...each, hasNotJoined, ...(await stateOf(launcher, each, isAdmitted ? view : null)) }
+        const state = await stateOf(launcher, each, isAdmitted ? view : null)
+        return { ...each, ...state, hasNotJoined, mayBeOutOfService: raft === 'denied' }
       }),
     )
     const has = (state: State['state']): boolean => outcomes.some((each) => each.state === state)

@@ -3,7 +3,7 @@
  *
  * It starts every node that has a folder (config/dev-folders.ts) and is not running yet (dev-running.ts). The cluster
  * then says which of them are drained or no longer members (dev-startup.ts). The nodes that this process has started
- * stop when it ends. If one dies, the others keep running, so that users can try a failover.
+ * stop when it ends. If one dies after the start, the others keep running, so that users can try a failover.
  */
 import path from 'node:path'
 import { Option, type Command } from 'commander'
@@ -23,7 +23,7 @@ import { allowedPaths, allowPathOption } from '../servers/allow-path.ts'
 import { joinCluster } from './dev-join.ts'
 import { devCommand, Launcher, usualDataDir } from './dev-launcher.ts'
 import { startDevNode, type DevProcess } from './dev-process.ts'
-import { reportFailure, reportOutcome, reportUntilEnd } from './dev-report.ts'
+import { adviseOnLostData, reportFailure, reportOutcome, reportUntilEnd } from './dev-report.ts'
 import { recordedProcess, recordProcess, runningNodes, runningPid } from './dev-running.ts'
 import { reportServers } from './dev-servers.ts'
 import { awaitOutcomes, hasFailed, type Outcome, type StartedNode } from './dev-startup.ts'
@@ -108,6 +108,9 @@ async function runCluster(terminal: Terminal, options: DevOptions): Promise<Exit
     const fatal = fatalOutcome(members, isNew)
     if (fatal !== undefined) {
       reportFailure(launcher, fatal, 'error')
+      const serving = members.find(({ state }) => state === 'ready')
+      if (!isNew && fatal.state === 'ended' && serving !== undefined)
+        adviseOnLostData(launcher, fatal.node, serving.node)
       return exitCodes.failed
     }
     // A removed node stops by itself only if a node that it knows is still a member.
@@ -159,11 +162,14 @@ async function refuseSecondLauncher(terminal: Terminal, dataDir: string, nodes: 
   )
 }
 
-/** A new cluster needs all of its nodes. An existing one runs with those that work, so that it can be repaired. */
+/** Scripts rely on exit code 1 for a member that cannot start. A node that may be no member only gets a warning. */
 function fatalOutcome(members: readonly Outcome[], isNew: boolean): Outcome | undefined {
   const failed = members.filter(hasFailed)
-  if (!isNew && failed.length < members.length) return undefined
-  return failed.find(({ state }) => state === 'ended') ?? failed[0]
+  const needsAll = isNew || failed.length === members.length
+  const fatal = needsAll
+    ? failed
+    : failed.filter(({ hasNotJoined, mayBeOutOfService }) => !hasNotJoined && !mayBeOutOfService)
+  return fatal.find(({ state }) => state === 'ended') ?? fatal[0]
 }
 
 async function introduce(
