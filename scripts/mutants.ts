@@ -20,7 +20,7 @@ const values = commandLine(
   .option('--at-once <n>', 'how many to test in parallel', wholeNumber(1), Math.min(4, availableParallelism()))
   .parse()
   .opts<{ only?: string[]; markdown?: true; atOnce: number }>()
-const chosen = mutants.filter(({ name }) => values.only?.includes(name) ?? true)
+const chosen = values.only?.flatMap((wanted) => mutants.filter(({ name }) => name === wanted)) ?? mutants
 
 const hunts = await huntAll(chosen, {
   atOnce: values.atOnce,

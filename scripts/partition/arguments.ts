@@ -53,7 +53,7 @@ export function readArguments(): { flags: Flags; chosen: Chosen[] } {
     .option('--nodes <n>', `with --live: the number of nodes (default: ${nodesMin})`, wholeNumber(nodesMin, nodesMax))
     .option('--no-relays', 'with --live: do not let members relay broken links')
     .option('--seed <n>', 'seed the workload, losses and storms (default: the time)', wholeNumber(0))
-    .option('--repeat <n>', 'run each scenario this often, with consecutive seeds', wholeNumber(1), 1)
+    .option('--repeat <n>', 'run each scenario this often, with consecutive seeds; 0 only checks it', wholeNumber(0), 1)
     .option('--json', 'print one line of JSON for each run')
     .option('--keep', "keep each run's logs and data, and print where")
     .option('--weaken <flaw>', 'plant a flaw, such as stale-reads, to see a check fail', knownFlaw)
@@ -78,7 +78,7 @@ function choose(given: readonly string[], flags: Flags): Chosen[] {
   const names = flags.all || flags.list ? builtInNames() : flags.short ? shortSet : given
   if (names.length === 0) throw new Error('name a scenario, such as leader-in-minority, or use --list, --all or --live')
   const chosen = names.map(read)
-  if (flags.report !== undefined && (chosen.length > 1 || flags.repeat > 1))
+  if (flags.report !== undefined && (chosen.length > 1 || flags.repeat !== 1))
     throw new Error('--report draws one run; name one scenario, without --repeat')
   const unprovable = chosen.find(({ scenario }) => !flaws.has(scenario.failsWith ?? ''))
   if (flags.prove && unprovable !== undefined)

@@ -17,13 +17,18 @@ describe('a script', { timeout: 120_000 }, () => {
 
   it.each([
     ['partition rink', 'there is no scenario "rink"'],
-    ['partition ring --repeat 0', 'Use a whole number from 1.'],
+    ['partition ring --repeat 1.5', 'Use a whole number from 0.'],
+    ['partition ring --repeat 0 --report ring.svg', '--report draws one run'],
     ['partition --all --report all.svg', '--report draws one run'],
     ['partition ring --report missing/ring.svg', 'a folder that exists'],
     ['cluster begin', 'start, stop, status'],
     ['availability --minutes 0.1', 'before its first fault'],
   ])('refuses "%s" before it starts a node', (line, message) => {
     expect(run(line)).toMatchObject({ status: 2, stderr: expect.stringContaining(message) })
+  })
+
+  it('only checks the scenarios with --repeat 0', () => {
+    expect(run('partition --all --repeat 0')).toMatchObject({ status: 0, stdout: '' })
   })
 
   it('notices a flag that npm has taken', () => {
