@@ -100,7 +100,7 @@ describe('the CLI reference', () => {
 
   it('leaves out an example that only repeats the usage', () => {
     const page = cliReference()
-    expect(page).not.toMatch(/^quorate (whoami|run pause RUN_ID)$/m)
+    expect(page).not.toMatch(/^quorate (whoami|run pause RUN_ID|node show n2)$/m)
     expect(page).toContain('\nquorate call show n1.1.42\n')
   })
 })
@@ -111,13 +111,21 @@ describe('the HTTP API reference', () => {
     expect(names).toEqual(expect.arrayContaining(['workflow.run', 'run.pause', 'api.describe']))
   })
 
-  it('links to an earlier route that returns the same long list of fields', async () => {
+  it('links to another route that returns the same long list of fields', async () => {
     const operations = await declaredOperations()
     const [reject, pause, show] = ['run.reject', 'run.pause', 'approval.show'].map((name) =>
       operations.find((each) => each.name === name),
     )
     expect(routeOf(pause, [show, reject])).toContain('Returns the fields of [`run.reject`](#post-v1runsidreject).')
     expect(routeOf(pause, [show])).toContain('Returns `{id, workflow, ')
+  })
+
+  it('lists only the fields that a route adds to such a list', async () => {
+    const operations = await declaredOperations()
+    const [approve, pause] = ['run.approve', 'run.pause'].map((name) => operations.find((each) => each.name === name))
+    const added = 'Returns the fields of [`run.pause`](#post-v1runsidpause), and `{warnings}`.'
+    expect(routeOf(approve, [approve, pause])).toContain(added)
+    expect(routeOf(pause, [approve, pause])).toContain('Returns `{id, workflow, ')
   })
 
   it('names an operation that has no summary', async () => {

@@ -41,10 +41,9 @@ function sectionOf(command: Command, level: number): string {
 function usageOf(command: Command): string {
   const { registeredArguments: operands } = command
   const lacking = commonOptions.filter((flag) => !command.options.some(({ long, hidden }) => long === flag && !hidden))
-  // An example without an option, a value or a comment only repeats the heading and the usage line.
   const examples = examplesOf(command)
     .map((example) => `quorate ${example}`)
-    .filter((example) => example.replace(/( [A-Z_]+)+$/, '') !== nameOf(command))
+    .filter((example) => !repeatsUsage(example, command))
   return blocks(
     operands.length === 0 ? '' : `Usage: ${code([nameOf(command), ...operands.map(placeholderOf)].join(' '))}`,
     list([
@@ -57,6 +56,11 @@ function usageOf(command: Command): string {
     lacking.length === 0 ? '' : `It takes no ${lacking.map(code).join(' or ')}.`,
     examples.length === 0 ? '' : ['```sh', ...examples, '```'].join('\n'),
   )
+}
+
+/** An example that adds only placeholders, a plain name or one flag to the command says nothing new. */
+function repeatsUsage(example: string, command: Command): boolean {
+  return new RegExp(`^${nameOf(command)}(?:(?: [A-Z_]+)*| [\\w-]+)$`).test(example)
 }
 
 function optionsOf(command: Command): string[] {

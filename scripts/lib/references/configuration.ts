@@ -52,7 +52,7 @@ function typeIn(schema: z.ZodType): string {
   const expected = noteIn(schema)?.expected
   if (expected === undefined) return typeOf(jsonSchemaOf(schema))
   // The page's opening says once that a range takes whole numbers.
-  return plain(expected.replace(/^a whole number of (\w+) from (-?\d+) to (\d+)/, '$2 to $3 $1'))
+  return plain(expected.replace(/^a whole number of ([\w ]+?) from (-?\d+) to (\d+)/, '$2 to $3 $1'))
 }
 
 const rulePattern = /(?<=^`alerts\.rules\.)\w+/

@@ -27,7 +27,7 @@ export async function httpApiReference(): Promise<string> {
     sections(
       operations,
       ({ name }) => `### ${code(`${name.split('.')[0]}.*`)}`,
-      (members) => blocks(...members.map((member, at) => routeOf(member, members.slice(0, at)))),
+      (members) => blocks(...members.map((member) => routeOf(member, members))),
     ),
   )
 }
@@ -52,13 +52,13 @@ export async function declaredOperations(): Promise<Operation[]> {
 export const isOperation = (value: unknown): value is Operation =>
   isObject(value) && ['name', 'method', 'path', 'permission'].every((key) => typeof value[key] === 'string')
 
-export function routeOf(operation: Operation, earlier: readonly Operation[] = []): string {
+export function routeOf(operation: Operation, group: readonly Operation[] = []): string {
   const { name, summary, description, permission } = operation
   const fields = fieldsOf(operation)
   const common = commonFields.filter((field) => fields.includes(field)).map((field) => field.split(' ')[0])
   const notes = [
     `Operation ${code(name)}, permission ${code(permission)}.`,
-    responseOf(operation, earlier),
+    responseOf(operation, group),
     common.length === 0 ? '' : `[Common fields](#common-fields): ${common.join(', ')}.`,
     operation.idempotencyKey === true ? 'Takes an `Idempotency-Key`.' : '',
     operation.deadline === true ? 'Takes `X-Request-Timeout-Ms`.' : '',
@@ -87,17 +87,28 @@ function returnedBy({ output, status, contentType }: Operation): string[] {
   return Object.keys(jsonSchemaOf(output).properties ?? {})
 }
 
-/** A long list of fields that an earlier route returns too becomes a link. */
-function responseOf(operation: Operation, earlier: readonly Operation[]): string {
+function responseOf(operation: Operation, group: readonly Operation[]): string {
   const { output, status = 200, contentType } = operation
   if (output === eventStream) return 'Streams server-sent events.'
   if (output === byteStream) return 'Streams bytes.'
   if (contentType !== undefined) return `Returns ${code(contentType)}.`
   const fields = returnedBy(operation)
   if (fields.length === 0) return status === 200 ? '' : `Returns ${status}.`
-  const same = fields.length >= sharedFieldsMin && earlier.find((each) => String(returnedBy(each)) === String(fields))
-  const body = same ? `the fields of ${linkTo(same)}` : code(`{${fields.join(', ')}}`)
-  return `Returns ${status === 200 ? '' : `${status} with `}${body}.`
+  return `Returns ${status === 200 ? '' : `${status} with `}${withoutRepetition(operation, group)}.`
+}
+
+/** The returned fields, with a link in place of a long list that another route of the group returns too. */
+function withoutRepetition(operation: Operation, group: readonly Operation[]): string {
+  const fields = returnedBy(operation)
+  const isPart = (part: readonly string[]): boolean =>
+    part.length >= sharedFieldsMin && part.every((field) => fields.includes(field))
+  // The shortest list is written in full, so no link leads to another link.
+  const [base = operation] = group
+    .filter((each) => isPart(returnedBy(each)))
+    .toSorted((a, b) => returnedBy(a).length - returnedBy(b).length)
+  if (base === operation) return code(`{${fields.join(', ')}}`)
+  const added = fields.filter((field) => !returnedBy(base).includes(field))
+  return `the fields of ${linkTo(base)}${added.length === 0 ? '' : `, and ${code(`{${added.join(', ')}}`)}`}`
 }
 
 function fieldsOf(operation: Operation): string[] {
