@@ -202,6 +202,20 @@ describe('the plan of a retry', () => {
     expect((await retry(id, { latest, dryRun: true })).repeats.map(({ step }) => step)).toEqual(named)
   })
 
+  it.each([
+    ['only waits for a step that runs again', { n: 1 }, []],
+    ['reads the clock', { n: '${{ string(now()) }}' }, ['b']],
+  ])('knows whether a failed idempotent call keeps its key if it %s', async (_, given, named) => {
+    const { cluster, retry } = await start()
+    cluster.serve = ({ tool, args }) => (tool === 'write' ? 'unknown' : { structuredContent: args })
+    const first = named.length === 0 ? { tool: 'send', compensate: { tool: 'undo' } } : { value: 1 }
+    const b = { tool: 'write', idempotent: true, arguments: given, dependsOn: 'first' }
+    const { id } = await cluster.run({ steps: { first, b } })
+    expect((await retry(id, { dryRun: true })).repeats.map(({ step }) => step)).toEqual(named)
+    await retry(id)
+    expect(new Set(cluster.keys().filter((key) => key.startsWith('b'))).size).toBe(1 + named.length)
+  })
+
   it('names the writes of a child run and of a renamed step, but none that was undone', async () => {
     const { cluster, retry } = await start()
     const steps = { quote, tell: { tool: 'notify', dependsOn: 'quote' }, z: { tool: 'last', dependsOn: 'tell' } }

@@ -5,6 +5,7 @@
 import { canonicalize } from 'json-canonicalize'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { canUndo, isSameShape, withParts, type Step } from '../definition/step.ts'
+import type { Template } from '../definition/template.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { sortTopologically, type Edges } from '../definition/graph.ts'
 import { hasSameEffect } from '../definition/key-effects.ts'
@@ -44,6 +45,8 @@ export type PlannedRetry = ResetPlan & {
   /** The names of the steps that run, again or for the first time. */
   readonly running: ReadonlySet<string>
 }
+
+const ofWholeRun = new Set(['inputs', 'memory'])
 
 /** Throws `bad-request` or `conflict`. */
 export function planRetry(setup: RetrySetup): PlannedRetry {
@@ -98,7 +101,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     const isDownstream = around.isDownstream || dependencies.some((other) => downstream.has(other))
     if (isDownstream) downstream.add(path)
     if (isDownstream && isKept) kept.outdated.add(path)
-    if (isDownstream || hasChanged(setup, step.name)) altered.add(path)
+    if (hasChanged(setup, step.name) || mayGetOtherValues(step, path, around)) altered.add(path)
     if (isOutdated && isKept) keptOutdated.add(path)
     if (isFinished && (isKept || !isOutdated)) {
       if (task?.status === 'failed' || step.isFinally || hasParts || (isKept && path.includes('.')))
@@ -119,6 +122,20 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     }
     for (const key of hasParts ? (instances.get(path) ?? []) : [])
       if ((key === path) === (step.forEach === null)) visitParts(step, key, inside, isEdited)
+  }
+
+  /** A step that only waits for one that runs again gets the same arguments as before. */
+  function mayGetOtherValues({ action, forEach }: Step, path: string, around: Around): boolean {
+    const templates = forEach === null ? [action.input] : [action.input, forEach]
+    const scopes = [...lineageOf(path).slice(1), '']
+    const runsAgain = (name: string): boolean => scopes.some((scope) => downstream.has(pathIn(scope, name)))
+    const mayReadItem = ({ variables }: Template): boolean => [...variables].some((name) => !ofWholeRun.has(name))
+    const hasFiles = action.kind === 'tool' && action.files !== null
+    return (
+      templates.some(({ readsClock, steps }) => readsClock || [...steps].some(runsAgain)) ||
+      (around.isDownstream && templates.some(mayReadItem)) ||
+      (hasFiles && downstream.has(path))
+    )
   }
 
   /** `key` is a block, a step with pages or a model step that goes on, or one item of such a step. */
