@@ -24,7 +24,7 @@ import type { Trust } from '../../features/security/trust/trust.ts'
 import { workflowApply } from '../../features/workflows/operations.ts'
 import { publicUrlOf } from '../public-url.ts'
 import { startableWorkflows, type ListStartable } from '../../features/workflows/service/startable.ts'
-import { unmaskedValuesOf } from '../../features/servers/apis/unmasked-values.ts'
+import { masksAlike, unmaskedValuesOf } from '../../features/servers/apis/unmasked-values.ts'
 
 export type WorkflowEngine = {
   readonly services: WorkflowServices
@@ -78,7 +78,10 @@ export function startWorkflowEngine(
     ...membership,
     catalog: (context) => parts.storedCredentials.listings.catalogOf(context),
     registered: () => servers.registry.entries,
-    unmaskedValues: (maskedBy) => unmaskedValuesOf(servers.registry.entries, maskedBy),
+    maskedValues: {
+      unmaskedValues: (maskedBy) => unmaskedValuesOf(servers.registry.entries, maskedBy),
+      masksAlike: (one, other) => masksAlike(servers.registry.entries, one, other),
+    },
     admission: servers.admission,
     upstreams: servers.upstreams,
     isRemote: (server) => servers.policyOf(server)?.transport === 'http',

@@ -5,6 +5,7 @@ import type { RegistryEntry } from '../registry/registry.ts'
 
 type Values = {
   readonly unmasked: readonly KnownSecrets[]
+  readonly masked: readonly string[]
   /** Those that are still masked too. Null if this node cannot read the entry as that of an API. */
   readonly all: readonly string[] | null
 }
@@ -29,6 +30,15 @@ export function unmaskedValuesOf(
   return own.includes(null) ? searches : searches.filter(({ values }) => values.some((value) => own.includes(value)))
 }
 
+/** Whether the markers of two servers stand for the same values, as with two accounts for one zone. */
+export function masksAlike(entries: ReadonlyMap<string, RegistryEntry>, one: string, other: string): boolean {
+  const [left, right] = [one, other].map((name) => {
+    const entry = entries.get(name)
+    return new Set(entry === undefined ? [] : versionsOf(entry).flatMap(({ masked }) => masked))
+  }) as [Set<string>, Set<string>]
+  return left.size > 0 && left.size === right.size && [...left].every((value) => right.has(value))
+}
+
 /** During an update, either version may answer. */
 function versionsOf(entry: RegistryEntry): Values[] {
   return [entry, entry.update?.next ?? []].flat().map((version) => {
@@ -40,12 +50,14 @@ function versionsOf(entry: RegistryEntry): Values[] {
 
 function valuesOf(entry: RegistryEntry): Values {
   const resolved = entry.resolve()
-  if (!('server' in resolved) || resolved.server.link.kind !== 'http') return { unmasked: [], all: null }
+  if (!('server' in resolved) || resolved.server.link.kind !== 'http') return { unmasked: [], masked: [], all: null }
   const { endpoints, api } = resolved.server
   const settings = { link: resolved.server.link, endpoints, api, nodeEnv: {}, credentials: [] }
   const unmasked = unmaskedSettings(settings)
+  const masked = guessedSecrets('inResults', settings)
   return {
     unmasked: unmasked.map((value) => new KnownSecrets([value])),
-    all: [...unmasked, ...guessedSecrets('inResults', settings)],
+    masked,
+    all: [...unmasked, ...masked],
   }
 }

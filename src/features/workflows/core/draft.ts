@@ -61,6 +61,8 @@ export class Draft {
   readonly unsharedKeys = new Map<string, OnceKey>()
   /** For the `maskedBy` of each task, the names of the steps that have it. */
   readonly maskedBy = new Map<string, Set<string>>()
+  /** For each key of `once` with a marker, the first task that has met it under this owner. */
+  readonly maskedKeys = new Map<string, { readonly task: string; readonly maskedBy: readonly string[] }>()
   readonly counts = {
     running: 0,
     delayed: 0,
@@ -164,6 +166,7 @@ export class Draft {
       weightOf(after.result) +
       weightOf(after.signal) +
       weightOf(after.error?.message) +
+      namesWeight(after.maskedBy) +
       filesWeight(after)
   }
 
@@ -175,7 +178,7 @@ export class Draft {
   changeKey(change: KeyChange): void {
     this.keys.push(change)
     // A claim has the id in its task too.
-    this.weight += 100 + 2 * change.id.length
+    this.weight += 100 + 2 * change.id.length + (change.kind === 'claim' ? namesWeight(change.maskedBy) : 0)
   }
 
   finish(ref: TaskRef, status: 'succeeded' | 'failed' | 'skipped' | 'cancelled', changes?: Partial<Task>): void {
@@ -254,3 +257,5 @@ export function isTolerable(error: Failure | undefined): boolean {
 export function weightOf(payload: Payload | undefined): number {
   return typeof payload === 'object' ? payload.bytes / 64 : (payload?.length ?? 0)
 }
+
+const namesWeight = (names?: readonly string[]): number => (names === undefined ? 0 : JSON.stringify(names).length)

@@ -83,18 +83,38 @@ function variable(draft: Draft, name: string, ref: TaskRef | null): unknown {
   if (name === 'output' || name === 'result' || name === 'text')
     return valueOf(name, draft, ref.step, taskKey(ref.path, ref.item))
   if (name === 'page') return BigInt((ref.item ?? 0) + 1)
-  // `item` and `index` belong to the nearest `forEach`, and any other name to the one with that `as`.
+  const loop = loopOf(draft, name, ref)
+  if (loop === undefined) return null
+  return name === 'index' ? BigInt(loop.item) : listOf(draft, loop.path)[loop.item]
+}
+
+type ItemRef = TaskRef & { readonly item: number }
+
+/** `item` and `index` belong to the nearest `forEach`, and any other name to the one with that `as`. */
+function loopOf(draft: Draft, name: string, ref: TaskRef): ItemRef | undefined {
   for (const key of lineageOf(ref.key)) {
-    const { step, path, item } = draft.ref(key)
+    const loop = draft.ref(key)
+    const { item, step } = loop
     if (item === null || step.forEach === null) continue
-    if (name === 'index') return BigInt(item)
-    if (name === 'item' || name === step.itemName) return listOf(draft, path)[item]
+    if (name === 'index' || name === 'item' || name === step.itemName) return loop as ItemRef
   }
-  return null
+  return undefined
+}
+
+/** The template's variables that stand for an item. */
+export function itemsReadBy(
+  draft: Draft,
+  { variables }: Template,
+  ref: TaskRef,
+): { name: string; loop: ItemRef; item: unknown }[] {
+  return [...variables].flatMap((name) => {
+    const loop = name === 'index' ? undefined : loopOf(draft, name, ref)
+    return loop === undefined ? [] : { name, loop, item: listOf(draft, loop.path)[loop.item] }
+  })
 }
 
 /** Every item reads the list, so it is parsed once. `read` does that only for a blob. */
-function listOf(draft: Draft, step: string): unknown[] {
+export function listOf(draft: Draft, step: string): unknown[] {
   const { input = '[]' } = draft.get(step)
   if (typeof input !== 'string') return draft.read(input) as unknown[]
   return draft.ports.cached(`${step} list`, (values) => values.read(input)) as unknown[]

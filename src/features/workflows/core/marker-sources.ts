@@ -5,13 +5,17 @@ import type { Template } from '../definition/template.ts'
 import type { Run, RunSpec, Task } from '../state/records.ts'
 import { lineageOf, parseTaskKey, pathIn, stepNameOf } from '../state/task-key.ts'
 
-type MaskedRun = {
+export type MaskedRun = {
   readonly workflow: CompiledWorkflow
   readonly spec: RunSpec
   readonly run: Run
+  readonly tasks: ReadonlyMap<string, Task>
   /** By server, the names of the steps with a masked result. */
   readonly maskedBy: Map<string, Set<string>>
 }
+
+/** The names of steps and variables. */
+export type Reads = Pick<Template, 'steps' | 'variables'>
 
 export function maskingServers({ spec, run, maskedBy }: Omit<MaskedRun, 'workflow'>): string[] {
   return [...new Set([...(spec.maskedBy ?? []), ...(run.recalled?.maskedBy ?? []), ...maskedBy.keys()])]
@@ -22,10 +26,15 @@ export function noteMasking(maskedBy: MaskedRun['maskedBy'], key: string, server
     maskedBy.set(server, (maskedBy.get(server) ?? new Set<string>()).add(stepNameOf(parseTaskKey(key).step)))
 }
 
+export function maskingIn(tasks: MaskedRun['tasks']): MaskedRun['maskedBy'] {
+  const maskedBy: MaskedRun['maskedBy'] = new Map()
+  for (const [key, task] of tasks) noteMasking(maskedBy, key, task.maskedBy)
+  return maskedBy
+}
+
 /** `step` is the name of the template's step, if it has one. The result may have too many servers. */
-export function markerSources(masked: MaskedRun, template: Template, step = ''): string[] {
+export function markerSources(masked: MaskedRun, template: Reads, step = ''): string[] {
   const all = maskingServers(masked)
-  if (all.length <= 1) return all
   const { steps, variables } = reachOf(masked, template, step)
   const found = all.filter(
     (server) =>
@@ -34,31 +43,39 @@ export function markerSources(masked: MaskedRun, template: Template, step = ''):
       (variables.has('memory') && masked.run.recalled?.maskedBy?.includes(server)),
   )
   // A retry may have kept a value that another version of the workflow computed.
-  return found.length > 0 ? found : all
+  return found.length === 0 && masked.run.retriedAt !== undefined ? all : found
 }
 
-function reachOf({ workflow }: MaskedRun, start: Template, at: string): Record<'steps' | 'variables', Set<string>> {
+/** All that the template's value can have been computed from. Steps have their full names. */
+export function reachOf({ workflow, maskedBy }: MaskedRun, start: Reads, at = ''): Reads {
   const steps = new Set<string>()
   const variables = new Set<string>()
   const isWritten = (name: string): boolean => workflow.steps.get(name)?.isGenerated === false
-  function follow(from: string, own: readonly (Template | null)[], reads: Iterable<string> = []): void {
+  const isMasked = ({ name }: Step): boolean => [...maskedBy.values()].some((names) => names.has(name))
+  function follow(from: string, own: readonly (Reads | null)[]): void {
     const scopes = lineageOf(from)
-    const lists = scopes.map((name) => workflow.steps.get(name)?.forEach ?? null)
-    const templates = [...own, ...lists].filter((template) => template !== null)
-    for (const template of templates) for (const name of template.variables) variables.add(name)
-    for (const name of [...reads, ...templates.flatMap((template) => [...template.steps])])
-      steps.add(scopes.map((scope) => pathIn(scope, name)).find(isWritten) ?? name)
+    const templates = own.filter((template) => template !== null)
+    const reads = (name: string | null): boolean => templates.some((each) => each.variables.has(name ?? 'item'))
+    for (const { forEach, itemName } of scopes.map((name) => workflow.steps.get(name) as Step))
+      if (forEach !== null && (reads('item') || reads(itemName))) templates.push(forEach)
+    for (const template of templates) {
+      for (const name of template.variables) variables.add(name)
+      for (const name of template.steps) steps.add(scopes.map((scope) => pathIn(scope, name)).find(isWritten) ?? name)
+    }
   }
   follow(at, [start])
   for (const name of steps) {
     const step = workflow.steps.get(name)
-    if (step === undefined) continue
-    follow(name, dataTemplatesOf(step), step.reads)
+    if (step === undefined || step.isGenerated) continue
+    follow(name, dataTemplatesOf(step, [step, ...step.parts].some(isMasked)))
     for (const part of step.parts) steps.add(part.name)
   }
   return { steps, variables }
 }
 
-function dataTemplatesOf({ action }: Step): (Template | null)[] {
-  return action.kind === 'pages' ? [action.input, action.items, action.next] : [action.input]
+/** A tool can return its arguments. But if its server has masked the result, the markers count as that server's. */
+function dataTemplatesOf({ action, forEach }: Step, isMasked: boolean): (Template | null)[] {
+  // A step's `items` show its list.
+  if (action.kind === 'pages') return [forEach, action.items, ...(isMasked ? [] : [action.input, action.next])]
+  return action.kind === 'tool' && isMasked ? [forEach] : [forEach, action.input]
 }

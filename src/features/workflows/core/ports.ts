@@ -16,8 +16,10 @@ import type {
   Task,
   ToolTask,
 } from '../state/records.ts'
-import type { Memory, RememberedValues } from '../memory/state/tables.ts'
+import type { Memory, OnceKey, RememberedValues } from '../memory/state/tables.ts'
 import type { CallEffect } from '../../../model/call-effect.ts'
+import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import type { MaskedRun } from './marker-sources.ts'
 import type { KeyFacts } from '../memory/state/freeable-keys.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
@@ -30,6 +32,7 @@ export type StoredValues = {
 export type EnginePorts = StoredValues & {
   readonly host: Host
   readonly memory: MemoryPorts
+  readonly masking?: MaskingPorts
   /** Whether the cluster has reached the feature's level. */
   supports?(feature: keyof typeof levelOf): boolean
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
@@ -66,12 +69,23 @@ export type EnginePorts = StoredValues & {
   needsRollback(child: string): boolean
 }
 
+export type MaskingPorts = {
+  /** A search for each value that the results of an HTTP API show, and that these servers may have masked before. */
+  unmaskedValues(servers?: readonly string[]): readonly KnownSecrets[]
+  /** Whether two servers are known to mask the same values. */
+  masksAlike(one: string, other: string): boolean
+  /** A parent or child run whose masked values this one has got. */
+  relative(run: string): MaskedRun | undefined
+  /** Reads a value of this run or of such a relative. Throws ValueError. */
+  read(run: string, payload: Payload): unknown
+}
+
 export type MemoryPorts = KeyFacts & {
   keyId(step: string, text: string): string
   /** For a `once` without `keepMs`. */
   defaultKeepMs(): number
   /** Why the workflow may store no further key, or null. */
-  refusalOfKey(): string | null
+  refusalOfKey(key: Pick<OnceKey, 'maskedBy'>): string | null
   /** The map of the values. Throws ValueError. */
   recall(memory: Memory): unknown
   remembered(values: Readonly<Record<string, unknown>>): RememberedValues

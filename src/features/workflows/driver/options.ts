@@ -12,7 +12,7 @@ import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'
-import type { AttemptOutcome, EnginePorts, StepCall } from '../core/ports.ts'
+import type { AttemptOutcome, EnginePorts, MaskingPorts, StepCall } from '../core/ports.ts'
 import type { StepDirectories } from '../files/directory.ts'
 import type { WorkflowState } from '../state/module.ts'
 import type { Incarnation, RunSpec, RunUpdate, ToolTask } from '../state/records.ts'
@@ -107,14 +107,13 @@ export type CallObserver = {
 
 /** Tools by their public names. */
 export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
+  readonly maskedValues: Pick<MaskingPorts, 'unmaskedValues' | 'masksAlike'>
   route(...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity]): ReturnType<EnginePorts['route']>
   has(tool: string): boolean
   /** By the server's entry or its own annotation, as the caller's listing has it. */
   isReadOnly(tool: string, caller: RequestContext): boolean
   /** The arguments whose text an HTTP API gets as its whole body. */
   textBodiesOf(tool: string, caller: RequestContext): readonly string[]
-  /** A search for each value that the results of an HTTP API show, and that these servers may have masked before. */
-  readonly unmaskedValues: (servers?: readonly string[]) => readonly KnownSecrets[]
   serverOf(tool: string): string | undefined
   readonly statePolicyOf: (server: string) => Pick<ConfiguredServer, 'isolation' | 'lostState'> | undefined
   requires(tool: string): readonly string[]

@@ -42,6 +42,7 @@ import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
 import { RunClock } from './run-clock.ts'
 import { endedSessionOf, prepareRetry, toleratesLostState } from './retries.ts'
+import { isMixed, maskedRunOf, withMaskedRelatives } from './masked-relatives.ts'
 import { ErrorMask } from './error-mask.ts'
 import type { RunMasks } from './run-masks.ts'
 import { quotaExceeded } from './run-quota.ts'
@@ -132,7 +133,7 @@ export class OwnedRun {
     const { options, committer, probation, pacer, masks, room } = this.#services
     if (this.#firstTurn !== undefined) this.#afterCommit(this.#firstTurn)
     this.#firstTurn = undefined
-    await this.#values.fetchAll()
+    await this.#fetchValues(this.#spec.id)
     if (this.#spec.isSealed) await options.sealer.prepare()
     const errorMask = new ErrorMask(this.#spec, options)
     for (let run = this.#current(); run !== undefined; run = this.#current()) {
@@ -173,6 +174,10 @@ export class OwnedRun {
       }
       this.#afterCommit({ update, effects })
     }
+  }
+
+  async #fetchValues(id: string): Promise<void> {
+    for (const run of withMaskedRelatives(this.#services.tables, id)) await this.#values.fetchAll(run)
   }
 
   #afterCommit({ update, effects }: Pick<Turn, 'update' | 'effects'>): void {
@@ -251,6 +256,11 @@ export class OwnedRun {
       },
       supports: (feature) => options.state.featureLevel >= levelOf[feature],
       memory: runMemory(this.#services, spec, () => this.#mask),
+      masking: {
+        ...options.tools.maskedValues,
+        relative: (id) => maskedRunOf(this.#services, id),
+        read: (id, payload) => (id === spec.id ? this.#values.read(payload) : this.#values.readOf(id, payload)),
+      },
       store: (value) => this.#store(value),
       read: (payload) => this.#values.read(payload),
       output: (result) => this.#values.output(result),
@@ -400,6 +410,7 @@ export class OwnedRun {
     const isRejected = wasRejected(child.progress) && status !== 'compensation-failed'
     const spec = tables.specs.get(id)
     const masking = spec && maskingOfOutputs({ spec, run: child }, tasks, () => definitions.compiled(spec))
+    if (isMixed(masking)) await this.#fetchValues(id)
     return {
       status,
       error,

@@ -39,10 +39,10 @@ export class RunValues {
     return this.#unwritten.size > 0
   }
 
-  /** Brings the run's blobs to this node. One that no node has fails the steps that read it. */
-  async fetchAll(): Promise<void> {
+  /** Brings a run's blobs to this node. One that no node has fails the steps that read it. */
+  async fetchAll(run = this.#run): Promise<void> {
     const { blobs, tables } = this.#shared
-    for (const [key, bytes] of tables.blobs.entries({ prefix: `${this.#run}/` }))
+    for (const [key, bytes] of tables.blobs.entries({ prefix: `${run}/` }))
       await blobs.store.fetch({ key, bytes }).catch((error: OperatingError) => {
         if (error.code !== 'not-found') throw error
         this.#lost.add(key)
@@ -66,7 +66,7 @@ export class RunValues {
     return this.cached(payload.hash, (values) => values.read(payload))
   }
 
-  /** Reads a value of a child run. */
+  /** Reads a value of a related run. */
   readOf(run: string, payload: Payload): unknown {
     return this.#reader.parse(this.#text(payload, run))
   }

@@ -39,7 +39,7 @@ export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining
   /** Whether the server is at a URL, so that every node reaches the same one. */
   readonly isRemote: (server: ServerName) => boolean
   readonly statePolicyOf: Tools['statePolicyOf']
-  readonly unmaskedValues: Tools['unmaskedValues']
+  readonly maskedValues: Tools['maskedValues']
   /** Whether the server publishes the exposed workflows. */
   readonly isWorkflowServer: (server: string) => boolean
 }
@@ -191,7 +191,7 @@ export function makeTools(options: ToolsOptions): Tools {
       const hasHint = entry !== undefined && jsonScalarAt(entry.text, 'annotations', 'readOnlyHint') === true
       return hasHint || toolPolicy(tool)?.readOnly === true
     },
-    unmaskedValues: options.unmaskedValues,
+    maskedValues: options.maskedValues,
     textBodiesOf(tool, caller) {
       const entry = findTool(catalog(caller), tool)
       // A server that is still starting lists nothing yet.

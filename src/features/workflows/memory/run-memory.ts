@@ -5,6 +5,7 @@ import { callerKeys } from '../../../model/caller.ts'
 import { largerHeap } from '../../../model/stored-limits.ts'
 import { isSealedText } from '../../../state/sealer.ts'
 import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
+import { heapBytes } from '../../../std/heap-bytes.ts'
 import type { Mask } from '../core/mask.ts'
 import type { MemoryPorts } from '../core/ports.ts'
 import { writesOf } from '../core/repeated-writes.ts'
@@ -17,10 +18,11 @@ import { openOrOmit } from '../views/run.ts'
 import { keyPrefix, lostMemoryText } from './state/tables.ts'
 import { defaultKeepMsOf } from './core/keep-time.ts'
 import { recordedKeyFacts } from './state/freeable-keys.ts'
-import { maskedSpellings } from './core/masked-keys.ts'
 
 /** A key with its entries in the indexes. */
 const keyBytes = 512
+/** A masked key also names its servers. If those are many, the table is full with fewer keys. */
+const keyBytesMax = 2 * keyBytes
 
 /** 128 bits of the hash are enough, and every node holds every id. */
 export const keyId = (workflow: string, step: string, text: string): string =>
@@ -36,25 +38,16 @@ export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask
   let defaultKeepMs: number | undefined
   return {
     ...recorded,
-    keyId(step, text) {
-      const id = keyId(workflow, step, text)
-      if (tables.onceKeys.has(id)) return id
-      const earlierIds = (servers?: readonly string[]): string[] =>
-        maskedSpellings(text, options.tools.unmaskedValues(servers)).map((spelling) => keyId(workflow, step, spelling))
-      const isSameItem = (earlier: string): boolean => {
-        const key = tables.onceKeys.get(earlier)
-        return key !== undefined && (key.maskedBy === undefined || earlierIds(key.maskedBy).includes(earlier))
-      }
-      return earlierIds().find(isSameItem) ?? id
-    },
+    keyId: (step, text) => keyId(workflow, step, text),
     defaultKeepMs: () => (defaultKeepMs ??= Math.max(keepMsOf(spec), keepMsOf(rootOf(tables, spec)))),
-    refusalOfKey() {
+    refusalOfKey({ maskedBy }) {
       if (tables.runs.get(spec.id)?.hasLostMemory)
         return `${lostMemoryText}, so it cannot tell which keys are new; start a new run`
       const { min, max } = limits.onceKeys
       const limit = Math.max(min, Math.min(max, Math.floor(options.storedLimits('onceKeys') / keyBytes)))
-      const { records } = tables.onceKeys.usage
-      if (records.admits(workflow, 1, limit)) return null
+      const { records, bytes } = tables.onceKeys.usage
+      const hasRoomForNames = maskedBy === undefined || bytes.admits(workflow, heapBytes(maskedBy), limit * keyBytesMax)
+      if (records.admits(workflow, 1, limit) && hasRoomForNames) return null
       const advice = `lower once.keepMs, or drop keys with ${forget}${limit < max ? `, or ${largerHeap}` : ''}`
       return `the cluster's limit of ${limit} keys of "once" leaves no room for a workflow that has ${records.heldBy(workflow)}; ${advice}`
     },

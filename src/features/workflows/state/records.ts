@@ -148,6 +148,8 @@ export type RunSpec = {
   readonly parent?: { readonly run: string; readonly depth: number }
   /** Level 9. Its inputs hold the marker of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
+  /** Level 9. It has got that marker from a `finally` step, and so may write it. */
+  readonly isCleanup?: true
   /** From level 5, `holder` is whom the key is charged to once the run is deleted. */
   readonly idempotency?: { readonly key: string; readonly inputsHash: string; readonly holder?: string }
   readonly scheduledAt?: number

@@ -2,34 +2,36 @@
 import { ValueError } from '../../../../expressions/budget.ts'
 import type { Draft, TaskRef } from '../../core/draft.ts'
 import { evaluate, evaluateCondition, unexpected } from '../../core/evaluate.ts'
-import { evaluateKey, keyExpectation, keyText } from '../../definition/key.ts'
+import { evaluateKey, keyExpectation } from '../../definition/key.ts'
 import type { Once } from '../../definition/step.ts'
 import { knownItem } from '../../state/records.ts'
 import { localNameOf, pathIn } from '../../state/task-key.ts'
 import { withKnownItem } from '../state/known-items.ts'
 import type { OnceKey } from '../state/tables.ts'
-import { maskingOf, refuseAmbiguousKey, refuseKeyOfOtherServer } from '../../core/masked-data.ts'
+import { checkKnownKey, checkListedKey, storedIdOf, type ListedKey } from './masked-keys.ts'
 
 /** Whether the task holds its key, and may start. If not, it has been skipped, or waits for the verdict on its claim. */
 export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
   const { memory } = draft.ports
   const keepMs = once.keepMs ?? memory.defaultKeepMs()
   const { onceKey: claimed } = draft.get(ref.key)
-  const value = claimed === undefined ? keyOf(draft, ref, once) : null
-  const id = claimed ?? memory.keyId(ref.step.name, keyText(value))
+  const listed = claimed === undefined ? listedKeyOf(draft, ref, once) : undefined
+  const id = listed === undefined ? (claimed as string) : storedIdOf(draft, listed)
   const key = draft.spec.memory === undefined ? draft.unsharedKeys.get(id) : memory.key(id)
   if (key !== undefined && !isOwnKey(draft, ref.key, key)) {
-    refuseKeyOfOtherServer(draft, key, () => maskingOf(draft, once.key, value ?? keyOf(draft, ref, once), ref))
+    checkKnownKey(draft, listed ?? listedKeyOf(draft, ref, once), id, key)
     if (draft.spec.memory !== undefined) renew(draft, id, once)
     skip(draft, ref)
     return false
   }
   if (key?.isOpen) return true
-  const refusal = key === undefined && draft.spec.memory !== undefined ? memory.refusalOfKey() : null
+  // A task that has claimed before may have to claim again, as after a retry.
+  const masking = checkListedKey(draft, listed ?? listedKeyOf(draft, ref, once), id)
+  const refusal = key === undefined && draft.spec.memory !== undefined ? memory.refusalOfKey(masking) : null
   if (refusal !== null) throw new ValueError(refusal)
   draft.update(ref, { onceKey: id })
   if (draft.spec.memory === undefined) return true
-  draft.changeKey({ kind: 'claim', id, task: ref.key, keepMs, ...maskingOf(draft, once.key, value, ref) })
+  draft.changeKey({ kind: 'claim', id, task: ref.key, keepMs, ...masking })
   draft.deferred.add(ref.key)
   return false
 }
@@ -39,13 +41,12 @@ export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
  * block, a key or a condition that reads a result must wait for its step.
  */
 export function renewKeysOfItem(draft: Draft, ref: TaskRef): void {
-  const { once, name, parts } = ref.step
+  const { once, parts } = ref.step
   if (once === null && parts.length === 0) return
   const isKnownYet = ref.item === null ? once?.key.steps.size === 0 && !once.isPerItem : once?.isPerItem
   try {
     if (!isKnownToPass(draft, ref)) return
-    if (once !== null && isKnownYet)
-      renew(draft, draft.ports.memory.keyId(name, keyText(keyOf(draft, ref, once))), once)
+    if (once !== null && isKnownYet) renew(draft, storedIdOf(draft, listedKeyOf(draft, ref, once)), once)
   } catch (error) {
     // The step reports an invalid key or condition when it starts.
     if (error instanceof ValueError) return
@@ -67,7 +68,8 @@ function renew(draft: Draft, id: string, once: Once): void {
   const { memory } = draft.ports
   const keepMs = once.keepMs ?? memory.defaultKeepMs()
   const isDue = (memory.key(id)?.until ?? Infinity) < draft.now + keepMs
-  if (isDue && !draft.keys.some((change) => change.id === id)) draft.changeKey({ kind: 'renew', id, keepMs })
+  if (isDue && !draft.keys.some((change) => change.id === id && change.kind !== 'show'))
+    draft.changeKey({ kind: 'renew', id, keepMs })
 }
 
 const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run === draft.spec.id && key.task === task
@@ -76,8 +78,11 @@ const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run 
 export function keyOf(draft: Draft, ref: TaskRef, once: Once): unknown {
   const { value, isValid } = evaluateKey(once, (template) => evaluate(draft, template, ref))
   if (!isValid) throw unexpected(draft, 'the key of "once"', keyExpectation, value)
-  refuseAmbiguousKey(draft, ref, once, value)
   return value
+}
+
+function listedKeyOf(draft: Draft, ref: TaskRef, once: Once): ListedKey {
+  return { ref, once, value: keyOf(draft, ref, once) }
 }
 
 function skip(draft: Draft, ref: TaskRef): void {

@@ -28,6 +28,9 @@ export function changeKey(context: Context, run: string, change: KeyChange): voi
     case 'renew':
       if (key?.until !== undefined) markDone(context, id, { ...key, keepMs: change.keepMs })
       return
+    case 'show':
+      if (key !== undefined && key.shownAs === undefined) tables.onceKeys.set(id, { ...key, shownAs: change.shownAs })
+      return
     case 'free':
       if (key?.run === run) dropKey(context, id)
       return

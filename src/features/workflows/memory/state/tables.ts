@@ -32,6 +32,8 @@ export type OnceKey = {
   readonly isRepeated?: true | undefined
   /** Level 9. Its text holds the marker of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
+  /** Level 9. The hash of the first key that has matched it with the masked value in place of the marker. */
+  readonly shownAs?: string
   /** Set once the key is done. */
   readonly until?: number | undefined
 }
@@ -42,6 +44,7 @@ export type FailedKey = { readonly run: string; readonly task: string; readonly 
 export type KeyChange =
   | ({ readonly kind: 'claim'; readonly id: string } & Pick<OnceKey, 'task' | 'keepMs' | 'maskedBy'>)
   | { readonly kind: 'renew'; readonly id: string; readonly keepMs: number }
+  | { readonly kind: 'show'; readonly id: string; readonly shownAs: string }
   | { readonly kind: 'free'; readonly id: string }
 
 export type RememberedValues = {
