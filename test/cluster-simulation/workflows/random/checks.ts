@@ -11,7 +11,15 @@ export type History = Pick<Operator, 'ids' | 'consents' | 'retries' | 'settled' 
 }
 
 export function violationsIn(history: History): string[] {
-  const checks = [repeatedWrites, needlessUndos, unreportedWrites, droppedItems, falselyFailedKeys, lateWrites]
+  const checks = [
+    repeatedWrites,
+    needlessUndos,
+    unreportedWrites,
+    droppedItems,
+    falselyFailedKeys,
+    lateWrites,
+    writtenMarkers,
+  ]
   return [...new Set(checks.flatMap((check) => [...check(history)]))]
 }
 
@@ -156,4 +164,11 @@ function* lateWrites(history: History) {
     if (basis !== undefined && !wasWarned(history, write.path, '"finally"'))
       yield `late: ${write.path} builds on ${basis.path} after the finally step ${cleanup.path}`
   }
+}
+
+/** Only cleaning up sends a marker in place of a masked value. */
+function* writtenMarkers({ ledger, definitions }: History) {
+  for (const { path, isUndo, hasMarker } of ledger)
+    if (hasMarker && !isUndo && !definitions.along(path).some(({ isFinally }) => isFinally))
+      yield `masked: ${path} was sent with the marker`
 }

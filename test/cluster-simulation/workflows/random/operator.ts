@@ -1,6 +1,7 @@
 /** A person who starts and tends runs through the public operations, and notes what they have agreed to. */
 import { runningMachines } from '../../world/cluster.ts'
 import { inputsFor, namesIn } from './definitions.ts'
+import { itemsMax } from './zones.ts'
 
 /** From `at` on, the writes of a step in one root run, or those below a path in any run, may be repeated. */
 export type Consent = { readonly at: number; readonly root?: string; readonly step?: string; readonly path?: string }
@@ -32,6 +33,7 @@ export const commands: Record<string, (operator: Operator) => Promise<unknown>> 
   'workflow.apply': (operator) => operator.edit(),
   'workflow.rollback': (operator) => operator.ask('workflow.rollback', { name: 'main' }),
   'workflow.forget': (operator) => operator.settleKeys(),
+  'server.update': (operator) => operator.unmask(),
   'run.pause': (operator) => operator.control('run.pause', isOpen),
   'run.resume': (operator) => operator.control('run.resume', ({ status }) => status === 'paused'),
   'run.cancel': (operator) => operator.control('run.cancel', isOpen),
@@ -105,7 +107,7 @@ export class Operator {
 
   nextInputs(): object {
     const { chance } = this.#world.choices
-    if (this.ids.length < 4 && chance(60)) this.ids.push(this.ids.length)
+    if (this.ids.length < itemsMax && chance(60)) this.ids.push(this.ids.length)
     return inputsFor([...this.ids], chance(30))
   }
 
@@ -123,6 +125,13 @@ export class Operator {
     if (step !== undefined) step.source.arguments.body.editedAt = this.#now
     for (const [name, definition] of Object.entries(definitions.workflows))
       await this.ask('workflow.apply', { name, definition: JSON.stringify(definition) })
+  }
+
+  /** Makes the zone of one server public, or those of all. */
+  async unmask({ all = false } = {}): Promise<void> {
+    const { definitions, choices } = this.#world
+    const { servers, unmasking } = definitions.zones
+    for (const name of servers) if (all || choices.chance(30)) await this.ask('server.update', unmasking(name))
   }
 
   async control(operation: string, isWanted): Promise<void> {
@@ -188,13 +197,14 @@ export class Operator {
   }
 
   async settleKeys(): Promise<void> {
-    const { choices, isCalm } = this.#world
+    const { choices, definitions, isCalm } = this.#world
     const key = isCalm() ? choices.pick(await this.failedKeys()) : undefined
     if (key === undefined) return
     const accept = choices.chance(50)
     this.settled.push(key.path)
     if (!accept) this.consents.push({ at: this.#now, path: key.path })
-    await this.ask('workflow.forget', { name: key.name, key: key.path, accept })
+    for (const text of definitions.keysOf(key.path))
+      await this.ask('workflow.forget', { name: key.name, key: text, run: key.run, accept })
   }
 
   /** Gives every run what it waits for. Returns those that do not end. */

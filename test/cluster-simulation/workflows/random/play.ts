@@ -11,6 +11,8 @@ import { principalOf } from '../../../../src/features/security/access/core/polic
 
 export const faults = ['kill', 'restart', 'cut', 'freeze', 'losses']
 
+export const refusals = { 'refused marker': 'because its arguments would contain', 'refused key': 'equals one from' }
+
 /** A proposal that `injectLosses` delays has arrived by then. */
 const calmAfterMs = 9000
 
@@ -29,6 +31,8 @@ export async function play(seed: number, reached: Map<string, number>) {
   const failedKeys = await cluster.play(() => operator.failedKeys())
   for (const { id, status, error } of operator.runs.values())
     note(`run ${status}`, `${id} ${JSON.stringify(error) ?? ''}`)
+  for (const [kind, phrase] of Object.entries(refusals))
+    if (operator.seen.some(({ error }) => error?.message.includes(phrase))) note(kind)
   for (const { path, run } of failedKeys) note('failed key', `${path} of ${run}`)
   const { ids, consents, retries, settled, warnings, runs, seen } = operator
   const observed = { ids, consents, retries, settled, warnings, runs, seen, failedKeys }
@@ -70,6 +74,7 @@ async function worldOf(seed: number, reached: Map<string, number>) {
   const { time, network } = cluster.cluster
   servers.time = time
   network.services['api.test'] = servers.api
+  await cluster.play(() => definitions.zones.register(cluster.cluster))
   cluster.useModel(servers.model)
   const { keys } = cluster.parts().access.policies.current
   const principals = Object.fromEntries(keys.map((key) => [key.name, principalOf(key)]))
@@ -148,6 +153,8 @@ async function recover(world, operator: Operator): Promise<string[]> {
   Object.assign(servers, { isHealthy: true, outage: null })
   note('healthy')
   await time.sleep(Math.max(0, world.calmAt - time.elapsed))
+  // Otherwise a run must succeed although its values are masked.
+  if (definitions.zones.collide || definitions.writesZone) await operator.unmask({ all: true })
   const definition = JSON.stringify({ ...definitions.workflows.main, schedule: undefined, timeoutMs: undefined })
   await operator.ask('workflow.apply', { name: 'main', definition })
   const stuck = await operator.finishRuns()

@@ -10,7 +10,7 @@ import { startWorkflows } from '../workflow-cluster.ts'
 import { Choices } from './choices.ts'
 import { Definitions } from './definitions.ts'
 import { commands } from './operator.ts'
-import { faults, play } from './play.ts'
+import { faults, play, refusals } from './play.ts'
 import { guardHabits, habits, valueBytes } from './servers.ts'
 
 const seeds = seedsOf(byTier(3, 150, 2000))
@@ -77,6 +77,7 @@ it.each(seeds)('repeats no write, and drops no item without a report (seed %i)',
 
 it.runIf(seeds.length >= 150 && !replayedSeeds)('reaches every habit, command, fault and ending', () => {
   const endings = ['succeeded', 'failed', 'compensated', 'compensation-failed', 'cancelled'].map((end) => `run ${end}`)
-  const wanted = [...Object.keys({ ...habits, ...commands }), ...guardHabits, ...faults, ...endings, 'failed key']
+  const named = Object.keys({ ...habits, ...commands, ...refusals })
+  const wanted = [...named, ...guardHabits, ...faults, ...endings, 'failed key', 'marker']
   expect(wanted.filter((kind) => !reached.has(kind))).toEqual([])
 })

@@ -1,6 +1,7 @@
 /** An MCP server, an HTTP API, a guard and a model with bad habits, and the ledger of what they have done. */
 import type { Choices } from './choices.ts'
 import type { Definitions } from './definitions.ts'
+import { marker } from './zones.ts'
 
 /** One request for a write or an undo. It takes effect, if at all, at the moment of its arrival. */
 export type Entry = {
@@ -15,6 +16,7 @@ export type Entry = {
   readonly isApplied: boolean
   /** The server knew the idempotency key of a step that is marked as idempotent. */
   readonly isReplay: boolean
+  readonly hasMarker: boolean
 }
 
 /** Whether a request that meets the habit takes effect. With `maybe`, the answer does not tell. */
@@ -133,7 +135,10 @@ export class Servers {
     const isAccepted = habits[habit] === 'maybe' ? this.#choices.chance(50) : habits[habit] !== 'no'
     const isReplay = isAccepted && idempotent && this.ledger.some((each) => each.key === key && each.isApplied)
     const isApplied = isAccepted && !isReplay
-    this.ledger.push({ at: this.time.elapsed, tool, isUndo, path, run, root, key, habit, isApplied, isReplay })
+    const hasMarker = JSON.stringify(body).includes(marker)
+    const at = this.time.elapsed
+    this.ledger.push({ at, tool, isUndo, path, run, root, key, habit, isApplied, isReplay, hasMarker })
+    if (hasMarker) this.#note('marker', `${tool} ${path}`)
     this.#note(habit, `${tool} ${path} by ${run}: ${isApplied ? 'applied' : isReplay ? 'replayed' : 'not applied'}`)
     return habit
   }
