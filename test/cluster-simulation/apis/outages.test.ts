@@ -33,6 +33,18 @@ it.each([{}, onOneNode])('fails only the calls and steps that get a 500, with %j
   }),
 )
 
+it.each([
+  ['its connection', { body: '[1, 2]', cutAt: 3 }],
+  ['its JSON', { body: '[1, 2', headers: { 'content-length': undefined } }],
+])('fails only the calls whose response breaks off, as %s shows', (_, cut) =>
+  withApi({}, async ({ api, call }) => {
+    api.serve = ({ path }) => (path === '/v1/cut' ? cut : {})
+    for (let count = 0; count < 6; count++)
+      expect((await call('get', { path: '/cut' })).error.message).toContain('broke off')
+    expect((await call('get')).result.structuredContent.status).toBe(200)
+  }),
+)
+
 it('raises no alert while one caller keeps getting a 500', () =>
   withApi({ nodes: 3 }, async ({ cluster, api, call }) => {
     api.serve = () => ({ status: 500 })

@@ -59,11 +59,10 @@ export function outcomeOf(end: ExchangeEnd, exchanged: Exchanged): ApiOutcome {
 
 function problemOutcome({ problem, clause }: BodyProblem, status: number, { server, isRead }: Exchanged): ApiOutcome {
   const answered = `answered with HTTP status ${status}, but its body ${clause}`
-  if (problem === 'cut') return unknownOutcome(server, answered)
   if (problem === 'too-large') return oversized(server, answered)
   // A tool error would say that a write has had no effect.
   const message = `server ${server} ${answered}`
-  return isRead ? toolError(message) : answeredUnknown(message, { status })
+  return isRead && problem === 'unusable' ? toolError(message) : answeredUnknown(message, { status })
 }
 
 function failureOf(response: ApiResponse, { server, method, settings, now }: Exchanged): ApiOutcome {
