@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { isObject } from '../../../std/is-object.ts'
 import { JsonLimitError, parseJson } from '../../../std/json-budget.ts'
-import { closingQuote } from '../../../std/json-syntax.ts'
+import { closingQuote, skipSpace } from '../../../std/json-syntax.ts'
 import { mediaType, textOf } from '../http/http-body.ts'
 import { maskedBytes, maskedJson, maskedText, type BodyValue, type Masking } from './masked-values.ts'
 
@@ -68,14 +68,19 @@ function linksIn(body: unknown): string[] {
     .filter((value) => typeof value === 'string')
 }
 
+/** Outside its strings, JSON has no others. Python adds NaN and Infinity. */
+const jsonCharacters = new Set('[]{},:\t\r\n 0123456789+-.eE true false null NaN Infinity')
+
+/** Brackets prove nothing in a dialect or in malformed JSON, such as with a comment or an unescaped quote. */
 function endsWithinJson(text: string): boolean {
   if (!/^\s*[[{]/.test(text)) return false
   let depth = 0
   for (let at = 0; at < text.length; at += 1) {
-    const character = text[at]
-    // A comment or a single quote belongs to a dialect, whose brackets cannot be counted this way.
-    if (character === '/' || character === "'") return false
-    if (character === '"') at = closingQuote(text, at + 1)
+    const character = text.charAt(at)
+    if (character === '"') {
+      at = closingQuote(text, at + 1)
+      if (!',:]}'.includes(text.charAt(skipSpace(text, at + 1)))) return false
+    } else if (!jsonCharacters.has(character)) return false
     else if (character === '[' || character === '{') depth += 1
     else if (character === ']' || character === '}') depth -= 1
   }

@@ -57,10 +57,13 @@ describe('a body that is cut', () => {
     for (const kind of ['unknown', 'unknown', 'result']) expect((await open().call('get')).kind).toBe(kind)
   })
 
-  it.each(['{"a":1 /* 5" */}', "{'a':'['}"])('is not suspected in %s, which is no JSON', async (body) => {
-    api.answer(untilClose(headOf('application/json'), body))
-    expect((await open().call('get')).output.body).toBe(body)
-  })
+  it.each(['{"a":1 /* 5" */}', "{'a':'['}", '{"a":"5" disk"}', '{"a":"5""}', '{"a":1 # [\n}'])(
+    'is not suspected in %s, which is no JSON',
+    async (body) => {
+      api.answer(untilClose(headOf('application/json'), body))
+      expect((await open().call('get')).output.body).toBe(body)
+    },
+  )
 })
 
 it.each([
