@@ -32,13 +32,67 @@ export function comparisonsIn(source: string): Comparison[] {
   return found
 }
 
+/** `a.b == 1` expects a `scalar`, `a.b > 1` a `number`, and `a.b.all(...)` a `list`. `size(a.b)` also takes a string. */
+export type TypeUse = { readonly kind: 'scalar' | 'number' | 'list' | 'size'; readonly path: readonly string[] }
+
+/** The source must compile. */
+export function typeUsesIn(source: string): TypeUse[] {
+  const found = comparisonsIn(source)
+    .filter(({ kind, value }) => kind !== 'contains' && value !== null)
+    .map(({ path }): TypeUse => ({ kind: 'scalar', path }))
+  function note(kind: TypeUse['kind'], subject: ASTNode | undefined): void {
+    const path = subject === undefined ? null : pathOf(subject)
+    if (path !== null) found.push({ kind, path })
+  }
+  for (const node of nodesOf(environment.parse(source).ast)) {
+    if (node.op === '<' || node.op === '<=' || node.op === '>' || node.op === '>=') {
+      const [left, right] = node.args
+      if (isNumber(right)) note('number', left)
+      if (isNumber(left)) note('number', right)
+    } else if (node.op === 'in') note('list', node.args[1])
+    else if (node.op === 'call' && node.args[0] === 'size') note('size', node.args[1][0])
+    else if (node.op === 'rcall' && node.args[0] === 'size') note('size', node.args[1])
+    else if (node.op === 'rcall' && listMacros.has(node.args[0])) note('list', node.args[1])
+  }
+  return found
+}
+
+const listMacros = new Set(['all', 'exists', 'exists_one', 'filter', 'map'])
+const isNumber = (node: ASTNode): boolean => node.op === 'value' && ['number', 'bigint'].includes(typeof node.args)
+
 /** The path of each reference that is only asked whether it is there or empty. The source must compile. */
 export function presenceTestsIn(source: string): string[][] {
   const tested = [...nodesOf(environment.parse(source).ast)].map(testedForPresence)
   return tested.map((node) => (node === undefined ? null : pathOf(node))).filter((path) => path !== null)
 }
 
+/** The paths that continue after a default, such as `a.b.c` in `a.?b.orValue({}).c`. The source must compile. */
+export function pathsAfterDefaultsIn(source: string): string[][] {
+  const selections = [...nodesOf(environment.parse(source).ast)].filter((node) => selectedFrom(node) !== undefined)
+  const continued = new Set(selections.map(selectedFrom))
+  const followsDefault = (node: ASTNode | undefined): boolean =>
+    node !== undefined && (defaulted(node) !== undefined || followsDefault(selectedFrom(node)))
+  return selections
+    .filter((node) => !continued.has(node) && followsDefault(node))
+    .map(pathOf)
+    .filter((path) => path !== null)
+}
+
+/** `a` in `a.b`, if the whole has a constant path. */
+function selectedFrom(node: ASTNode): ASTNode | undefined {
+  const isSelection = node.op === '.' || node.op === '.?' || node.op === '[]' || node.op === '[?]'
+  return isSelection && pathOf(node) !== null ? node.args[0] : undefined
+}
+
+/** `a` in `a.orValue(b)`. */
+function defaulted(node: ASTNode | undefined): ASTNode | undefined {
+  return node?.op === 'rcall' && node.args[0] === 'orValue' ? node.args[1] : undefined
+}
+
 function testedForPresence(node: ASTNode): ASTNode | undefined {
+  // Of `a.orValue({}).b`, only `b` is read.
+  const withDefault = defaulted(selectedFrom(node))
+  if (withDefault !== undefined) return withDefault
   if (node.op === 'call' && node.args[0] === 'has') return node.args[1][0]
   if (node.op === 'rcall' && node.args[0] === 'hasValue') return node.args[1]
   if (node.op === 'in') return node.args[1].op === 'id' ? node.args[1] : undefined

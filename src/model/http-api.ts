@@ -81,7 +81,10 @@ export type OperationTable = {
   readonly definitions: Readonly<Record<string, string>>
 }
 
-export function servedOperations(table: OperationTable, api: ApiSettings | null | undefined): readonly ApiOperation[] {
+export function servedOperations(
+  table: OperationTable,
+  api: Pick<ApiSettings, 'files'> | null | undefined,
+): readonly ApiOperation[] {
   return api?.files ? [...table.operations, ...(table.fileOperations ?? [])] : table.operations
 }
 

@@ -5,7 +5,7 @@ import { checkKey } from '../value.ts'
 import { withoutCodeFence } from './code-fence.ts'
 import { define } from './definition.ts'
 
-type Element = {
+export type Element = {
   readonly name: string
   readonly attributes: Texts
   /** Null if it holds only other elements. */
@@ -90,6 +90,12 @@ const sectionEnds = new Map([
   ['<!--', '-->'],
   ['<?', '?>'],
 ])
+
+/** Throws ValueError. */
+export function readXml(budget: CostBudget, text: string): Element {
+  budget.charge(costOf(text))
+  return elementOf(budget, rootOf(text), 1)
+}
 
 export const xmlFunctions = define(8, 'fromXml(string): dyn', costOf, (budget, text: string) =>
   elementOf(budget, rootOf(text), 1),

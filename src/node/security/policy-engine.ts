@@ -33,7 +33,10 @@ import { toJsonText } from '../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../std/signal.ts'
 import type { Parts } from '../parts.ts'
 import { accessTo, contextOf, whyUnknown } from '../../features/security/policies/visibility.ts'
-import { apiFactsOf, type ApiFacts } from '../../features/security/policies/core/request-body.ts'
+import { ApiLookup } from '../../features/security/policies/api-lookup.ts'
+import { apisState, digestOf } from '../../features/servers/apis/state.ts'
+import { findQualifiedTool } from '../../mcp/routing/name-lookup.ts'
+import { assert } from '../../std/assert.ts'
 
 export type PolicyEngineParts = Parts<
   | 'access'
@@ -65,7 +68,7 @@ export type PolicyEnginePorts = Pick<EnforcerOptions, 'onDecision'> & {
 export type PolicyEngine = {
   readonly enforcer: Enforcer
   list(): View<typeof policyList.output>['policies']
-  test(input: z.output<typeof policyTest.input>, request: RequestContext): View<typeof policyTest.output>
+  test(input: z.output<typeof policyTest.input>, request: RequestContext): Promise<View<typeof policyTest.output>>
   readonly warnings: (subject: Subject) => Iterable<string>
 }
 
@@ -78,21 +81,22 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
   const guards = new Guards({ calls, catalog, nextCallId, clock, log })
   const held = startApprovals(parts, ports)
   const { resumableCalls } = servers
-  const apiOf = (server: string): ApiFacts | undefined => {
-    const entry = servers.registry.entries.get(server)
-    const [api, ...other] = [entry, entry?.update?.previous, entry?.update?.next].flatMap(
-      (each) => each?.policy.api ?? [],
-    )
-    if (entry === undefined || api === undefined) return undefined
-    const resolved = entry.resolve()
-    return apiFactsOf(api, 'server' in resolved ? resolved.server.link : undefined, other)
-  }
+  const { sources: documentSources } = parts.cluster.module(apisState).tables
+  const apis = new ApiLookup({
+    clock,
+    entries: () => servers.registry.entries,
+    digestOf: (policy) => digestOf(policy, documentSources),
+    tableOf(digest) {
+      assert(servers.registry.documents !== undefined, 'a node reads documents')
+      return servers.registry.documents().tableOf(digest)
+    },
+  })
   return {
     enforcer: new Enforcer({
       node,
       policies,
       catalog,
-      apiOf,
+      apis,
       listingLoader,
       guards,
       held,
@@ -104,7 +108,10 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
       const counts = toolCounts(policies(), catalog(), workflows.keys())
       return ports.declared.current.map((policy) => ({ ...policy, toolCount: counts.get(policy.name) ?? 0 }))
     },
-    test({ principal, ...input }, request) {
+    async test({ principal, ...input }, request) {
+      const entry = findQualifiedTool(catalog(request), input.tool)
+      // If it cannot be read, the answer names the policies that need it.
+      if (entry !== undefined) await apis.readDocuments(entry.server)
       const { keys } = access.policies.current
       const rolesOfUser = (id: string): readonly string[] =>
         access.policies.current.isBarred(id) ? [] : (parts.people.find(id)?.roles ?? [])
@@ -121,7 +128,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
         {
           catalog: catalog(request),
           workflows: workflows.keys(),
-          apiOf,
+          apiOf: (server, tool) => apis.factsOf(server, tool),
           routes: openRoutesOf(parts.operations.list()),
           visibility: access.allows(request, 'admin') ? visibility : undefined,
         },

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { adminKey } from '../world/cluster.ts'
 import { withApi } from './with-api.ts'
 
 const form = 'application/x-www-form-urlencoded'
@@ -63,23 +64,44 @@ it('masks the listing of each account with its own secrets, and follows a change
   })
 })
 
-it('lets no member of an exploded map pass for another field of a form', () => {
-  const schema = { allOf: [{ properties: { amount: { type: 'integer' }, extra: { type: 'object' } } }] }
-  const content = { 'application/x-www-form-urlencoded': { schema, encoding: { extra: { explode: true } } } }
-  const document = { openapi: '3.1.0', paths: { '/pay': { post: { requestBody: { content } } } } }
-  return withApi({ document }, async ({ api, call }) => {
-    for (const name of ['amount', ' Amount[0]', '_method', 'colour'])
-      await call('post_pay', { body: { amount: 1, extra: { [name]: 500 } } })
-    expect(api.requests.map(({ bytes }) => String(bytes))).toEqual(['amount=1&colour=500'])
+const exploding = {
+  openapi: '3.1.0',
+  paths: posting({
+    requestBody: {
+      content: {
+        [form]: {
+          schema: { properties: { note: { type: 'string' }, extra: { type: 'object' }, tags: list } },
+          encoding: { extra: { explode: true }, tags: { explode: true } },
+        },
+      },
+    },
+  }),
+}
+const policies = [{ name: 'p', tools: ['s__op'], when: 'arguments.?body.amount.orValue(0) > 100', deny: 'No' }]
+
+it('judges the members of an exploded map as fields, also on a node without a replica', () => {
+  const entry = { placement: { where: { node: 'n2' } } }
+  return withApi({ nodes: 3, document: exploding, entry, config: { policies } }, async ({ cluster, api }) => {
+    const [first, ...others] = cluster.machines
+    const tested = { tool: 's__op', arguments: { body: { extra: { amount: 500 } } } }
+    expect((await cluster.admin('POST /policies/test', tested, { machine: first })).reason).toBe('No')
+    for (const machine of others) {
+      const call = async (body) =>
+        (await cluster.send(adminKey, 'POST /tools/s__op/call', { arguments: { body } }, { machine })).body
+      await call({ extra: { amount: 5, note: 'a' } })
+      for (const name of ['extra', 'tags']) expect((await call({ [name]: { amount: 500 } })).error.code).toBe('denied')
+      expect((await call({ extra: { _method: 'DELETE' } })).result.isError).toBe(true)
+    }
+    expect(api.requests.map(({ text }) => text)).toEqual(['amount=5&note=a', 'amount=5&note=a'])
   })
 })
 
-it('explodes no map in place of a list, whose members would become undeclared fields', () => {
-  const schema = { properties: { tags: { type: 'array' } } }
-  const content = { 'application/x-www-form-urlencoded': { schema, encoding: { tags: { explode: true } } } }
-  const document = { openapi: '3.1.0', paths: { '/pay': { post: { requestBody: { content } } } } }
-  return withApi({ document }, async ({ api, call }) => {
-    for (const tags of [{ amount: 500 }, ['a', 'b']]) await call('post_pay', { body: { tags } })
-    expect(api.requests.map(({ bytes }) => String(bytes))).toEqual(['tags=a&tags=b'])
-  })
-})
+it('judges by the new document after an update', () =>
+  withApi({ document: repeating, config: { policies } }, async ({ cluster, api, call, upload }) => {
+    const given = { body: { extra: { amount: 500 } } }
+    await call('op', given)
+    await cluster.admin('PATCH /servers/s', { api: await upload(exploding) })
+    for (let count = 0; count < 30; count++) await call('op', given).then(() => cluster.time.sleep(200))
+    expect(new Set(api.requests.map(({ text }) => text))).toEqual(new Set(['extra%5Bamount%5D=500']))
+    expect((await call('op', given)).error.message).toMatch(/: No$/)
+  }))

@@ -19,7 +19,7 @@ type Coverage = {
 type Reach = 'none' | 'some' | 'all'
 
 export function policyCoverage(server: ServerName, { tools, when }: PolicyFacts): Coverage {
-  const { condition, reads, bodyUse } = compileCondition(when)
+  const { condition, reads, requestUse } = compileCondition(when)
   const words = new Set(when?.match(/[\w-]+/g))
   // Once `arguments` is passed on whole, any word may name one of them.
   const read = reads.some((path) => path.length === 0) ? words : new Set(reads.flatMap((path) => path.slice(0, 1)))
@@ -43,7 +43,8 @@ export function policyCoverage(server: ServerName, { tools, when }: PolicyFacts)
   /** A document's tool takes a form or a text in `body` too. */
   function keepsBody(next: ToolOutline, earlier: ToolOutline): boolean {
     const isMoved = earlier.hasBody && next.hasBody && !hasDocument(earlier) && hasDocument(next)
-    return !isMoved || bodyUse === null || bodyUse.forms.includes('body')
+    const forms = requestUse?.forms ?? []
+    return !isMoved || forms.length === 0 || forms.includes('body')
   }
 
   function covers(next: ToolOutline, earlier: ToolOutline): boolean {

@@ -15,12 +15,12 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { HeldCalls } from '../approvals/held-calls.ts'
 import type { ListingLoader } from '../credentials/personal/listing-loader.ts'
 import { foldCase } from './core/ambiguity.ts'
-import { denialAmong, enforced, judge, policyDenial, type Finding } from './core/judge.ts'
+import { denialAmong, enforced, judge, lacksDocument, policyDenial, type Finding } from './core/judge.ts'
 import type { PolicySet, ToolRules } from './core/policy-set.ts'
 import type { Checked, Guards, GuardVerdict } from './guards.ts'
 import { checkOutcome } from './result-checks.ts'
 import { withWholeParams } from '../../../mcp/calls/large-params.ts'
-import type { ApiFacts } from './core/request-body.ts'
+import type { ApiLookup } from './api-lookup.ts'
 
 export type PolicyDecision = {
   readonly call: Call
@@ -34,8 +34,7 @@ export type EnforcerOptions = {
   readonly policies: () => PolicySet
   /** The caller's own, because a personal server lists its tools and annotations only there. */
   readonly catalog: (context: Call['context']) => Catalog
-  /** Undefined for an MCP server. */
-  readonly apiOf: (server: string) => ApiFacts | undefined
+  readonly apis: Pick<ApiLookup, 'factsOf' | 'readDocuments'>
   readonly listingLoader: Pick<ListingLoader, 'lacks' | 'require'>
   readonly guards: Pick<Guards, 'ask'>
   readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask' | 'withdrawEarlier'>
@@ -76,21 +75,37 @@ export class Enforcer {
     return refusal ?? this.#judge(next, call, caller, delivery)
   }
 
-  #judge(next: Receive, given: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
+  #judge(next: Receive, given: Call, caller: Caller, delivery: Delivery, mayWait = true): Promise<Outcome> {
     const { held } = this.#options
     const rules = this.#rulesOf(given)
     if (rules instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: rules })
-    if (given.approval !== undefined)
-      return this.#release(next, judgedCall(withWholeParams(given), rules), caller, delivery)
-    const mayAttach = held.hasUncollected(rules.tool)
-    if (rules.rules.length === 0 && !mayAttach) return next(given, caller, delivery)
+    const isApproved = given.approval !== undefined
+    const mayAttach = !isApproved && held.hasUncollected(rules.tool)
+    if (rules.rules.length === 0 && !mayAttach && !isApproved) return next(given, caller, delivery)
     const call = withWholeParams(given)
     const judged = judgedCall(call, rules)
+    // A guard may change the arguments, which are then judged without a wait.
+    const needsDocument = (each: Finding): boolean => lacksDocument(each) || each.effect === 'check'
+    if (mayWait && rules.api?.operations === null && judged.findings.some(needsDocument))
+      return this.#judgeWithDocument(next, judged, caller, delivery)
+    if (isApproved) return this.#release(next, judged, caller, delivery)
     this.#report(judged)
     const denial = this.#denial(judged)
     if (denial !== null) return Promise.resolve(denial)
     if (!mayAttach && judged.findings.every(({ effect }) => effect === 'none')) return next(call, caller, delivery)
     return this.#proceed(next, judged, caller, delivery)
+  }
+
+  async #judgeWithDocument(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    const { call, findings } = first
+    const error = await this.#waitBeforeHold(call, caller, delivery, async (signal) => {
+      const failure = await this.#options.apis.readDocuments(call.server, signal)
+      return signal.aborted ? 'cancelled' : failure
+    })
+    if (error === 'cancelled') return { kind: 'cancelled' }
+    const isUndecided = findings.some((each) => lacksDocument(each) && each.policy.mode === 'enforce')
+    if (error !== null && isUndecided) return { kind: 'rejected', error }
+    return this.#judge(next, call, caller, delivery, false)
   }
 
   /** An approved call must pass the policies as they are now. Its result is checked on the way to each caller. */
@@ -123,7 +138,8 @@ export class Enforcer {
       if (rules.rules.some(({ policy }) => policy.mode === 'enforce')) break
     }
     if (rules === undefined) return nameError
-    return rules.rules.length > 0 ? { ...rules, api: this.#options.apiOf(server) } : rules
+    if (rules.rules.length === 0) return rules
+    return { ...rules, api: this.#options.apis.factsOf(server, rules.tool.slice(`${server}__`.length)) }
   }
 
   async #proceed(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {

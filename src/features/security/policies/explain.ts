@@ -16,7 +16,7 @@ import { openRoutesWarning } from './core/open-routes.ts'
 import type { PolicySet } from './core/policy-set.ts'
 import type { Obstacle, policyTest, ToolAccess } from './operations.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import type { ApiFacts } from './core/request-body.ts'
+import type { ApiFacts } from './core/api-facts.ts'
 
 type TestInput = z.output<typeof policyTest.input>
 
@@ -66,7 +66,7 @@ export function explain(
     readonly catalog: Catalog
     readonly workflows: readonly string[]
     readonly routes?: ReadonlyMap<string, string>
-    readonly apiOf?: (server: string) => ApiFacts | undefined
+    readonly apiOf?: (server: string, tool: string) => ApiFacts | undefined
     readonly visibility?: Visibility | undefined
   },
   input: Pick<TestInput, 'tool' | 'arguments'>,
@@ -89,7 +89,7 @@ export function explain(
       hiddenBy && { details: { hiddenBy } },
     )
   }
-  const api = entry && apiOf?.(entry.server)
+  const api = entry && apiOf?.(entry.server, entry.own)
   const findings = judge({ ...rules, api }, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>
     findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce'),

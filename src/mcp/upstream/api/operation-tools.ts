@@ -17,7 +17,7 @@ import { FileArguments } from './file-arguments.ts'
 import { encodePath, pathProblem, withSlashesDecoded } from './paths.ts'
 import { checkFields, headerValue, type RequestRules } from './request-rules.ts'
 import { placeholder, Routes } from './routes.ts'
-import { allowedTypes, excludesMap, hasMinimum, propertyNames, type Definitions } from './schema-facts.ts'
+import { allowedTypes, hasMinimum, type Definitions } from './schema-facts.ts'
 import { annotationsOf, ArgumentError, descriptionOf, quoted, refuseUnknown } from './tool.ts'
 import type { ApiRequest, ApiTool, ApiTools, Arguments, Pair, Target } from './tool.ts'
 import { encode, fieldsOf, groupPairs, inlineText, isMap, joinPairs, mapOf, pairsOf, splitPairs } from './values.ts'
@@ -198,26 +198,9 @@ class OperationTool implements ApiTool {
     if (types?.includes('string') === false)
       throw new ArgumentError(`body must be of type ${types.join(' or ')}; give the value itself, not its JSON text`)
     if (kind === 'json') return { mediaType, text: bodyText }
-    if (kind === 'form') return { mediaType, text: this.#formOf(mapOf('body', value), body) }
+    if (kind === 'form') return { mediaType, text: formOf(mapOf('body', value), body) }
     if (typeof value !== 'string') throw new ArgumentError(`body must be a string of type ${mediaType}`)
     return { mediaType, text: value }
-  }
-
-  /** The members of an exploded map become fields, and must not pass for another field, which a policy may read. */
-  #formOf(fields: Arguments, { schema, styles }: ApiBody): string {
-    const text = joinPairs(fieldsOf(fields, styles))
-    for (const [name, style] of Object.entries(styles)) {
-      if (!isMap(fields[name])) continue
-      const sent = new Set(pairsOf(name, fields[name], style).map(([key]) => outermost(decodeURIComponent(key))))
-      sent.delete(outermost(name))
-      for (const each of sent) refuseMethodOverride(each)
-      const other = propertyNames(schema, this.#definitions).find((each) => sent.has(outermost(each)))
-      if (other !== undefined)
-        throw new ArgumentError(`give ${quoted(other)} in body itself, not within ${quoted(name)}`)
-      if (sent.size > 0 && excludesMap(schema, name, this.#definitions))
-        throw new ArgumentError(`the field ${quoted(name)} takes no map; give its members in body itself`)
-    }
-    return text
   }
 
   /** Null unless declared parameters give exactly that target. */
@@ -260,8 +243,12 @@ function fileArgumentsOf({ body, uploads, parameters }: ApiOperation): FileArgum
   })
 }
 
-/** The field that a server may find in a name such as ` Items[0]`. */
-const outermost = (name: string): string => /[^[\]\s][^[\]]*/.exec(name.toLowerCase())?.[0] ?? ''
+/** The members of an exploded map become fields too, so the names are checked as they are sent. */
+function formOf(fields: Arguments, { styles }: ApiBody): string {
+  const pairs = fieldsOf(fields, styles)
+  for (const [name] of pairs) refuseMethodOverride(name)
+  return joinPairs(pairs)
+}
 
 function pathText(parameter: ApiParameter, value: unknown): string {
   const text = inlineText(parameter.name, value, parameter, encode)

@@ -31,19 +31,6 @@ export function hasMinimum(root: unknown, keywords: readonly string[], definitio
   return schemasIn(root, definitions).some((schema) => keywords.some((keyword) => Number(schema[keyword]) > 0))
 }
 
-/** The names of the properties in the schema, its parts and its alternatives. */
-export function propertyNames(root: unknown, definitions: Definitions): string[] {
-  return schemasIn(root, definitions).flatMap(({ properties }) => (isObject(properties) ? Object.keys(properties) : []))
-}
-
-/** Whether the property is declared, and none of its declarations allows an object. */
-export function excludesMap(root: unknown, name: string, definitions: Definitions): boolean {
-  const declared = schemasIn(root, definitions).flatMap(({ properties }) =>
-    isObject(properties) && Object.hasOwn(properties, name) ? [properties[name]] : [],
-  )
-  return declared.length > 0 && declared.every((each) => allowedTypes(each, definitions)?.includes('object') === false)
-}
-
 type Schema = Readonly<Record<string, unknown>>
 
 function schemasIn(root: unknown, definitions: Definitions): Schema[] {

@@ -60,6 +60,7 @@ export function groupPairs(pairs: readonly Pair[]): Map<string, string[]> {
 export function pairsOf(name: string, value: unknown, how?: ValueStyle): Pair[] {
   if (value === null) return []
   if (isCollection(value)) refuseLarge(value)
+  if (isMap(value) && explodes(how)) return fieldsOf(value)
   if (how?.style === 'json') return [[encode(name), encode(stringifyExact(value))]]
   if (!isCollection(value) || how?.style === 'deepObject') return bracketed(name, value)
   if (how?.isImplied && (!Array.isArray(value) || value.some(isCollection))) return bracketed(name, value)
@@ -67,17 +68,23 @@ export function pairsOf(name: string, value: unknown, how?: ValueStyle): Pair[] 
     const items = itemsOf(name, value, false, encode)
     return items.length === 0 ? [] : [[encode(name), items.join(delimiters[how.style] ?? ',')]]
   }
-  if (Array.isArray(value))
-    return value.some(isCollection) ? bracketed(name, value) : value.flatMap((item) => bracketed(name, item))
-  return how === undefined ? bracketed(name, value) : fieldsOf(value as Arguments)
+  const isFlatList = Array.isArray(value) && !value.some(isCollection)
+  return isFlatList ? value.flatMap((item) => bracketed(name, item)) : bracketed(name, value)
+}
+
+/** Whether the members of a map in this style become fields of their own, without the name of the map. */
+export function explodes(how: ValueStyle | undefined): boolean {
+  return how !== undefined && how.explode && !how.isImplied && how.style !== 'json' && how.style !== 'deepObject'
+}
+
+export function styleIn(styles: Readonly<Record<string, ValueStyle>>, name: string): ValueStyle | undefined {
+  return Object.hasOwn(styles, name) ? styles[name] : undefined
 }
 
 /** The pairs of a whole query or form. */
 export function fieldsOf(map: Arguments, styles: Readonly<Record<string, ValueStyle>> = {}): Pair[] {
   refuseLarge(map)
-  return Object.entries(map).flatMap(([name, value]) =>
-    pairsOf(name, value, Object.hasOwn(styles, name) ? styles[name] : undefined),
-  )
+  return Object.entries(map).flatMap(([name, value]) => pairsOf(name, value, styleIn(styles, name)))
 }
 
 /** A value in a path or a header. */

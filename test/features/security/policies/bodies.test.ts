@@ -2,11 +2,13 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { judge } from '../../../../src/features/security/policies/core/judge.ts'
 import { PolicySet } from '../../../../src/features/security/policies/core/policy-set.ts'
-import { apiFactsOf } from '../../../../src/features/security/policies/core/request-body.ts'
+import { apiFactsOf } from '../../../../src/features/security/policies/core/api-facts.ts'
 
 const urlEncoded = 'application/x-www-form-urlencoded'
 const typed = (type, text) => ({ headers: { 'Content-Type': type }, text })
-const entry = (headers = {}, api = {}) => apiFactsOf(api, { kind: 'http', headers })
+const entry = (headers = {}, api = {}, operations = []) => apiFactsOf([api], { kind: 'http', headers }, operations)
+const sending = (kind, mediaType, styles = {}) =>
+  entry({}, { digest: 'd' }, [{ body: { kind, mediaType, styles }, query: {} }])
 
 function verdict(when, given, api = entry(), properties = { multipart: { title: 'multipart' } }) {
   const policy = { name: 'p', tools: ['*'], when, deny: 'denied', approval: null, check: null, mode: 'enforce' }
@@ -63,9 +65,10 @@ describe('a body that servers read in several ways', () => {
     [typed(urlEncoded, '{"amount":500} and more'), /not valid JSON/],
     [typed(urlEncoded, 'a=1;amount=500'), /begin a new field/],
     [typed(urlEncoded, '%61mount=500'), /^denied/],
+    [typed(urlEncoded, '?amount=500'), /in different ways/],
     [{ body: { note: '&amount=500&' }, headers: { 'content-type': urlEncoded } }, /^denied/],
     [{ body: { note: '&amount=500&' } }, /^allowed/],
-    [typed('application/json; charset=utf-7', '{"+AGE-mount":500}'), /content type/],
+    [typed('application/json; charset=utf-7', '{"+AGE-mount":500}'), /charset is unknown/],
   ])('%j', (given, expected) => expect(verdict(large, given)).toMatch(expected))
 
   it('is judged with each value of a repeated name', () => {
@@ -82,7 +85,7 @@ describe('a body that servers read in several ways', () => {
   })
 })
 
-it.each([typed('application/xml', '<p><amount>500</amount></p>'), { text: 'amount: 500' }, { text: '{"amount":' }])(
+it.each([typed('application/xml', '<p><amount>500</p>'), { text: 'amount: 500' }, { text: '{"amount":' }])(
   'denies %j only where the verdict depends on its fields',
   (given) => {
     expect(verdict(`arguments.path == "/pay" && ${large}`, given)).toMatch(/cannot be decoded.*send JSON in body/)
@@ -107,10 +110,14 @@ it.each([
   expect(verdict(when, { form: { account: '42' }, query: { account: '42' } })).toBe('allowed')
 })
 
-it.each(['[backup] It has finished: 500 files.', 'See https://example.org/a%20b', 'Saved in C:\\Users\\xavier'])(
-  'finds no fields in the prose %j',
-  (text) => expect(verdict(large, { text })).toBe('allowed'),
-)
+it.each([
+  '[backup] It has finished: 500 files.',
+  '[2027-01-02] Done',
+  'The amount is due',
+  'Check the amount.',
+  'See https://example.org/a%20b',
+  'Saved in C:\\Users\\xavier',
+])('finds no fields in the prose %j', (text) => expect(verdict(large, { text })).toBe('allowed'))
 
 it.each([
   '%61mount=500',
@@ -137,18 +144,18 @@ it.each([
 ])('lets %s forbid only that form', (when) => expect(verdict(when, { body: { amount: 5 } })).toBe('allowed'))
 
 it("leaves the arguments of an MCP server, and a document's parameters, as they are", () => {
-  const document = entry({}, { digest: 'd' })
+  const document = sending('form', urlEncoded)
   for (const api of [null, document]) expect(verdict(large, { text: '{"amount":500}' }, api)).toBe('allowed')
   expect(verdict('arguments.?body.to.sum.orValue(0) > 1', { body: { 'to[sum]': 5 } }, document)).toBe('denied')
 })
 
 it("judges a document's form even if a field exceeds the limits, as one in JSON may", () => {
-  const judged = (body) => verdict('arguments.?body.to.sum.orValue(0) > 1', { body }, entry({}, { digest: 'd' }))
+  const document = sending('form', urlEncoded, { meta: { style: 'json', explode: false } })
+  const judged = (body) => verdict('arguments.?body.to.sum.orValue(0) > 1', { body }, document)
   const meta = { ['k'.repeat(300)]: 1 }
   expect(judged({ 'to[sum]': 5, meta })).toBe('denied')
   expect(judged({ 'to[sum]': 1, meta })).toBe('allowed')
   expect(judged({ 'to[sum]': 5, to: meta })).toContain('cannot be decoded')
-  expect(judged({ to: { sum: 1, meta }, 'tags[]': 1 })).toBe('allowed')
 })
 
 describe.each([
@@ -194,6 +201,14 @@ describe.each([
     expect(verdict(`${large} && arguments.path == "/other"`, given, api)).toBe('allowed')
   })
 
+  it('stay files for a condition on multipart', () => {
+    const when = 'arguments.multipart.scan.filename != "a" || arguments.multipart.?role.orValue("") == "admin"'
+    const judged = (more) => verdict(when, { multipart: { scan: attached('1'), ...more } }, api)
+    expect(judged({})).toBe('allowed')
+    expect(judged({ role: attached('admin') })).toContain('is a file')
+    expect(verdict(`!has(arguments.multipart) && ${large}`, { multipart: { amount: 500 } }, api)).toBe('allowed')
+  })
+
   it("can be exempted, and are not confused with a document's parameter", () => {
     expect(verdict(`!has(arguments.file) && ${large}`, { file: 'a' }, api)).toBe('allowed')
     expect(verdict(large, { file: 'a' }, api, { file: { type: 'string' } })).toBe('allowed')
@@ -202,7 +217,7 @@ describe.each([
 
 it('judges the forms of both versions while an update changes the document', () => {
   const next = { digest: 'next', files: true }
-  const during = (...other) => apiFactsOf(next, { kind: 'http', headers: {} }, other)
+  const during = (...other) => apiFactsOf([next, ...other], { kind: 'http', headers: {} })
   expect(verdict(large, { text: '{"amount":500}' }, during({ digest: null }))).toBe('denied')
 
   const policy = { name: 'p', tools: ['*'], when: large, deny: 'denied', approval: null, check: null, mode: 'enforce' }
@@ -217,15 +232,22 @@ it('judges the forms of both versions while an update changes the document', () 
   expect(effects).toEqual(['none', 'deny'])
 })
 
-describe('XML and CSV', () => {
+describe('other text', () => {
   const total = 'arguments.?body.net_total.orValue(0) > 100'
+  const parts = (name) => `--b\r\nContent-Disposition: form-data; ${name}\r\n\r\n500\r\n--b--\r\n`
 
   it.each([
     typed('application/atom+xml', '<?xml version="1.0" encoding="UTF-8"?><entry><title>500</title></entry>'),
-    typed('text/xml; charset=utf-8', '<note>A &amp; B</note>'),
+    typed('text/xml', '<?xml version="1.0" encoding="utf-16"?><note>A &amp; B, the net_total</note>'),
+    typed('text/xml', '<!DOCTYPE p SYSTEM "p.dtd"><p><!-- net_total --><![CDATA[a]]>&#233;</p>'),
     typed('text/csv', 'name,"Home town"\r\nAda,London'),
-  ])('lack the fields that they do not name: %j', (given) => {
+    typed('text/csv; charset=shift_jis', 'a,500'),
+    typed('text/html', '<!DOCTYPE html><p>Caf&eacute;<!-- a -->'),
+    typed('application/yaml', 'to: a'),
+    typed('multipart/form-data; boundary=b', parts('name="to"')),
+  ])('lacks the fields that it does not name: %j', (given) => {
     expect(verdict(total, given)).toBe('allowed')
+    expect(verdict('arguments.?body.orValue({}).?net_total.orValue(0) > 100', given)).toBe('allowed')
     expect(verdict('has(arguments.body) && arguments.body.amount > 100', given)).toBe('allowed')
     expect(verdict('has(arguments.body) && !has(arguments.body.dryRun)', given)).toBe('denied')
     expect(verdict('toJson(arguments.?body.orValue({})).matches("[0-9]{16}")', given)).toContain('cannot be decoded')
@@ -234,13 +256,64 @@ describe('XML and CSV', () => {
   it.each([
     typed('text/xml', '<p><net-total>500</net-total></p>'),
     typed('text/xml', '<p a:NetTotal="500"/>'),
+    typed('text/csv', 'to,Net total\na,5\nb,500'),
+    typed('text/csv', 'to,"ne"t_total\na,500'),
+    typed('application/x-ndjson', '{"net_total":5}\n{"net_total":500}\n'),
+    typed(`${urlEncoded}; charset=iso-2022-jp`, 'net_%1B(Btotal=500'),
+  ])('has a field in another spelling: %j', (given) => expect(verdict(total, given)).toBe('denied'))
+
+  it.each([
     typed('text/xml', '<field name="n&#101;t_total">500</field>'),
     typed('text/xml', '<!DOCTYPE p SYSTEM "p.dtd"><p>&field;</p>'),
+    typed('text/xml', '<!DOCTYPE p [<!ATTLIST p net_total CDATA "500">]><p/>'),
+    typed('text/xml', '<!DOCTYPE p [<!ENTITY a "total">]><p name="net_&a;"/>'),
     typed('text/xml', '<name>ne<?a?>t_total</name>'),
+    typed('text/xml', '<p><net_total value="500"/></p>'),
     typed('text/xml', '<?xml version="1.0" encoding="utf-7"?><p +AG4-et_total="500"/>'),
     typed('text/xml', '<net_total/>'.replaceAll(/./g, '$&\0')),
-    typed('text/csv', 'to,Net total\na,500'),
-    typed('text/csv', 'to,"ne"t_total\na,500'),
-    typed('text/csv', 'a,500'),
+    { text: 'net_total=500'.replaceAll(/./g, '$&\0') },
+    typed('text/plain; charset=iso-2022-jp', 'net_\x1B(Btotal=500'),
+    typed('text/csv', 'net_total,500'),
+    typed('text/csv', 'Net total,500'),
+    typed('text/csv', 'Report\nto;net_total\na;500'),
+    typed('text/csv', 'to,net_total (EUR)\na,500'),
+    typed('application/jwt', `e30.${btoa('{"net_total":500}')}.`),
+    typed('multipart/form-data; boundary=b', parts('name="net_\\total"')),
+    typed('multipart/form-data; boundary=b', parts('name*0=net_; name*1=total')),
   ])('may hide a field: %j', (given) => expect(verdict(total, given)).toContain('cannot be decoded'))
+})
+
+it.each([
+  [typed('text/xml', '<p dryRun="true"/>'), 'allowed'],
+  [typed('text/xml', '<p><unread dryRun="true"/></p>'), 'denied'],
+  [typed('text/csv', 'id,dryRun\n1,true\n2,true'), 'allowed'],
+  [typed('text/csv', 'id,dryRun\n1,true\n2,'), 'denied'],
+])('finds a required field only in the root element or in every row: %j', (given, expected) => {
+  expect(verdict('has(arguments.body) && !has(arguments.body.dryRun)', given)).toBe(expected)
+})
+
+it('keeps what a form leaves out, such as an empty list or map', () => {
+  const document = sending('form', urlEncoded, { extra: { style: 'form', explode: true } })
+  const when = 'has(arguments.body.extra.force) || "a" in arguments.body.tags'
+  expect(verdict(when, { body: { extra: {}, tags: [] } }, document)).toBe('allowed')
+})
+
+it('counts the items of a list, although a list of one is sent like its item', () => {
+  for (const place of ['form', 'query'])
+    for (const count of [1, 2, 3])
+      expect(verdict(`size(arguments.${place}.to) > 2`, { [place]: { to: Array(count).fill('ada') } })).toBe(
+        count > 2 ? 'denied' : 'allowed',
+      )
+})
+
+it('finds a key in another case after a default', () => {
+  const when = 'arguments.?body.orValue({}).?force.orValue(false)'
+  expect(verdict(when, { body: { Force: true } }, null)).toContain('differs only in case')
+})
+
+it('needs a document only if the verdict depends on how its operation sends the call', () => {
+  const judged = (when, given) => verdict(when, given, entry({}, { digest: 'd' }, null), { id: { type: 'integer' } })
+  expect(judged(large, { body: { amount: 5 } })).toContain('has not read')
+  expect(judged(`arguments.id == 2 && ${large}`, { id: 1, body: { amount: 5 } })).toBe('allowed')
+  expect(judged('arguments.id == 2', { id: 1, filter: { a: 1 } })).toContain('has not read')
 })

@@ -7,12 +7,14 @@ import { isFileField } from '../../../../mcp/upstream/api/multipart.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
 import { fileArgumentOf, type FileArgument } from '../../../../model/http-api.ts'
-import { withUnknown, type BodyReading } from './body-readings.ts'
-import { RequestBody, type ApiFacts, type Decoding, type SentBody } from './request-body.ts'
+import { contentTypeIn, type ApiFacts } from './api-facts.ts'
+import { unknown, type Decoding } from './decoding.ts'
+import { RequestBody, type SentBody } from './request-body.ts'
+import { withUnknown, type Reading } from './request-readings.ts'
 
 export type FileBody = {
   /** The call with its content in the usual argument. */
-  readonly equivalent: BodyReading
+  readonly equivalent: Reading
   readonly body: SentBody
   /** Where it has content that the arguments do not show as text. Null if it has only fields. */
   readonly bytesIn: 'file' | 'base64' | null
@@ -28,15 +30,15 @@ export function fileUseOf(given: Arguments, inputSchema: unknown): FileUse {
   return Object.fromEntries(used)
 }
 
-/** Lets a condition on `multipart` see the other forms too, if the tool has that argument. */
-export function withMultipart(api: ApiFacts, { form }: SentBody, inputSchema: unknown): ApiFacts {
+/** Lets a condition on `multipart` see the fields of every form, if the tool has that argument. */
+export function withMultipart(api: ApiFacts, inputSchema: unknown): ApiFacts {
   const isListed = isMap(inputSchema) && isMap(inputSchema['properties']) && 'multipart' in inputSchema['properties']
-  const isAdded = isListed && form !== 'multipart' && fileArgumentOf('multipart', inputSchema) !== undefined
+  const isAdded = isListed && fileArgumentOf('multipart', inputSchema) !== undefined
   return isAdded ? { ...api, forms: [...api.forms, 'multipart'] } : api
 }
 
 const streamed = 'it has a file of the step'
-const undecodable = (reason: string): Decoding[] => [{ kind: 'unknown', reason }]
+const undecodable = (reason: string): Decoding[] => [unknown(reason)]
 
 /** Null without such a body. The API's link refuses a call that has several, or a malformed one. */
 export function fileBodyOf({ base64, file, multipart }: FileUse, given: Arguments, api: ApiFacts): FileBody | null {
@@ -52,8 +54,7 @@ export function fileBodyOf({ base64, file, multipart }: FileUse, given: Argument
   const bytes = Buffer.from(base64, 'base64')
   const text = textIn(bytes)
   // A document's tool has a content type of its own, which is not known here.
-  const headers = { ...(isMap(given['headers']) && given['headers']) }
-  headers['content-type'] ??= 'application/octet-stream'
+  const headers = { 'content-type': contentTypeIn(given['headers']) ?? 'application/octet-stream' }
   const body: SentBody = bytes.equals(Buffer.from(text))
     ? new RequestBody('text', { headers, text }, api)
     : { form: 'text', given: text, text, decodings: () => undecodable('it is not text') }
@@ -81,11 +82,15 @@ function multipartOf(multipart: Arguments, usual: string, given: Arguments, api:
   })
   const fields = mapLeaves(multipart, null, (value) => (isFileField(value) ? '' : value))
   const form = new RequestBody('form', { form: fields }, api)
-  const decodings: SentBody['decodings'] = (isRead) => {
-    // A part in JSON is sent even if it exceeds the limits of a form.
-    if (form.text === '' && texts.length > 0) return undecodable('its fields do not fit a form')
-    // Some servers take the content of a file for the value of its field.
-    return [...fileFields].some(isRead) ? undecodable('one of those fields is a file') : form.decodings(isRead)
+  const files = Object.fromEntries([...fileFields].map((name) => [name, multipart[name]]))
+  const decodings: SentBody['decodings'] = (use, readAs) => {
+    // Some servers take the content of a file for the value of its field. Only `multipart` shows a file as such.
+    const isReadAsValue = (name: string): boolean =>
+      readAs === 'multipart' ? use.usesAs('scalar', [name]) : use.mayRead(name)
+    if ([...fileFields].some(isReadAsValue)) return undecodable('one of those fields is a file')
+    const decoded = form.decodings(use)
+    if (readAs !== 'multipart') return decoded
+    return decoded.map((each) => (each.kind === 'fields' ? { ...each, typed: { ...each.typed, ...files } } : each))
   }
   return {
     equivalent: { candidates: [{ ...given, [usual]: shown }], ...(isStreamed ? { unknown: streamed } : {}) },

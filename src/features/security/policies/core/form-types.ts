@@ -5,6 +5,7 @@
 import { comparisonsIn, type Comparison } from '../../../../expressions/comparisons.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
 import { ExactNumber, parseExact, stringifyExact } from '../../../../std/exact-json.ts'
+import { isSame, type FieldUse, type Path } from './field-use.ts'
 
 /** What the source of a condition shows of the types that it expects. */
 export type TypeHints = {
@@ -24,45 +25,46 @@ export function typeHintsIn(source: string): TypeHints {
 }
 
 type Setting = {
-  /** The argument that will hold the fields. */
-  readonly form: string
+  /** Where within `arguments` the fields will be. */
+  readonly path: Path
   readonly hints: TypeHints
+  readonly use: FieldUse
   readonly caller: unknown
   /** The fields as the caller wrote them, if it used that argument. */
-  readonly own: readonly unknown[]
+  readonly own?: unknown
 }
 
-/** The fields with their most likely types, and then as strings. */
-export function typings(fields: unknown, { form, hints, caller, own }: Setting): unknown[] {
+/** The fields with their most likely types, and then as strings wherever the condition does not ask for another type. */
+export function typings(fields: unknown, { path: place, hints, use, caller, own = null }: Setting): unknown[] {
   const ofCaller = quotedIn(JSON.stringify(caller))
   const ownStrings = quotedIn(stringifyExact(own))
-  const isString = (text: string, compared: readonly Comparison[]): boolean => {
-    if (compared.some(({ value }) => typeof value !== 'string')) return compared.some(({ value }) => value === text)
-    return hints.quoted.has(text) || ofCaller.has(text) || (ownStrings.has(text) && !hints.bare.has(text))
-  }
-  const typed: Change = (text, compared) =>
-    jsonScalar.test(text) && !isString(text, compared) ? parseExact(text) : text
-  const comparisons = within(within(hints.comparisons, 'arguments'), form)
-  return [mapScalars(fields, comparisons, typed), mapScalars(fields, [], (text) => text)]
+  const isLikelyString = (text: string): boolean =>
+    hints.quoted.has(text) || ofCaller.has(text) || (ownStrings.has(text) && !hints.bare.has(text))
+  const typing =
+    (isString: (text: string) => boolean): Change =>
+    (text, path) => {
+      if (!jsonScalar.test(text)) return text
+      const compared = hints.comparisons.filter((each) => isSame(each.path, ['arguments', ...place, ...path]))
+      const needsOther = compared.some(({ value }) => typeof value !== 'string') || use.usesAs('number', path)
+      const staysString = needsOther ? compared.some(({ value }) => value === text) : isString(text)
+      return staysString ? text : parseExact(text)
+    }
+  return [isLikelyString, () => true].map((isString) => mapScalars(fields, [], typing(isString)))
 }
 
 const jsonScalar = /^(?:true|false|-?(?:0|[1-9]\d{0,40})(?:\.\d{1,40})?(?:[eE][+-]?\d{1,2})?)$/
 
 const quotedIn = (text: string): Set<string> => new Set(text.match(/(?<=["'])[\w.+-]+(?=["'])/g))
 
-/** The comparisons of one member, with paths that start inside it. */
-function within(comparisons: readonly Comparison[], name: string): Comparison[] {
-  return comparisons.filter(({ path }) => path[0] === name).map((each) => ({ ...each, path: each.path.slice(1) }))
-}
+/** The items of a list have the path of the list. */
+type Change = (text: string, path: Path) => unknown
 
-type Change = (text: string, compared: readonly Comparison[]) => unknown
-
-function mapScalars(value: unknown, comparisons: readonly Comparison[], change: Change): unknown {
-  if (Array.isArray(value)) return value.map((item) => mapScalars(item, comparisons, change))
+function mapScalars(value: unknown, path: Path, change: Change): unknown {
+  if (Array.isArray(value)) return value.map((item) => mapScalars(item, path, change))
   if (isMap(value))
     return Object.fromEntries(
-      Object.entries(value).map(([name, member]) => [name, mapScalars(member, within(comparisons, name), change)]),
+      Object.entries(value).map(([name, member]) => [name, mapScalars(member, [...path, name], change)]),
     )
-  if (value instanceof ExactNumber) return change(value.text, comparisons)
-  return value === null ? null : change(typeof value === 'string' ? value : JSON.stringify(value), comparisons)
+  if (value instanceof ExactNumber) return change(value.text, path)
+  return value === null ? null : change(typeof value === 'string' ? value : JSON.stringify(value), path)
 }

@@ -12,9 +12,10 @@ import type { JsonText } from '../../../../std/json-text.ts'
 import { caseAmbiguity, numberReadings, ReadAmbiguities, textAmbiguity } from './ambiguity.ts'
 import type { Rule, ToolRules } from './policy-set.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
-import { bodyReadings, type BodyReading } from './body-readings.ts'
+import { unreadDocument } from './decoding.ts'
 import { fileBodyOf, fileUseOf, withMultipart, type FileBody, type FileUse } from './file-body.ts'
 import { RequestBody } from './request-body.ts'
+import { hasUnknown, requestReadings, type Reading } from './request-readings.ts'
 
 /** What one policy makes of a call. `none`: its condition is false. */
 export type Finding = { readonly policy: PolicyConfig } & (
@@ -42,19 +43,27 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   const { api } = rules
   const given = readings[0] as Arguments
   const fileUse = api ? fileUseOf(given, api.isSchemaInDoubt ? undefined : rules.inputSchema) : {}
-  const ordinary = api && RequestBody.of(given, api)
+  const ordinary = api && RequestBody.of(given, api, rules.inputSchema)
   const upload = api && !ordinary ? fileBodyOf(fileUse, given, api) : null
-  const body = ordinary ?? upload?.body
-  const subject = api &&
-    body && { given, body, api: withMultipart(api, body, rules.inputSchema), caller: known.principal }
+  const body = ordinary ?? upload?.body ?? null
+  const { inputSchema } = rules
+  const subject = api && {
+    given,
+    body,
+    api: withMultipart(api, inputSchema),
+    inputSchema,
+    caller: known.principal,
+  }
   return rules.rules.map((rule): Finding => {
     const { policy } = rule
     const work = (works[policy.mode] ??= newWork())
     let holds = conditionHolds(rule, variables, rules, work)
-    if (upload && rule.reads.length > 0) holds ||= holdsOnBody(rule, upload.equivalent, { known, rules, work })
-    if (holds === false && subject && rule.bodyUse !== null)
-      for (const reading of bodyReadings(rule.bodyUse, subject))
-        holds ||= holdsOnBody(rule, reading, { known, rules, work })
+    if (upload && rule.reads.length > 0) holds ||= holdsOnReading(rule, upload.equivalent, { known, rules, work })
+    if (holds === false && subject && rule.requestUse !== null)
+      for (const reading of requestReadings(rule.requestUse, subject)) {
+        holds = holdsOnReading(rule, reading, { known, rules, work })
+        if (holds !== false) break
+      }
     if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }
     if (!holds) return { policy, effect: 'none' }
     const reason = policy.deny ?? unseenBytes(policy, fileUse, upload)
@@ -75,6 +84,11 @@ function unseenBytes({ check }: PolicyConfig, { saveAs }: FileUse, upload: FileB
 /** The enforced policies with this effect. */
 export function enforced(findings: readonly Finding[], effect: Finding['effect']): PolicyConfig[] {
   return findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce').map(({ policy }) => policy)
+}
+
+/** Whether the policy can judge the call only once the node has read the API's document. */
+export function lacksDocument(finding: Finding): boolean {
+  return finding.effect === 'deny' && finding.reason === unreadDocument
 }
 
 export function denialAmong(findings: readonly Finding[]): Extract<Finding, { effect: 'deny' }> | undefined {
@@ -139,21 +153,37 @@ function conditionHolds(
   }
 }
 
+/** A table has a reading for each row, and all policies of a call share the budget. */
+function chargeReading({ budget }: Work): string | null {
+  try {
+    budget.charge(costPerReading)
+    return null
+  } catch (error) {
+    if (error instanceof ValueError) return `judging each part of the request ${error.message}`
+    throw error
+  }
+}
+
+const costPerReading = 300
+
 type Setting = { readonly known: Variables; readonly rules: ToolRules; readonly work: Work }
 
-/** Judges the call with its body in the form that the condition reads. */
-function holdsOnBody(rule: Rule, reading: BodyReading, { known, rules, work }: Setting): boolean | string {
+/** Judges the call as the API may read it. */
+function holdsOnReading(rule: Rule, reading: Reading, { known, rules, work }: Setting): boolean | string {
   const { candidates, isOptional, unknown } = reading
   let problem = ''
+  const overrun = chargeReading(work)
+  if (overrun !== null) return overrun
   for (const given of candidates) {
-    const isKnown = unknown === undefined
+    const isKnown = unknown === undefined && !hasUnknown(given)
     const variables = [given, ...(isKnown ? numberReadings(given) : [])].map((each) => ({ ...known, arguments: each }))
     const ambiguities = new ReadAmbiguities(isKnown ? given : {}, undefined)
     const holds = conditionHolds(rule, variables, rules, { ...work, ambiguities })
     if (typeof holds === 'boolean') return holds
     problem ||= holds
   }
+  if (unknown === unreadDocument) return unreadDocument
   if (isOptional === true && !work.budget.isExhausted) return false
   if (unknown === undefined) return problem
-  return `its condition reads fields of the body, which cannot be decoded: ${unknown}; send JSON in body, or fields in form`
+  return `its condition reads fields of the request, which cannot be decoded: ${unknown}; send JSON in body, or fields in form`
 }

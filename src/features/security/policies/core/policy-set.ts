@@ -1,6 +1,7 @@
 /** Compiles policies, and finds those that name a tool. */
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { ValueError } from '../../../../expressions/budget.ts'
+import { pathsAfterDefaultsIn } from '../../../../expressions/comparisons.ts'
 import { compileExpression, type Expression } from '../../../../expressions/expression.ts'
 import { parseObject } from '../../../../mcp/protocol/json-rpc.ts'
 import type { Catalog } from '../../../../mcp/routing/catalog.ts'
@@ -14,8 +15,8 @@ import { matchesWildcard, wildcardMatcher } from '../../../../std/wildcard.ts'
 import { namesServer } from '../../access/core/patterns.ts'
 import { foldCase } from './ambiguity.ts'
 import { startingToolOf } from '../../../../model/result-tool.ts'
-import { bodyUseOf, type BodyUse } from './body-readings.ts'
-import type { ApiFacts } from './request-body.ts'
+import type { ApiFacts } from './api-facts.ts'
+import { requestUseOf, type RequestUse } from './request-readings.ts'
 
 export type Rule = {
   readonly policy: PolicyConfig
@@ -23,7 +24,8 @@ export type Rule = {
   readonly condition: Expression | ValueError | null
   /** The paths within `arguments` that the condition reads. */
   readonly reads: readonly (readonly string[])[]
-  readonly bodyUse: BodyUse | null
+  /** Null if the condition reads no argument. */
+  readonly requestUse: RequestUse | null
   readonly matches: (name: string) => boolean
 }
 
@@ -200,7 +202,7 @@ function compile(policy: PolicyConfig): Rule {
   return { policy, ...compileCondition(policy.when), matches: (name) => matchers.some((each) => each(name)) }
 }
 
-export function compileCondition(when: string | null): Pick<Rule, 'condition' | 'reads' | 'bodyUse'> {
+export function compileCondition(when: string | null): Pick<Rule, 'condition' | 'reads' | 'requestUse'> {
   const references: (readonly string[])[] = []
   const noteRead = (variable: string, keys: readonly string[]): void => {
     if (variable === 'arguments') references.push(keys)
@@ -208,11 +210,13 @@ export function compileCondition(when: string | null): Pick<Rule, 'condition' | 
   let condition: Rule['condition']
   try {
     condition = when === null ? null : compileExpression(when, noteRead)
+    if (when !== null) for (const [variable = '', ...keys] of pathsAfterDefaultsIn(when)) noteRead(variable, keys)
   } catch (error) {
     if (!(error instanceof ValueError)) throw error
     condition = error
   }
   const reads = [...new Map(references.map((keys) => [JSON.stringify(keys), keys])).values()]
-  const bodyUse = when === null || condition instanceof ValueError ? null : bodyUseOf(when, references)
-  return { condition, reads, bodyUse }
+  const readsNothing = when === null || condition instanceof ValueError || reads.length === 0
+  const requestUse = readsNothing ? null : requestUseOf(when, references)
+  return { condition, reads, requestUse }
 }

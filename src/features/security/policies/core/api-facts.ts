@@ -1,0 +1,62 @@
+/** What policies know about how an HTTP API's tool sends its arguments. */
+import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import { isMap } from '../../../../mcp/upstream/api/values.ts'
+import { hasDocument, servedOperations } from '../../../../model/http-api.ts'
+import type { ApiBody, ApiSettings, OperationTable, ValueStyle } from '../../../../model/http-api.ts'
+
+/** The arguments that can carry a body, and whose content a condition can read. See also file-body.ts. */
+export const bodyForms = ['body', 'form', 'text', 'multipart'] as const
+export type BodyForm = (typeof bodyForms)[number]
+
+export type Styles = Readonly<Record<string, ValueStyle>>
+export type BodyEncoding = Pick<ApiBody, 'kind' | 'mediaType' | 'styles'>
+
+/** How a document's operation sends its arguments. `query` has the style of each argument that goes into the query. */
+export type OperationEncoding = { readonly body: BodyEncoding | null; readonly query: Styles }
+
+export type ApiFacts = {
+  readonly forms: readonly BodyForm[]
+  /** Null if the entry sets none. Undefined if only other nodes' files have the entry. */
+  readonly contentType: string | null | undefined
+  /** A replica may take for a file what the listed schema has as a parameter. */
+  readonly isSchemaInDoubt: boolean
+  /** The tool's operation in each document that may serve the call. Null until this node has read them. */
+  readonly operations: readonly OperationEncoding[] | null
+}
+
+/** During an update, a replica of any of the `versions` may get the call. */
+export function apiFactsOf(
+  versions: readonly ApiSettings[],
+  link: ConfiguredServer['link'] | undefined,
+  operations: ApiFacts['operations'] = [],
+): ApiFacts {
+  return {
+    // In a document, `form` and `text` are ordinary names of parameters.
+    forms: versions.every(hasDocument) ? ['body'] : ['body', 'form', 'text'],
+    contentType: link?.kind === 'http' ? contentTypeIn(link.headers) : undefined,
+    isSchemaInDoubt: versions.some(({ files }) => files) && new Set(versions.map(({ digest }) => digest)).size > 1,
+    operations,
+  }
+}
+
+/** By tool. It leaves out the schemas, which make up most of a table. */
+export function encodingsIn(table: OperationTable): Map<string, OperationEncoding> {
+  const encodings = new Map<string, OperationEncoding>()
+  for (const { name, body, parameters } of servedOperations(table, { files: true })) {
+    const inQuery = parameters.filter((each) => each.in === 'query')
+    encodings.set(name, {
+      body: body && { kind: body.kind, mediaType: body.mediaType, styles: body.styles },
+      query: Object.fromEntries(inQuery.map(({ argument, style, explode }) => [argument, { style, explode }])),
+    })
+  }
+  return encodings
+}
+
+/** In lower case. */
+export function contentTypeIn(headers: unknown): string | null {
+  const [, type] = Object.entries(isMap(headers) ? headers : {}).findLast(isContentType) ?? []
+  return typeof type === 'string' && type !== '' ? type.toLowerCase() : null
+}
+
+const isContentType = ([name, value]: [string, unknown]): boolean =>
+  name.toLowerCase() === 'content-type' && value !== null

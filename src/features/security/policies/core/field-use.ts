@@ -1,0 +1,93 @@
+/** What a condition reads of the fields of a body or a query. */
+import { presenceTestsIn, typeUsesIn, type TypeUse } from '../../../../expressions/comparisons.ts'
+import { foldCase } from './ambiguity.ts'
+
+export type Path = readonly string[]
+
+const startsWith = (path: Path, start: Path): boolean => start.every((key, at) => path[at] === key)
+export const isSame = (path: Path, other: Path): boolean => path.length === other.length && startsWith(path, other)
+
+/** In folded case. A text without a word, such as `$`, counts as the empty word. */
+export const wordsIn = (text: string): string[] => foldCase(text).match(/[\p{L}\p{N}_]+/gu) ?? ['']
+
+/** Servers map `net-total`, `NetTotal` and `Net total` to `net_total` or `netTotal`. */
+export const looseName = (name: string): string => foldCase(name).replaceAll(/[^\p{L}\p{N}]/gu, '')
+
+/** The references of one condition to `arguments`. */
+export class References {
+  readonly words: readonly string[]
+  readonly paths: readonly Path[]
+  readonly typeUses: readonly TypeUse[]
+  readonly #tests: readonly Path[]
+
+  /** `paths` has the path within `arguments` of each reference, also of repeated ones. */
+  constructor(source: string, paths: readonly Path[]) {
+    this.words = wordsIn(source)
+    this.paths = paths
+    this.typeUses = typeUsesIn(source).flatMap(({ kind, path: [variable, ...path] }) =>
+      variable === 'arguments' ? { kind, path } : [],
+    )
+    this.#tests = presenceTestsIn(source).flatMap(([variable, ...keys]) => (variable === 'arguments' ? [keys] : []))
+  }
+
+  /** A test such as `has(arguments.text)` asks only how the call is written. */
+  readsValueAt(path: Path): boolean {
+    const count = (paths: readonly Path[]): number => paths.filter((each) => isSame(each, path)).length
+    return count(this.paths) > count(this.#tests)
+  }
+
+  /** Whether the value at `root` goes to a function or a macro, by itself or within `arguments`. */
+  passesOn(root: Path): boolean {
+    return this.readsValueAt(root) || (this.readsValueAt([]) && root.every((name) => this.words.includes(name)))
+  }
+
+  readsContentOf(root: Path): boolean {
+    return this.passesOn(root) || this.paths.some((path) => path.length > root.length && startsWith(path, root))
+  }
+}
+
+export class FieldUse {
+  /** Whether the condition reads nothing but named fields. Otherwise any of its words may name one. */
+  readonly readsOnlyFields: boolean
+  /** The fields, without a map whose presence is only tested on the way to a member. */
+  readonly paths: readonly Path[]
+  readonly #typeUses: readonly TypeUse[]
+  readonly #words: ReadonlySet<string>
+  readonly #looseNames: ReadonlySet<string>
+
+  /** `roots` are the places within `arguments` that hold the fields. */
+  constructor(references: References, roots: readonly Path[]) {
+    const { paths, words, typeUses } = references
+    const inside = (path: Path): Path[] =>
+      roots.filter((root) => path.length > root.length && startsWith(path, root)).map((root) => path.slice(root.length))
+    const isOnTheWay = (path: Path): boolean =>
+      !references.readsValueAt(path) && paths.some((other) => other.length > path.length && startsWith(other, path))
+    this.readsOnlyFields = !roots.some((root) => references.passesOn(root))
+    const fields = paths.filter((path) => !isOnTheWay(path)).flatMap(inside)
+    this.paths = fields.filter((path, at) => fields.findIndex((other) => isSame(other, path)) === at)
+    this.#typeUses = typeUses.flatMap(({ kind, path }) => inside(path).map((each) => ({ kind, path: each })))
+    const names = this.readsOnlyFields ? this.paths.map(([name = '']) => name) : words
+    this.#words = new Set(names.flatMap(wordsIn))
+    this.#looseNames = new Set(names.map(looseName))
+  }
+
+  /** Whether a server could find a field that the condition reads under this name. */
+  mayRead(name: string): boolean {
+    return wordsIn(name).some((word) => this.#words.has(word)) || this.isNameOfField(name)
+  }
+
+  /** A quick test for a long text. If it fails, no part of the text can be such a name. */
+  mayOccurIn(text: string): boolean {
+    const bare = (each: string): string => each.toUpperCase().replaceAll(/[^\p{L}\p{N}]+/gu, '')
+    const whole = bare(text)
+    return [...this.#words].some((word) => whole.includes(bare(word)))
+  }
+
+  isNameOfField(text: string): boolean {
+    return this.#looseNames.has(looseName(text))
+  }
+
+  usesAs(kind: TypeUse['kind'], path: Path): boolean {
+    return this.#typeUses.some((each) => each.kind === kind && isSame(each.path, path))
+  }
+}

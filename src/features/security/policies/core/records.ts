@@ -1,0 +1,121 @@
+/**
+ * Finds a condition's fields in XML and CSV. Any element or row may be the one that the API reads, so each counts as a
+ * body of its own.
+ */
+import { CostBudget, ValueError } from '../../../../expressions/budget.ts'
+import { readRows } from '../../../../expressions/functions/csv-rows.ts'
+import { readXml, type Element } from '../../../../expressions/functions/xml.ts'
+import { unknown, type Decoding } from './decoding.ts'
+import { looseName, wordsIn, type FieldUse, type Path } from './field-use.ts'
+import { decodeEntries, type Entry } from './form-fields.ts'
+
+/** An element, an attribute, a row or a cell. `name` is loose, and `text` is null unless it is the whole value. */
+type Part = { readonly name: string; readonly text: string | null; readonly members: readonly Part[] }
+
+const recordsMax = 5000
+
+export type Records = {
+  /** The root element, or the rows. */
+  readonly outer: readonly Part[]
+  /** The other parts with members. They count only if they have one of the fields. */
+  readonly others: readonly Part[]
+  /** The cells of a header, which are free text. */
+  readonly labels: readonly string[]
+}
+
+const isXml = (type: string): boolean => /^[^;]*[/+]xml\s*(?:;|$)/.test(type)
+export const isCsv = (type: string): boolean => /^[^;]*[/+-](?:csv|tab-separated-values)\s*(?:;|$)/.test(type)
+
+/** Null if the text is neither XML nor CSV, or too large to parse. */
+export function recordsIn(text: string, type: string): Records | null {
+  try {
+    if (isXml(type)) return xmlRecords(text)
+    if (isCsv(type)) return csvRecords(text, type)
+  } catch (error) {
+    if (!(error instanceof ValueError)) throw error
+  }
+  return null
+}
+
+function xmlRecords(text: string): Records | null {
+  // The parser skips these declarations, which can add content.
+  if (/<!(?:ENTITY|ATTLIST)/.test(text)) return null
+  const root = partOf(readXml(new CostBudget(), text))
+  const parents = [root]
+  for (const { members } of parents) for (const member of members) if (member.members.length > 0) parents.push(member)
+  return { outer: [root], others: [{ name: '', text: null, members: [root] }, ...parents.slice(1)], labels: [] }
+}
+
+function partOf({ name, attributes, text, children }: Element): Part {
+  const entries: [string, string][] = attributes instanceof Map ? [...attributes] : []
+  const ofAttributes = entries.filter(([key]) => !/^xmlns\b/.test(key)).map(([key, value]) => leaf(local(key), value))
+  // The value of `<amount value="5"/>` depends on the API.
+  const isValue = children.length === 0 && (ofAttributes.length === 0 || text?.trim() !== '')
+  return { ...leaf(local(name), isValue ? text : null), members: [...ofAttributes, ...children.map(partOf)] }
+}
+
+const local = (name: string): string => name.slice(name.indexOf(':') + 1)
+const leaf = (name: string, text: string | null): Part => ({
+  name: looseName(name),
+  text: text?.trim() ?? null,
+  members: [],
+})
+
+/** Null unless the first row can be a header with one delimiter. */
+function csvRecords(text: string, type: string): Records | null {
+  const [firstLine = ''] = /^\s*.*/.exec(text) ?? []
+  const unquoted = firstLine.replaceAll(/"[^"]*"/g, '')
+  const [delimiter = ',', ...others] = [',', ';', '\t', '|'].filter((each) => unquoted.includes(each))
+  const rows = readRows(new CostBudget(), text, delimiter, { trimsCells: true }).map(({ cells }) => cells)
+  const labels = rows.length > 1 && !type.includes('absent') ? rows.shift() : undefined
+  // An API may find other columns in such a table, for example below a title.
+  const isRegular = others.length === 0 && labels !== undefined && rows.every((cells) => cells.length <= labels.length)
+  if (!isRegular || (labels.length === 1 && /[;\t|]/.test(text))) return null
+  const columns = labels.map(looseName)
+  const cellOf = (cell: string, at: number): Part => ({ name: columns[at] ?? '', text: cell, members: [] })
+  const filled = (cells: readonly string[]): Part[] => cells.map(cellOf).filter((cell) => cell.text !== '')
+  return { outer: rows.map((cells) => ({ name: '', text: null, members: filled(cells) })), others: [], labels }
+}
+
+/** The condition must read only named fields. */
+export function decodeRecords({ outer, others, labels }: Records, use: FieldUse): Decoding[] {
+  const paths = use.paths.map((path) => ({ loose: path.map(looseName), name: bracketed(path) }))
+  const isField = (label: string): boolean => paths.some(({ loose }) => loose.join('') === looseName(label))
+  const names = (label: string): boolean => use.paths.some((path) => path.every((key) => hasWord(label, key)))
+  const unclear = labels.find((label) => !isField(label) && names(label))
+  if (unclear !== undefined) return [unknown(`its column ${JSON.stringify(unclear.slice(0, 100))} may be such a field`)]
+  const found = new Map<string, Entry[]>()
+  for (const [at, record] of [...outer, ...others].entries()) {
+    // As in `<field name="amount">`, the field's value may be anywhere.
+    if (record.members.some(({ text }) => text && text.length < 1024 && use.isNameOfField(text)))
+      return [unknown('it has the name of such a field as a value')]
+    const entries: Entry[] = []
+    for (const { loose, name } of paths)
+      for (const value of valuesAt(record, loose)) {
+        if (value === null) return [unknown(`its field ${JSON.stringify(name)} is not a single value`)]
+        entries.push([name, value])
+      }
+    if (entries.length > 0 || at < outer.length) found.set(JSON.stringify(entries), entries)
+    if (found.size > recordsMax) return [unknown(`it has those fields more than ${recordsMax} times`)]
+  }
+  return [...found.values()].flatMap((entries): Decoding[] =>
+    entries.length === 0 ? [{ kind: 'unrelated' }] : decodeEntries(entries, use),
+  )
+}
+
+const hasWord = (label: string, name: string): boolean =>
+  wordsIn(label.replaceAll('"', '')).some((word) => looseName(word) === looseName(name))
+
+const bracketed = (path: Path): string => path.map((key, at) => (at === 0 ? key : `[${key}]`)).join('')
+
+/** A column such as `to.account` counts as a nested field. Null stands for a value that is no text. */
+function valuesAt({ members }: Part, path: Path): (string | null)[] {
+  const [first, ...rest] = path
+  const whole = path.join('')
+  return members.flatMap((member) => {
+    if (member.name === whole) return [member.text]
+    if (member.name !== first) return []
+    const values = valuesAt(member, rest)
+    return values.length > 0 ? values : [null]
+  })
+}

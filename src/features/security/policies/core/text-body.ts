@@ -1,0 +1,113 @@
+/**
+ * Decodes the text of a body: as JSON, or else as its content type says. Text that cannot be decoded lacks the fields
+ * that it does not name.
+ */
+import { isMap } from '../../../../mcp/upstream/api/values.ts'
+import { parseExact } from '../../../../std/exact-json.ts'
+import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json-budget.ts'
+import { isJson } from '../../../../std/json-syntax.ts'
+import { textAmbiguity } from './ambiguity.ts'
+import { inDeclaredCharsets } from './charsets.ts'
+import { unknown, type Decoding } from './decoding.ts'
+import type { FieldUse } from './field-use.ts'
+import { decodeForm } from './form-fields.ts'
+import { whyFieldsMayBeIn } from './named-fields.ts'
+import { decodeRecords, isCsv, recordsIn, type Records } from './records.ts'
+
+const linesMax = 5000
+
+/** All policies of a call share its parsing. */
+export class TextBody {
+  readonly #text: string
+  /** The content type, in lower case. Empty if there is none. */
+  readonly #type: string
+  readonly #isForm: boolean
+  /** The entry may set the type of a form. */
+  readonly #mayBeForm: boolean
+  #json: Decoding[] | null | undefined
+  #records: Records | null | undefined
+  #recoded: TextBody[] | null | undefined
+
+  constructor(text: string, type: string, { isTypeKnown = true } = {}) {
+    this.#text = text
+    this.#type = type
+    this.#isForm = type.includes('x-www-form-urlencoded')
+    this.#mayBeForm = this.#isForm || !isTypeKnown
+  }
+
+  /** Empty if it counts as no body. */
+  decodings(use: FieldUse): Decoding[] {
+    return [...this.#asUtf8(use), ...this.inOtherCharsets(use)]
+  }
+
+  inOtherCharsets(use: FieldUse): Decoding[] {
+    if (this.#recoded === undefined) {
+      const texts = inDeclaredCharsets(this.#text, this.#type, this.#isForm)?.filter((text) => text !== this.#text)
+      this.#recoded = texts?.map((text) => new TextBody(text, this.#type)) ?? null
+    }
+    if (this.#recoded === null) return [unknown('its charset is unknown')]
+    return this.#recoded.flatMap((body) => body.#asUtf8(use)).filter((each) => hasFields(each, use))
+  }
+
+  /** A string within JSON can hold `&amount=5&`, which is a field to a server that expects a form. */
+  formWithinJson(use: FieldUse): Decoding[] {
+    if (!this.#mayBeForm) return []
+    return decodeForm(this.#text, use).filter((each) => (each.kind === 'unknown' ? this.#isForm : hasFields(each, use)))
+  }
+
+  #asUtf8(use: FieldUse): Decoding[] {
+    // Many servers parse JSON whatever the content type says.
+    if (this.#json === undefined) this.#json = jsonIn(this.#text)
+    if (this.#json?.every((each) => !use.readsOnlyFields || isCollection(each)))
+      return [...this.#json, ...this.formWithinJson(use)]
+    // Some servers read the JSON at the start of a body, and ignore the rest.
+    const startsAsJson = /^\s*(?:\{|\[\s*["{[\d])/.test(this.#text)
+    if (startsAsJson) return this.#undecoded(use, 'it is not valid JSON')
+    if (this.#isForm) return decodeForm(this.#text, use)
+    // CSV has no escapes, so a table without the letters of a name need not be parsed.
+    if (use.readsOnlyFields && (!isCsv(this.#type) || use.mayOccurIn(this.#text))) {
+      if (this.#records === undefined) this.#records = recordsIn(this.#text, this.#type)
+      if (this.#records !== null) return decodeRecords(this.#records, use)
+    }
+    return this.#undecoded(use, 'its content type names no format in which it can be parsed')
+  }
+
+  #undecoded(use: FieldUse, problem: string): Decoding[] {
+    const isPlain = /^(?:text\/(?:plain|markdown)|$)/.test(this.#type)
+    if (!isPlain && !use.readsOnlyFields) return [unknown('it is neither JSON nor a form')]
+    const why = whyFieldsMayBeIn(this.#text, this.#type, use)
+    if (why === null) return isPlain ? [] : [{ kind: 'unrelated' }]
+    return [this.#json?.find(({ kind }) => kind === 'unknown') ?? unknown(`${problem}, and ${why}`)]
+  }
+}
+
+const isCollection = (each: Decoding): boolean =>
+  each.kind === 'json' && (isMap(each.value) || Array.isArray(each.value))
+
+function hasFields(decoding: Decoding, use: FieldUse): boolean {
+  if (decoding.kind !== 'fields') return decoding.kind !== 'unrelated'
+  return Object.keys(decoding.value).some((name) => use.mayRead(name))
+}
+
+/** One value, or one map on each line. */
+function jsonIn(text: string): Decoding[] | null {
+  if (isJson(text)) return [decodeJson(text)]
+  if (!text.startsWith('{')) return null
+  const lines = text.split('\n', linesMax + 1)
+  const filled = lines.filter((line) => line.trim() !== '')
+  if (lines.length > linesMax || !filled.every((line) => line.startsWith('{') && isJson(line))) return null
+  const [whole] = jsonIn(`[${filled.join(',')}]`) ?? []
+  if (whole?.kind !== 'json') return whole ? [whole] : null
+  return (whole.value as unknown[]).map((value) => ({ kind: 'json', value }))
+}
+
+function decodeJson(text: string): Decoding {
+  try {
+    measureJson(text)
+    const ambiguity = textAmbiguity(text)
+    return ambiguity === null ? { kind: 'json', value: parseExact(text, exactNumberLimit()) } : unknown(ambiguity)
+  } catch (error) {
+    if (error instanceof JsonLimitError) return unknown(`it ${error.message}`)
+    throw error
+  }
+}
