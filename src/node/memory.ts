@@ -3,7 +3,8 @@
  * garbage early, and an idle one gives back what its start or a burst of work has left unused.
  */
 import { setFlagsFromString } from 'node:v8'
-import { HeapGrowth } from '../std/heap-growth.ts'
+import { AllocationMeter } from '../std/allocation-meter.ts'
+import { HeapGrowth, type HeapRoom } from '../std/heap-growth.ts'
 import { IdleRelease } from '../std/idle-release.ts'
 import { releaseMemory } from '../std/release-memory.ts'
 import type { NodeBase } from './parts.ts'
@@ -30,15 +31,21 @@ export function releaseMemoryWhenIdle({ config, consensus, traffic, stops, clock
 /** Call this after the start: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread. */
 export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops' | 'clock' | 'load'>): void {
   if (stops.isRunning) return
-  setGenerous(false)
-  const growth = new HeapGrowth({ clock, busyMs: () => load.cpuMs(), setGenerous })
-  stops.add('heap growth', () => growth.stop())
+  // By default, V8 lets a small heap grow by half at most. It then marks a saturated consensus thread's heap twice a
+  // second, with a pause of about 10 ms each time.
+  setFlagsFromString('--heap-growing-percent=300')
+  const meter = new AllocationMeter()
+  const growth = new HeapGrowth({ clock, cpuMs: () => load.cpuMs(), takeAllocatedBytes: () => meter.take(), setRoom })
+  stops.add('heap growth', () => {
+    growth.stop()
+    meter.stop()
+  })
 }
 
-function setGenerous(isGenerous: boolean): void {
-  // With 0, V8 lets a small heap grow by half at most. It then marks a saturated consensus thread's heap twice a second,
-  // with a pause of about 10 ms each time.
-  setFlagsFromString(`--heap-growing-percent=${isGenerous ? 300 : 0}`)
+function setRoom({ isOldGenerous, isYoungGrowing }: HeapRoom): void {
+  // The percentage of a heap's room to grow at which a full collection starts; 0 means all of it. V8 fixes the room at
+  // each full collection, but reads this flag whenever the heap grows, so a change takes effect at once.
+  setFlagsFromString(`--incremental-marking-soft-trigger=${isOldGenerous ? 0 : 8}`)
   // With V8's default of 2, even light work doubles the young generation until it takes 32 MiB.
-  setFlagsFromString(`--semi-space-growth-factor=${isGenerous ? 2 : 1}`)
+  setFlagsFromString(`--semi-space-growth-factor=${isYoungGrowing ? 2 : 1}`)
 }
