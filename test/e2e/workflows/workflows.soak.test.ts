@@ -26,7 +26,7 @@ beforeAll(async () => {
   })
   ;[n1, n2, n3] = cluster.nodes
   await waitFor('the tools', async () => (await api(n3, 'GET /v1/tools')).tools.length === 4)
-}, 120_000)
+})
 
 afterAll(async () => {
   await cluster?.stop()
@@ -44,7 +44,7 @@ async function start(name, definition, query = '', through = n3) {
   return api(through, `POST /v1/workflows/${name}/runs${query}`)
 }
 
-describe('editing a workflow', { timeout: 120_000 }, () => {
+describe('editing a workflow', () => {
   it('validates a definition against the catalog without storing it', async () => {
     expect(await api(n3, 'POST /v1/workflows/draft/validate', { steps: { one: { tol: 'a__act' } } })).toMatchObject({
       valid: false,
@@ -71,7 +71,7 @@ describe('editing a workflow', { timeout: 120_000 }, () => {
   })
 })
 
-describe('workflows', { timeout: 120_000 }, () => {
+describe('workflows', () => {
   it('runs a file from the CLI in the order that the tools require, with an approval', async () => {
     const file = create(
       'first.yaml',
@@ -220,6 +220,7 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
       api(n1, 'GET /v1/runs?workflow=tick').then(({ runs }) => runs.length > 1 && runs),
     )
     expect(new Set(ticks.map(({ scheduledAt }) => scheduledAt)).size).toBe(ticks.length)
+    await api(n1, 'PUT /v1/workflows/tick', { steps: { a: { sleepMs: 1 } } })
   })
 
   it('backs up a large result, restores and recovers its run paused, and deletes the file with the run', async () => {
