@@ -19,6 +19,13 @@ const mergedLists = {
   'a list of rebuilt items': { ...reads, write: poll(`(${both}).map(x, {"n": 0, "id": x.id, "zone": x.zone})`) },
   'a value step': { ...reads, all: { value: `\${{ ${both} }}` }, write: poll('steps.all.output') },
   'a block': { ...reads, each: { forEach: both, steps: { write: { ...poll(''), forEach: undefined } } } },
+  'a block whose key comes from a step': {
+    ...reads,
+    each: {
+      forEach: both,
+      steps: { key: { value: '${{ [item.zone, item.id] }}' }, write: { ...post('item.id'), once: 'steps.key.output' } },
+    },
+  },
   'a child for each item': { ...reads, write: { ...passing('one', 'item'), forEach: both } },
   'a grandchild': { ...reads, write: passing('outer', both) },
   "a child's outputs": { read: { workflow: 'lister' }, write: poll('steps.read.output.items') },
@@ -43,6 +50,17 @@ it.each(Object.entries(mergedLists))("tells two servers' items apart in %s", (_,
     expect(writes().slice(4)).toEqual([1])
   }),
 )
+
+it("does not take a key's own word for a sign of a rebuilt item's server", () =>
+  withZones({}, async ({ list, outcome, writes }) => {
+    const rebuilt = `(${both}).map(x, {"n": 0, "id": x.id, "zone": x.zone})`
+    const steps = { ...reads, write: poll(rebuilt, '["open", item.zone, item.id]') }
+    list({ s: [1], t: [{ id: 2, state: 'open' }] })
+    expect(await outcome({ steps })).toBe('succeeded')
+    list({ s: [3], t: [{ id: 1, state: 'open' }] })
+    expect(await outcome({ steps })).toMatch(confused)
+    expect(writes()).toContain(2)
+  }))
 
 it("finds an item's server in results that another node holds as blobs", () =>
   withZones({ nodes: 3 }, async ({ cluster, list, outcome }) => {

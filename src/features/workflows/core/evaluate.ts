@@ -3,6 +3,7 @@ import { CostBudget, costMax, ValueError, type Host } from '../../../expressions
 import type { Variables } from '../../../expressions/expression.ts'
 import { describeValue } from '../../../expressions/met-values.ts'
 import { withinBudget } from '../../../expressions/value.ts'
+import { isObject } from '../../../std/is-object.ts'
 import { checkValue } from '../../../std/json-budget.ts'
 import type { Template } from '../definition/template.ts'
 import { filesVariable } from '../files/core/values.ts'
@@ -101,17 +102,28 @@ function loopOf(draft: Draft, name: string, ref: TaskRef): ItemRef | undefined {
   return undefined
 }
 
-/** The template's variables that stand for an item. */
+/** The template's variables that stand for an item. Each has only the fields that the template reads. */
 export function itemsReadBy(
   draft: Draft,
-  { variables }: Template,
+  template: Template,
   ref: TaskRef,
 ): { name: string; loop: ItemRef; item: unknown }[] {
-  return [...variables].flatMap((name) => {
+  return [...template.variables].flatMap((name) => {
     const loop = name === 'index' ? undefined : loopOf(draft, name, ref)
-    return loop === undefined ? [] : { name, loop, item: listOf(draft, loop.path)[loop.item] }
+    if (loop === undefined) return []
+    return { name, loop, item: partAt(listOf(draft, loop.path)[loop.item], pathsWithin(name, template.paths)) }
   })
 }
+
+/** An outer item may hold the whole list of an inner loop, so work on all of it would grow with that list's square. */
+function partAt(value: unknown, paths: Template['paths']): unknown {
+  if (!isObject(value) || paths.some(({ length }) => length === 0)) return value
+  const names = [...new Set(paths.map(([name]) => name as string))].filter((name) => Object.hasOwn(value, name))
+  return Object.fromEntries(names.map((name) => [name, partAt(value[name], pathsWithin(name, paths))]))
+}
+
+const pathsWithin = (name: string, paths: Template['paths']): Template['paths'] =>
+  paths.filter(([first]) => first === name).map((path) => path.slice(1))
 
 /** Every item reads the list, so it is parsed once. `read` does that only for a blob. */
 export function listOf(draft: Draft, step: string): unknown[] {

@@ -10,7 +10,7 @@ import type { Template } from '../definition/template.ts'
 import { lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, itemsReadBy, listOf } from './evaluate.ts'
-import { markerSources, reachOf, type MaskedRun, type Reads } from './marker-sources.ts'
+import { markerSources, reachOf, serversIn, type MaskedRun, type Reads } from './marker-sources.ts'
 import { hasMarker, withTexts } from './marker.ts'
 
 /** A stored value with the markers of these servers. */
@@ -37,12 +37,26 @@ function sourcesByItem(draft: Draft, ref: TaskRef, template: Template, value: un
   const unmarked = Object.fromEntries(
     items.map(({ name, item }) => [name, withTexts(item, (text) => text.replaceAll(redacted, '?'))]),
   )
-  if (items.length === 0 || hasMarker(unmarked)) return []
-  const rest = evaluate(draft, template, ref, unmarked)
+  if (hasMarker(unmarked)) return []
+  const rest = items.length === 0 ? value : evaluate(draft, template, ref, unmarked)
   const variables = new Set([...template.variables].filter((name) => !Object.hasOwn(unmarked, name)))
-  const ofRest = hasMarker(rest) ? markerSources(draft, { ...template, variables }, ref.step.name) : []
+  const ofRest = hasMarker(rest) ? sourcesBySteps(draft, ref, { ...template, variables }, value) : []
   const marked = stringifyExact(rest) === stringifyExact(value) ? [] : items.filter(({ item }) => hasMarker(item))
   return [...new Set([...ofRest, ...marked.flatMap(({ loop }) => sourcesOfItem(draft, loop, value))])]
+}
+
+/** A step in a block may pass on the marker of the block's item, which is not that of the whole list. */
+function sourcesBySteps(draft: Draft, ref: TaskRef, reads: Reads, value: unknown): string[] {
+  const loops = lineageOf(ref.key)
+    .map((key) => draft.ref(key))
+    .filter(({ item, step }) => item !== null && step.forEach !== null)
+  const names = loops.map(({ step }) => step.name)
+  const reach = reachOf(draft, reads, ref.step.name, names)
+  const marked = loops.filter(
+    ({ step, path, item }) => reach.loops.has(step.name) && hasMarker(listOf(draft, path)[item ?? 0]),
+  )
+  const found = [...serversIn(draft, reach), ...marked.flatMap((loop) => sourcesOfItem(draft, loop, value))]
+  return found.length > 0 ? found : markerSources(draft, reads, ref.step.name)
 }
 
 function sourcesOfItem(draft: Draft, loop: TaskRef, value: unknown): string[] {
@@ -53,15 +67,22 @@ function sourcesOfItem(draft: Draft, loop: TaskRef, value: unknown): string[] {
   })) as { contents: [string, Contents][]; equals: Map<string, number[]> }
   const index = loop.item ?? 0
   const text = stringifyExact(list[index])
-  // An expression may have rebuilt the item, and may have added words of its own.
-  const words = wordsIn(stringifyExact(value)).filter((word) => contents.some(([, each]) => each.words.has(word)))
   const exact = contents.filter(([, each]) => each.elements.has(text))
-  const similar = contents.filter(([, each]) => words.every((word) => each.words.has(word)))
-  const servers = ([exact, similar].find(({ length }) => length > 0) ?? contents).map(([server]) => server)
+  const servers = (exact.length > 0 ? exact : withWordsOf(list[index], value, contents)).map(([server]) => server)
   // Equal items lead to equal writes, so it does not matter which of them counts as which server's.
   const copies = equals.get(text) ?? []
   if (copies.length < 2 || servers.length < 2) return servers
   return [servers[copies.indexOf(index) % servers.length] as string]
+}
+
+/** For an item that an expression has rebuilt. Words that `value` has not got from the item say nothing about it. */
+function withWordsOf(item: unknown, value: unknown, contents: [string, Contents][]): [string, Contents][] {
+  const own: Contents = { elements: new Set(), words: new Set() }
+  addContents(own, item)
+  const isListed = (word: string): boolean => own.words.has(word) && contents.some(([, each]) => each.words.has(word))
+  const words = wordsIn(stringifyExact(value)).filter(isListed)
+  const similar = contents.filter(([, each]) => words.every((word) => each.words.has(word)))
+  return similar.length > 0 ? similar : contents
 }
 
 /** By the JSON text of an item. */

@@ -34,20 +34,31 @@ export function maskingIn(tasks: MaskedRun['tasks']): MaskedRun['maskedBy'] {
 
 /** `step` is the name of the template's step, if it has one. The result may have too many servers. */
 export function markerSources(masked: MaskedRun, template: Reads, step = ''): string[] {
-  const all = maskingServers(masked)
-  const { steps, variables } = reachOf(masked, template, step)
-  const found = all.filter(
+  const found = serversIn(masked, reachOf(masked, template, step))
+  // A retry may have kept a value that another version of the workflow computed.
+  return found.length === 0 && masked.run.retriedAt !== undefined ? maskingServers(masked) : found
+}
+
+export function serversIn(masked: MaskedRun, { steps, variables }: Reads): string[] {
+  return maskingServers(masked).filter(
     (server) =>
       [...(masked.maskedBy.get(server) ?? [])].some((name) => steps.has(name)) ||
       (variables.has('inputs') && masked.spec.maskedBy?.includes(server)) ||
       (variables.has('memory') && masked.run.recalled?.maskedBy?.includes(server)),
   )
-  // A retry may have kept a value that another version of the workflow computed.
-  return found.length === 0 && masked.run.retriedAt !== undefined ? all : found
 }
 
-/** All that the template's value can have been computed from. Steps have their full names. */
-export function reachOf({ workflow, maskedBy }: MaskedRun, start: Reads, at = ''): Reads {
+/**
+ * All that the template's value can have been computed from. Steps have their full names. The search ends at the items
+ * of the loops in `ends`, and `loops` has those that it has come to.
+ */
+export function reachOf(
+  { workflow, maskedBy }: MaskedRun,
+  start: Reads,
+  at = '',
+  ends: readonly string[] = [],
+): Reads & { readonly loops: ReadonlySet<string> } {
+  const loops = new Set<string>()
   const steps = new Set<string>()
   const variables = new Set<string>()
   const isWritten = (name: string): boolean => workflow.steps.get(name)?.isGenerated === false
@@ -56,8 +67,11 @@ export function reachOf({ workflow, maskedBy }: MaskedRun, start: Reads, at = ''
     const scopes = lineageOf(from)
     const templates = own.filter((template) => template !== null)
     const reads = (name: string | null): boolean => templates.some((each) => each.variables.has(name ?? 'item'))
-    for (const { forEach, itemName } of scopes.map((name) => workflow.steps.get(name) as Step))
-      if (forEach !== null && (reads('item') || reads(itemName))) templates.push(forEach)
+    for (const { name, forEach, itemName } of scopes.map((scope) => workflow.steps.get(scope) as Step)) {
+      if (forEach === null || !(reads('item') || reads(itemName))) continue
+      if (ends.includes(name)) loops.add(name)
+      else templates.push(forEach)
+    }
     for (const template of templates) {
       for (const name of template.variables) variables.add(name)
       for (const name of template.steps) steps.add(scopes.map((scope) => pathIn(scope, name)).find(isWritten) ?? name)
@@ -70,7 +84,7 @@ export function reachOf({ workflow, maskedBy }: MaskedRun, start: Reads, at = ''
     follow(name, dataTemplatesOf(step, [step, ...step.parts].some(isMasked)))
     for (const part of step.parts) steps.add(part.name)
   }
-  return { steps, variables }
+  return { steps, variables, loops }
 }
 
 /** A tool can return its arguments. But if its server has masked the result, the markers count as that server's. */

@@ -8,6 +8,8 @@ export type Expression = CelExpression & {
   readonly steps: ReadonlySet<string>
   /** The names that it reads through `memory.NAME`. */
   readonly recalled: ReadonlySet<string>
+  /** Each use of one of `variables`, with the constant fields that follow it: `item.a[index]` is `['item', 'a']`. */
+  readonly paths: readonly (readonly string[])[]
   /** The levels of its functions, and of the fields of steps that it reads. */
   readonly needs: LevelNeeds
 }
@@ -23,11 +25,13 @@ export function parseExpression(source: string): Expression {
   const steps = new Set<string>()
   const recalled = new Set<string>()
   const variables = new Set<string>()
+  const paths: string[][] = []
   const fields = new Set<string>()
   let readsWholeStep = false
   /** The `text` that belongs to an output which the expression uses as a whole. */
   let textOfOutput: string | undefined
-  const expression = compileExpression(source, (variable, [step, field, member]) => {
+  const expression = compileExpression(source, (variable, keys) => {
+    const [step, field, member] = keys
     if (variable === 'output' && step === undefined) textOfOutput ??= 'text'
     if (variable === 'steps' && field === 'output' && member === undefined) textOfOutput ??= `steps.${step}.text`
     if (variable === 'step' && step !== 'dir' && step !== 'url')
@@ -35,6 +39,7 @@ export function parseExpression(source: string): Expression {
     if (variable === 'memory' && step !== undefined) recalled.add(step)
     if (variable !== 'steps') {
       variables.add(variable)
+      paths.push([variable, ...keys])
       return
     }
     if (step === undefined) throw new ValueError('name the step, as in steps.NAME or steps["NAME"]')
@@ -59,5 +64,5 @@ export function parseExpression(source: string): Expression {
       throw new ValueError(`${error.message}; for the text of a tool's result, write ${textOfOutput}`)
     }
   }
-  return { ...expression, evaluate, variables, steps, recalled, needs }
+  return { ...expression, evaluate, variables, paths, steps, recalled, needs }
 }

@@ -10,6 +10,7 @@ import type { Path } from './problems.ts'
 export type Template = {
   readonly steps: ReadonlySet<string>
   readonly variables: ReadonlySet<string>
+  readonly paths: Expression['paths']
   readonly readsClock: boolean
   /** Throws ValueError. */
   render(variables: Variables, budget?: CostBudget): unknown
@@ -27,6 +28,7 @@ type TemplateChecks = {
 export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateChecks): Template {
   const steps = new Set<string>()
   const variables = new Set<string>()
+  const paths: (readonly string[])[] = []
   let readsClock = false
 
   const render = compileValue(root, rootPath, {
@@ -36,13 +38,14 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
       for (const [use, level] of expression.needs) noteNeed(checks.needs, use, level)
       for (const name of expression.steps) steps.add(name)
       for (const name of expression.variables) variables.add(name)
+      paths.push(...expression.paths)
       readsClock ||= expression.calls.has('now')
       return expression
     },
     report: (path, message) => checks.report(path, message),
     depthMax: limits.valueDepth,
   })
-  return { steps, variables, readsClock, render: (given, budget = new CostBudget()) => render(given, budget) }
+  return { steps, variables, paths, readsClock, render: (given, budget = new CostBudget()) => render(given, budget) }
 }
 
 /** CEL would read `steps.load-data` as a subtraction. String literals are matched only to skip them. */

@@ -16,7 +16,7 @@ import { toolsOf, type Once } from '../../definition/step.ts'
 import type { OnceKey } from '../state/tables.ts'
 
 /** A task's key, as its expression gives it now. */
-export type ListedKey = { readonly ref: TaskRef; readonly once: Once; readonly value: unknown }
+export type ListedKey = { readonly ref: TaskRef; readonly once: Once; readonly value: unknown; readonly id: string }
 
 /** Each value in a key doubles its spellings, because the values may have been unmasked one by one. */
 const spellingsMax = 64
@@ -27,7 +27,7 @@ const idOf = (draft: Draft, { ref }: ListedKey, value: unknown): string =>
 /** The id under which the key is stored, or will be. */
 export function storedIdOf(draft: Draft, listed: ListedKey): string {
   const { memory } = draft.ports
-  const id = idOf(draft, listed, listed.value)
+  const { id } = listed
   if (draft.spec.memory === undefined || memory.key(id) !== undefined) return id
   function isSameItem(earlier: string): boolean {
     const key = memory.key(earlier)
@@ -103,7 +103,7 @@ function serversBehind(draft: Draft, { ref, once }: ListedKey): string[] | undef
 
 /** Call it before a task is skipped. Throws ValueError if the stored key may be that of another item. */
 export function checkKnownKey(draft: Draft, listed: ListedKey, id: string, key: OnceKey): void {
-  const shownAs = idOf(draft, listed, listed.value)
+  const shownAs = listed.id
   const isRespelled = shownAs !== id
   if (isRespelled && maskedIds(draft, listed).includes(id)) checkUnmaskedKey(draft, listed, id, shownAs)
   const { maskedBy: own } = checkListedKey(draft, listed, id)

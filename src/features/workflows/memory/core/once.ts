@@ -2,7 +2,7 @@
 import { ValueError } from '../../../../expressions/budget.ts'
 import type { Draft, TaskRef } from '../../core/draft.ts'
 import { evaluate, evaluateCondition, unexpected } from '../../core/evaluate.ts'
-import { evaluateKey, keyExpectation } from '../../definition/key.ts'
+import { evaluateKey, keyExpectation, keyText } from '../../definition/key.ts'
 import type { Once } from '../../definition/step.ts'
 import { knownItem } from '../../state/records.ts'
 import { localNameOf, pathIn } from '../../state/task-key.ts'
@@ -82,7 +82,8 @@ export function keyOf(draft: Draft, ref: TaskRef, once: Once): unknown {
 }
 
 function listedKeyOf(draft: Draft, ref: TaskRef, once: Once): ListedKey {
-  return { ref, once, value: keyOf(draft, ref, once) }
+  const value = keyOf(draft, ref, once)
+  return { ref, once, value, id: draft.ports.memory.keyId(ref.step.name, keyText(value)) }
 }
 
 function skip(draft: Draft, ref: TaskRef): void {
