@@ -1,5 +1,4 @@
 /** A body is sent in UTF-8. An API that believes another declared charset reads other text. */
-import { TextDecoder } from 'node:util'
 
 /** In these charsets, each ASCII byte is itself. */
 const keepsAscii = /^(?:utf-?8|us-ascii|iso-?8859|windows-125)/
@@ -22,7 +21,7 @@ export function inDeclaredCharsets(text: string, type: string, isForm: boolean):
 }
 
 /** A server splits a form first, and applies the charset to the bytes of each name and value. */
-function recodedForm(text: string, decoder: TextDecoder): string {
+function recodedForm(text: string, decoder: InstanceType<typeof TextDecoder>): string {
   const byteOf = (escape: string): string => String.fromCodePoint(Number.parseInt(escape.slice(1), 16))
   return text.replaceAll(/[^&=]+/g, (part) => {
     const bytes = Buffer.from(part.replaceAll('+', ' '))
