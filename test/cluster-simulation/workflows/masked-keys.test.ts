@@ -1,5 +1,5 @@
 /** A run with masked values fails only where it would otherwise confuse two items or write a marker. */
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { both, poll, post, reads, withZones, zones } from './with-zones.ts'
 
 const confused = /key of "once" equals one from server.*api\.public/
@@ -231,4 +231,23 @@ it('fails if two servers list a key that was stored below level 9', () =>
     await unmask()
     expect(await outcome({ steps })).toMatch(/only one of the two was handled/)
     expect(writes()).toEqual([1, 2])
+  }))
+
+it('searches the items of an inner loop for unmasked values without printing their whole list each time', () =>
+  withZones({ headers: tenants }, async ({ list, outcome }) => {
+    const printed = vi.spyOn(JSON, 'stringify')
+    onTestFinished(() => printed.mockRestore())
+    const each = {
+      forEach: 'steps.s.output.body',
+      as: 'table',
+      steps: { w: poll('table.rows', '[table.id, item.id]') },
+    }
+    async function charactersFor(length: number): Promise<number> {
+      list({ s: [{ id: length, rows: Array.from({ length }, (_, id) => ({ id, text: 'x'.repeat(200) })) }] })
+      printed.mockClear()
+      expect(await outcome({ steps: { s: reads.s, each } })).toBe('succeeded')
+      return printed.mock.results.reduce((sum, { value }) => sum + (value?.length ?? 0), 0)
+    }
+    const few = await charactersFor(25)
+    expect(await charactersFor(100)).toBeLessThan(few * 6)
   }))
