@@ -32,8 +32,14 @@ export function comparisonsIn(source: string): Comparison[] {
   return found
 }
 
-/** `a.b == 1` expects a `scalar`, `a.b > 1` a `number`, and `a.b.all(...)` a `list`. `size(a.b)` also takes a string. */
-export type TypeUse = { readonly kind: 'scalar' | 'number' | 'list' | 'size'; readonly path: readonly string[] }
+/**
+ * `a.b == 1` expects a `scalar`, `a.b == true` also a `boolean`, `a.b > 1` a `number`, and `a.b.all(...)` a `list`.
+ * `size(a.b)` also takes a string.
+ */
+export type TypeUse = {
+  readonly kind: 'scalar' | 'boolean' | 'number' | 'list' | 'size'
+  readonly path: readonly string[]
+}
 
 /** The source must compile. */
 export function typeUsesIn(source: string): TypeUse[] {
@@ -49,6 +55,12 @@ export function typeUsesIn(source: string): TypeUse[] {
       const [left, right] = node.args
       if (isNumber(right)) note('number', left)
       if (isNumber(left)) note('number', right)
+    } else if (node.op === '==' || node.op === '!=') {
+      const [left, right] = node.args
+      if (right.op === 'list') note('list', left)
+      if (left.op === 'list') note('list', right)
+      if (isBoolean(right)) note('boolean', left)
+      if (isBoolean(left)) note('boolean', right)
     } else if (node.op === 'in') note('list', node.args[1])
     else if (node.op === 'call' && node.args[0] === 'size') note('size', node.args[1][0])
     else if (node.op === 'rcall' && node.args[0] === 'size') note('size', node.args[1])
@@ -58,11 +70,20 @@ export function typeUsesIn(source: string): TypeUse[] {
 }
 
 const listMacros = new Set(['all', 'exists', 'exists_one', 'filter', 'map'])
+const isBoolean = (node: ASTNode): boolean => node.op === 'value' && typeof node.args === 'boolean'
 const isNumber = (node: ASTNode): boolean => node.op === 'value' && ['number', 'bigint'].includes(typeof node.args)
 
 /** The path of each reference that is only asked whether it is there or empty. The source must compile. */
 export function presenceTestsIn(source: string): string[][] {
   const tested = [...nodesOf(environment.parse(source).ast)].map(testedForPresence)
+  return tested.map((node) => (node === undefined ? null : pathOf(node))).filter((path) => path !== null)
+}
+
+/** The path of each reference that is asked whether it is empty. The source must compile. */
+export function emptinessTestsIn(source: string): string[][] {
+  const isNull = (node: ASTNode): boolean => node.op === 'value' && node.args === null
+  const asksForNull = (node: ASTNode): boolean => (node.op === '==' || node.op === '!=') && node.args.some(isNull)
+  const tested = [...nodesOf(environment.parse(source).ast)].filter((node) => !asksForNull(node)).map(comparedWithEmpty)
   return tested.map((node) => (node === undefined ? null : pathOf(node))).filter((path) => path !== null)
 }
 
@@ -96,6 +117,10 @@ function testedForPresence(node: ASTNode): ASTNode | undefined {
   if (node.op === 'call' && node.args[0] === 'has') return node.args[1][0]
   if (node.op === 'rcall' && node.args[0] === 'hasValue') return node.args[1]
   if (node.op === 'in') return node.args[1].op === 'id' ? node.args[1] : undefined
+  return comparedWithEmpty(node)
+}
+
+function comparedWithEmpty(node: ASTNode): ASTNode | undefined {
   if (node.op !== '==' && node.op !== '!=' && node.op !== '>') return undefined
   const [left, right] = node.args
   const subject = isEmpty(right) ? left : isEmpty(left) ? right : undefined

@@ -306,6 +306,58 @@ it('counts the items of a list, although a list of one is sent like its item', (
       )
 })
 
+it.each([
+  ['arguments.query["page[size]"] > 100', { 'page[size]': 5 }, { page: { size: 500 } }],
+  ['arguments.query[?"filter[org]"].orValue("") != "acme"', { 'filter[org]': 'acme' }, { 'filter[org]': 'x' }],
+  ['size(arguments.query["to[]"]) > 2', { 'to[]': ['ada'] }, { 'to[]': ['a', 'b', 'c'] }],
+  ['arguments.query.exists(k, k != "q" && !k.startsWith("page["))', { 'page[size]': 5 }, { 'sort[by]': 'a' }],
+  [
+    'has(arguments.query.page) && arguments.query.page.size > 9 || "page[x]" in arguments.query',
+    {},
+    { 'page[size]': 10 },
+  ],
+  ['size(arguments.query) == 0 || has(arguments.query.all)', { id: 7 }, { id: [] }],
+  ['arguments.query.labels != ["a"]', { labels: ['a'] }, { labels: ['b'] }],
+  ['arguments.query.labels != ["a", "b"]', { labels: ['a', 'b'] }, { labels: ['a'] }],
+  ['"vip" in arguments.query.?tags.orValue([])', { 'tags[1]': 'new' }, { 'tags[1]': 'vip' }],
+  ['arguments.query.?to.id.orValue("") == "x"', { 'to.id': 'y' }, { 'to.id': 'x' }],
+  ['arguments.query.labels["a.b"] != "x"', { labels: { 'a.b': 'x' } }, { labels: { 'a.b': 'y' } }],
+  ['arguments.query.?force.orValue(false) == true', { force: 0 }, { force: 1 }],
+  ['arguments.query.?force.orValue(false) == true', { force: 'False' }, { force: 'True' }],
+  ['arguments.query.?items.orValue([]).exists(i, i.?sum.orValue(0) > 9)', { 'a.b': 10 }, { 'items[0].sum': 10 }],
+])('judges the fields of a query and a form as %s spells them', (when, harmless, forbidden) => {
+  for (const place of ['query', 'form']) {
+    const judged = (fields) => verdict(when.replaceAll('query', place), { [place]: fields })
+    expect(judged(harmless)).toBe('allowed')
+    expect(judged(forbidden)).not.toBe('allowed')
+  }
+})
+
+it('counts fields that a condition does not name if it tests for an empty body', () => {
+  const when = 'size(arguments.?body.orValue({})) > 0 && !has(arguments.body.dryRun)'
+  for (const given of [{ form: { id: 7 } }, typed(urlEncoded, 'id=7')]) expect(verdict(when, given)).toBe('denied')
+})
+
+it("does not take JSON for a form on a node whose file lacks the server's entry", () => {
+  const elsewhere = apiFactsOf([{}], undefined)
+  for (const when of ['arguments.body.amount > 100', 'arguments.body.?amount.orValue(0) != 5']) {
+    expect(verdict(when, { body: { amount: 5, link: '/?a=1&amount-due=2' } }, elsewhere)).toBe('allowed')
+    expect(verdict(when, { body: { amount: 5, note: '&amount=500&' } }, elsewhere)).toBe('denied')
+  }
+})
+
+it('lets several policies judge thousands of JSON lines', () => {
+  function effects(when, lineAt) {
+    const policy = { name: 'p', tools: ['*'], when, deny: 'denied', approval: null, check: null, mode: 'enforce' }
+    const rules = { ...new PolicySet([policy, policy, policy]).forTool('pay', 'post', undefined), api: entry() }
+    const text = Array.from({ length: 3000 }, (_, id) => JSON.stringify({ id, ...lineAt(id) })).join('\n')
+    return judge(rules, JSON.stringify({ arguments: { path: '/bulk', text } }), null).map(({ effect }) => effect)
+  }
+  expect(effects(large, () => ({ amount: 5 }))).toEqual(['none', 'none', 'none'])
+  expect(effects(large, (id) => ({ amount: id === 2000 ? 500 : 5 }))).toEqual(['deny', 'deny', 'deny'])
+  expect(effects(`arguments.path == "/pay" && ${large}`, (id) => ({ amount: id }))).toEqual(['none', 'none', 'none'])
+})
+
 it('finds a key in another case after a default', () => {
   const when = 'arguments.?body.orValue({}).?force.orValue(false)'
   expect(verdict(when, { body: { Force: true } }, null)).toContain('differs only in case')

@@ -1,5 +1,5 @@
 /** What a condition reads of the fields of a body or a query. */
-import { presenceTestsIn, typeUsesIn, type TypeUse } from '../../../../expressions/comparisons.ts'
+import { emptinessTestsIn, presenceTestsIn, typeUsesIn, type TypeUse } from '../../../../expressions/comparisons.ts'
 import { foldCase } from './ambiguity.ts'
 
 export type Path = readonly string[]
@@ -13,11 +13,20 @@ export const wordsIn = (text: string): string[] => foldCase(text).match(/[\p{L}\
 /** Servers map `net-total`, `NetTotal` and `Net total` to `net_total` or `netTotal`. */
 export const looseName = (name: string): string => foldCase(name).replaceAll(/[^\p{L}\p{N}]/gu, '')
 
+/** Only the letters and digits, in upper case. */
+export const lettersOf = (text: string): string => text.toUpperCase().replaceAll(/[^\p{L}\p{N}]+/gu, '')
+
+const withinArguments = (paths: readonly Path[]): Path[] =>
+  paths.flatMap(([variable, ...keys]) => (variable === 'arguments' ? [keys] : []))
+
 /** The references of one condition to `arguments`. */
 export class References {
   readonly words: readonly string[]
   readonly paths: readonly Path[]
   readonly typeUses: readonly TypeUse[]
+  readonly emptinessTests: readonly Path[]
+  /** Its strings such as `"page[size]"` and `"filter["`, in folded case. */
+  readonly bracketedNames: readonly string[]
   readonly #tests: readonly Path[]
 
   /** `paths` has the path within `arguments` of each reference, also of repeated ones. */
@@ -27,7 +36,9 @@ export class References {
     this.typeUses = typeUsesIn(source).flatMap(({ kind, path: [variable, ...path] }) =>
       variable === 'arguments' ? { kind, path } : [],
     )
-    this.#tests = presenceTestsIn(source).flatMap(([variable, ...keys]) => (variable === 'arguments' ? [keys] : []))
+    this.emptinessTests = withinArguments(emptinessTestsIn(source))
+    this.bracketedNames = foldCase(source).match(/(?<=["'])[^"'[\s]+\[[^"']*(?=["'])/g) ?? []
+    this.#tests = withinArguments(presenceTestsIn(source))
   }
 
   /** A test such as `has(arguments.text)` asks only how the call is written. */
@@ -49,26 +60,32 @@ export class References {
 export class FieldUse {
   /** Whether the condition reads nothing but named fields. Otherwise any of its words may name one. */
   readonly readsOnlyFields: boolean
+  /** Whether other fields matter too, as they do to `size(arguments.query) == 0`. */
+  readonly needsAllFields: boolean
   /** The fields, without a map whose presence is only tested on the way to a member. */
   readonly paths: readonly Path[]
   readonly #typeUses: readonly TypeUse[]
   readonly #words: ReadonlySet<string>
   readonly #looseNames: ReadonlySet<string>
+  readonly #bracketedNames: readonly string[]
 
   /** `roots` are the places within `arguments` that hold the fields. */
   constructor(references: References, roots: readonly Path[]) {
-    const { paths, words, typeUses } = references
+    const { paths, words, typeUses, emptinessTests } = references
     const inside = (path: Path): Path[] =>
       roots.filter((root) => path.length > root.length && startsWith(path, root)).map((root) => path.slice(root.length))
     const isOnTheWay = (path: Path): boolean =>
       !references.readsValueAt(path) && paths.some((other) => other.length > path.length && startsWith(other, path))
     this.readsOnlyFields = !roots.some((root) => references.passesOn(root))
+    this.needsAllFields =
+      !this.readsOnlyFields || roots.some((root) => emptinessTests.some((path) => isSame(path, root)))
     const fields = paths.filter((path) => !isOnTheWay(path)).flatMap(inside)
     this.paths = fields.filter((path, at) => fields.findIndex((other) => isSame(other, path)) === at)
     this.#typeUses = typeUses.flatMap(({ kind, path }) => inside(path).map((each) => ({ kind, path: each })))
     const names = this.readsOnlyFields ? this.paths.map(([name = '']) => name) : words
     this.#words = new Set(names.flatMap(wordsIn))
     this.#looseNames = new Set(names.map(looseName))
+    this.#bracketedNames = references.bracketedNames
   }
 
   /** Whether a server could find a field that the condition reads under this name. */
@@ -76,15 +93,26 @@ export class FieldUse {
     return wordsIn(name).some((word) => this.#words.has(word)) || this.isNameOfField(name)
   }
 
-  /** A quick test for a long text. If it fails, no part of the text can be such a name. */
-  mayOccurIn(text: string): boolean {
-    const bare = (each: string): string => each.toUpperCase().replaceAll(/[^\p{L}\p{N}]+/gu, '')
-    const whole = bare(text)
-    return [...this.#words].some((word) => whole.includes(bare(word)))
+  /** A quick test for the `lettersOf` a long text. If it fails, no part of the text can be such a name. */
+  mayOccurIn(letters: string): boolean {
+    return [...this.#words].some((word) => letters.includes(lettersOf(word)))
   }
 
   isNameOfField(text: string): boolean {
     return this.#looseNames.has(looseName(text))
+  }
+
+  /** Whether the condition has this name with its brackets, as in `arguments.query["page[size]"]`. */
+  spellsOut(name: string): boolean {
+    return this.#bracketedNames.some((each) =>
+      each.endsWith('[') ? foldCase(name).startsWith(each) : foldCase(name) === each,
+    )
+  }
+
+  /** Whether the condition reads members or items of this field. */
+  readsWithin(name: string): boolean {
+    const isCollection = (path: Path): boolean => path.length > 1 || this.usesAs('list', path)
+    return this.paths.some((path) => foldCase(path[0] ?? '') === foldCase(name) && isCollection(path))
   }
 
   usesAs(kind: TypeUse['kind'], path: Path): boolean {

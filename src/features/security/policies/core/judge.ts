@@ -59,9 +59,10 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
     const work = (works[policy.mode] ??= newWork())
     let holds = conditionHolds(rule, variables, rules, work)
     if (upload && rule.reads.length > 0) holds ||= holdsOnReading(rule, upload.equivalent, { known, rules, work })
+    const holdsOn = (reading: Reading): boolean | string => holdsOnReading(rule, reading, { known, rules, work })
     if (holds === false && subject && rule.requestUse !== null)
-      for (const reading of requestReadings(rule.requestUse, subject)) {
-        holds = holdsOnReading(rule, reading, { known, rules, work })
+      for (const reading of requestReadings(rule.requestUse, subject, (each) => holdsOn(each) === false)) {
+        holds = holdsOn(reading)
         if (holds !== false) break
       }
     if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }

@@ -1,25 +1,53 @@
 /** A text that cannot be decoded has only the fields that it names, with or without escapes. */
-import type { FieldUse } from './field-use.ts'
+import { lettersOf, type FieldUse } from './field-use.ts'
 import { isCsv } from './records.ts'
 
-/** Why the text may have a field that the condition reads, or null. `type` is its content type. */
-export function whyFieldsMayBeIn(text: string, type: string, use: FieldUse): string | null {
+/** The text with or without its escapes. `words` are those outside a sentence. */
+type View = { readonly text: string; readonly letters: string; words?: ReadonlySet<string> }
+
+/** All policies of a call share the passes over the text, which may be large. */
+export class NamedFields {
+  /** Null if the text may have names in another encoding. */
+  readonly #views: readonly View[] | null
+
+  /** `type` is the content type. */
+  constructor(text: string, type: string) {
+    this.#views = mayEncodeNames(text, type) ? null : viewsOf(text, type)
+  }
+
+  /** Why the text may have a field that the condition reads, or null. */
+  whyMayHave(use: FieldUse): string | null {
+    if (this.#views === null) return 'it may have their names in another encoding'
+    for (const view of this.#views.filter(({ letters }) => use.mayOccurIn(letters))) {
+      view.words ??= wordsOutsideSentences(view.text)
+      for (const word of view.words)
+        if (use.mayRead(word)) return `it has the word ${JSON.stringify(word.slice(0, 100))}`
+    }
+    return null
+  }
+}
+
+function mayEncodeNames(text: string, type: string): boolean {
   const isText = /^(?:text\/|$)/.test(type)
   const isUnresolved = type.includes('xml') && unresolvedXml.test(text)
-  if (assemblesNames.test(text) || isUnresolved || (!isText && isEncoded.test(text)))
-    return 'it may have their names in another encoding'
+  return assemblesNames.test(text) || isUnresolved || (!isText && isEncoded.test(text))
+}
+
+function viewsOf(text: string, type: string): View[] {
   const unescaped = [...new Set([text, withoutEscapes(text, 'utf8'), withoutEscapes(text, 'latin1')])]
-  const joined = unescaped.flatMap((view) => [view, view.replaceAll(fillers, '')])
-  // A name in a table may have spaces.
-  const views = new Set(isCsv(type) ? joined.flatMap((view) => [view, view.replaceAll(' ', '-')]) : joined)
-  const harmless = new Set<string>()
-  for (const view of [...views].filter((each) => use.mayOccurIn(each)))
-    for (const { 0: word, index } of view.matchAll(/[\p{L}\p{N}_][\p{L}\p{N}_-]*/gu)) {
-      if (harmless.has(word) || isWithinSentence(view, index, index + word.length)) continue
-      if (use.mayRead(word)) return `it has the word ${JSON.stringify(word.slice(0, 100))}`
-      harmless.add(word)
-    }
-  return null
+  return unescaped.flatMap((whole) => {
+    const joined = [whole, whole.replaceAll(fillers, '')]
+    // A name in a table may have spaces.
+    const texts = new Set(isCsv(type) ? joined.flatMap((each) => [each, each.replaceAll(' ', '-')]) : joined)
+    return Array.from(texts, (each) => ({ text: each, letters: lettersOf(each) }))
+  })
+}
+
+function wordsOutsideSentences(text: string): Set<string> {
+  const words = new Set<string>()
+  for (const { 0: word, index } of text.matchAll(/[\p{L}\p{N}_][\p{L}\p{N}_-]*/gu))
+    if (!words.has(word) && !isWithinSentence(text, index, index + word.length)) words.add(word)
+  return words
 }
 
 /** The declarations of a DTD, and the extended names and encoded words of MIME. */

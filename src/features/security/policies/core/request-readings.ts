@@ -56,14 +56,17 @@ type Subject = {
   readonly caller: unknown
 }
 
-/** Each reading of the body with each reading of the query. The call as it is written is not among them. */
-export function* requestReadings(use: RequestUse, subject: Subject): Generator<Reading> {
+type Test = (reading: Reading) => boolean
+
+/**
+ * Each reading of the body with each reading of the query. The call as it is written is not among them. `isFalseOn`
+ * evaluates the condition.
+ */
+export function* requestReadings(use: RequestUse, subject: Subject, isFalseOn: Test): Generator<Reading> {
   const ofQuery = queryReadings(use, subject)
   yield* ofQuery.map((query) => combined({ candidates: [subject.given] }, query))
-  for (const body of bodyReadings(use, subject)) {
-    yield body
-    yield* ofQuery.map((query) => combined(body, query))
-  }
+  const withQueries = (body: Reading): Reading[] => [body, ...ofQuery.map((query) => combined(body, query))]
+  for (const body of bodyReadings(use, subject, (each) => withQueries(each).every(isFalseOn))) yield* withQueries(body)
 }
 
 function combined(reading: Reading, changes: Reading): Reading {
@@ -77,7 +80,7 @@ function combined(reading: Reading, changes: Reading): Reading {
   }
 }
 
-function* bodyReadings(use: RequestUse, { given, body, api, caller }: Subject): Generator<Reading> {
+function* bodyReadings(use: RequestUse, { given, body, api, caller }: Subject, isFalseOn: Test): Generator<Reading> {
   if (body === null) return
   // The caller's own `multipart` stays, so that a condition can exempt uploads.
   const rest = picked(given, (name) => name === 'multipart' || !api.forms.includes(name as BodyForm))
@@ -96,6 +99,8 @@ function* bodyReadings(use: RequestUse, { given, body, api, caller }: Subject): 
       }
       continue
     }
+    // A text may have thousands of records. They need no decoding if the rest of the call, such as its path, decides.
+    if (typeof body.given === 'string' && isFalseOn({ candidates: holding() })) continue
     const setting = { path: [form], hints: use.hints, use: use.body, caller, isOwn: body.form === form }
     if (body.form === 'body' && form !== 'body') yield { candidates: holding(...typings(body.given, setting)) }
     for (const decoding of body.decodings(use.body, form)) {

@@ -8,7 +8,7 @@ import { foldCase } from './ambiguity.ts'
 import type { Styles } from './api-facts.ts'
 import { unknown, type Decoding } from './decoding.ts'
 import type { FieldUse } from './field-use.ts'
-import { decodeEntries, entriesIn, type Entry } from './form-fields.ts'
+import { decodeEntries, entriesIn, nestsByDots, type Entry } from './form-fields.ts'
 import { SchemaShape } from './schema-shape.ts'
 
 /** What a document says about the fields. */
@@ -25,7 +25,7 @@ type Sent = {
 export function sentFields(given: Arguments, use: FieldUse, described?: Layout): Decoding[] {
   const layout = described ?? { styles: {}, shape: new SchemaShape(undefined) }
   const maps = explodedMapsIn(layout)
-  const readsAll = !use.readsOnlyFields || maps.some((name) => use.mayRead(name))
+  const readsAll = use.needsAllFields || maps.some((name) => use.mayRead(name))
   let sent: Sent[]
   try {
     refuseLarge(given)
@@ -40,7 +40,7 @@ export function sentFields(given: Arguments, use: FieldUse, described?: Layout):
   const mapOf = (fields: readonly Sent[]): Arguments =>
     Object.fromEntries(fields.map((each) => [each.name, each.value]))
   const typed = mapOf(sent.filter((each) => isDistinct(each) && arrivesAsWritten(each, layout, use)))
-  const hasOwnNames = sent.every((each) => isDistinct(each) && !hasBracketedName({ [each.name]: each.value }))
+  const hasOwnNames = sent.every((each) => isDistinct(each) && isFlat(each.name, use) && !hasNestedName(each, use))
   const regroup = (fields: Arguments): Arguments => withExplodedMaps(fields, { given, maps, layout, use })
   const written = hasOwnNames && { written: regroup(mapOf(sent)) }
   const entries = sent.flatMap((each) => each.entries)
@@ -65,7 +65,7 @@ function encoded(given: Arguments, styles: Styles, isWanted: (name: string) => b
 
 /** A form loses the types of its values, and sends a list of one like its item. A document lets the API undo that. */
 function arrivesAsWritten({ name, value, owner, entries }: Sent, { styles, shape }: Layout, use: FieldUse): boolean {
-  const hasOnlyItsName = entries.length > 0 && entries.every(([each]) => each === name) && !name.includes('[')
+  const hasOnlyItsName = entries.length > 0 && entries.every(([each]) => each === name) && isFlat(name, use)
   if (owner !== null || !hasOnlyItsName) return false
   const style = styleIn(styles, name)
   const isDelimited = style?.explode === false && (Array.isArray(value) ? value.length > 1 : isMap(value))
@@ -115,6 +115,12 @@ function withExplodedMaps(fields: Arguments, { given, maps, layout: { shape }, u
 
 /** The field that a server finds in a name such as `Items[0]`. */
 const outermost = (name: string): string => foldCase(name.replaceAll(']', '').split('[', 1).join(''))
+
+/** Whether the condition finds the field under this very name. */
+const isFlat = (name: string, use: FieldUse): boolean => !/[[\]]/.test(name) || use.spellsOut(name)
+
+const hasNestedName = ({ value, entries }: Sent, use: FieldUse): boolean =>
+  hasBracketedName(value) || entries.some(([name]) => nestsByDots(name, use))
 
 function hasBracketedName(value: unknown): boolean {
   if (Array.isArray(value)) return value.some(hasBracketedName)

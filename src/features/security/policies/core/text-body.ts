@@ -3,15 +3,15 @@
  * that it does not name.
  */
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
-import { parseExact } from '../../../../std/exact-json.ts'
+import { parseExact, stringifyExact } from '../../../../std/exact-json.ts'
 import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json-budget.ts'
 import { isJson } from '../../../../std/json-syntax.ts'
-import { textAmbiguity } from './ambiguity.ts'
+import { foldCase, textAmbiguity } from './ambiguity.ts'
 import { inDeclaredCharsets } from './charsets.ts'
 import { unknown, type Decoding } from './decoding.ts'
-import type { FieldUse } from './field-use.ts'
+import { lettersOf, type FieldUse } from './field-use.ts'
 import { decodeForm } from './form-fields.ts'
-import { whyFieldsMayBeIn } from './named-fields.ts'
+import { NamedFields } from './named-fields.ts'
 import { decodeRecords, isCsv, recordsIn, type Records } from './records.ts'
 
 const linesMax = 5000
@@ -26,6 +26,8 @@ export class TextBody {
   readonly #mayBeForm: boolean
   #json: Decoding[] | null | undefined
   #records: Records | null | undefined
+  #letters: string | undefined
+  #named: NamedFields | undefined
   #recoded: TextBody[] | null | undefined
 
   constructor(text: string, type: string, { isTypeKnown = true } = {}) {
@@ -52,20 +54,25 @@ export class TextBody {
   /** A string within JSON can hold `&amount=5&`, which is a field to a server that expects a form. */
   formWithinJson(use: FieldUse): Decoding[] {
     if (!this.#mayBeForm) return []
-    return decodeForm(this.#text, use).filter((each) => (each.kind === 'unknown' ? this.#isForm : hasFields(each, use)))
+    const decodings = decodeForm(this.#text, use)
+    if (this.#isForm) return decodings.filter((each) => hasFields(each, use))
+    // The body is probably sent as JSON, so a piece of it such as `{"amount":5}` does not count as a name.
+    const isField = (name: string): boolean =>
+      !name.includes('"') && (use.readsOnlyFields ? use.isNameOfField(name) : use.mayRead(name))
+    return decodings.filter((each) => each.kind === 'fields' && Object.keys(each.value).some(isField))
   }
 
   #asUtf8(use: FieldUse): Decoding[] {
     // Many servers parse JSON whatever the content type says.
     if (this.#json === undefined) this.#json = jsonIn(this.#text)
     if (this.#json?.every((each) => !use.readsOnlyFields || isCollection(each)))
-      return [...this.#json, ...this.formWithinJson(use)]
+      return [...distinctLines(this.#json, use), ...this.formWithinJson(use)]
     // Some servers read the JSON at the start of a body, and ignore the rest.
     const startsAsJson = /^\s*(?:\{|\[\s*["{[\d])/.test(this.#text)
     if (startsAsJson) return this.#undecoded(use, 'it is not valid JSON')
     if (this.#isForm) return decodeForm(this.#text, use)
     // CSV has no escapes, so a table without the letters of a name need not be parsed.
-    if (use.readsOnlyFields && (!isCsv(this.#type) || use.mayOccurIn(this.#text))) {
+    if (use.readsOnlyFields && (!isCsv(this.#type) || use.mayOccurIn((this.#letters ??= lettersOf(this.#text))))) {
       if (this.#records === undefined) this.#records = recordsIn(this.#text, this.#type)
       if (this.#records !== null) return decodeRecords(this.#records, use)
     }
@@ -75,7 +82,8 @@ export class TextBody {
   #undecoded(use: FieldUse, problem: string): Decoding[] {
     const isPlain = /^(?:text\/(?:plain|markdown)|$)/.test(this.#type)
     if (!isPlain && !use.readsOnlyFields) return [unknown('it is neither JSON nor a form')]
-    const why = whyFieldsMayBeIn(this.#text, this.#type, use)
+    this.#named ??= new NamedFields(this.#text, this.#type)
+    const why = this.#named.whyMayHave(use)
     if (why === null) return isPlain ? [] : [{ kind: 'unrelated' }]
     return [this.#json?.find(({ kind }) => kind === 'unknown') ?? unknown(`${problem}, and ${why}`)]
   }
@@ -87,6 +95,17 @@ const isCollection = (each: Decoding): boolean =>
 function hasFields(decoding: Decoding, use: FieldUse): boolean {
   if (decoding.kind !== 'fields') return decoding.kind !== 'unrelated'
   return Object.keys(decoding.value).some((name) => use.mayRead(name))
+}
+
+/** Lines that agree in the condition's fields get the same verdict. */
+function distinctLines(lines: readonly Decoding[], use: FieldUse): readonly Decoding[] {
+  if (lines.length === 1 || use.needsAllFields) return lines
+  const names = new Set(use.paths.map(([name = '']) => foldCase(name)))
+  const fieldsIn = (line: Decoding): unknown[] =>
+    Object.entries(line.kind === 'json' && isMap(line.value) ? line.value : {}).filter(([name]) =>
+      names.has(foldCase(name)),
+    )
+  return [...new Map(lines.map((line) => [stringifyExact(fieldsIn(line)), line])).values()]
 }
 
 /** One value, or one map on each line. */
