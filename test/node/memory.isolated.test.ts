@@ -35,9 +35,11 @@ it('takes back the room of a burst without waiting for the heap to fill it', asy
   observer.observe({ type: 'gc' })
   onTestFinished(() => observer.disconnect())
   const megabytesUntilCollection = async () => {
-    let megabytes = 0
-    for (const before = collections; collections - before === 0; megabytes += 1) await churn(1)
-    return megabytes
+    const before = collections
+    for (let megabytes = 1; ; megabytes += 1) {
+      await churn(1)
+      if (collections > before) return megabytes
+    }
   }
   const clock = new ManualClock()
   let cpuMs = 0
