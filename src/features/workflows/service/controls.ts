@@ -8,6 +8,7 @@ import type { InputAction } from '../definition/step.ts'
 import { prepareRetry } from '../driver/retries.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
+import { passedItemWarnings } from '../memory/passed-items.ts'
 import type { runRetry } from '../operations.ts'
 import type { RunView } from '../schemas.ts'
 import { endsQuarantine, isQuarantined } from '../state/probation.ts'
@@ -95,7 +96,11 @@ export class RunControls {
     const prepared = prepareRetry(this.#runtime, found, { keep, latest })
     const { rerun, inputs } = prepared
     const repeats = prepared.repeats()
-    const warnings = [...repeats.map(repeatWarning), ...prepared.endedSessions().map(sessionWarning)]
+    const warnings = [
+      ...repeats.map(repeatWarning),
+      ...prepared.endedSessions().map(sessionWarning),
+      ...passedItemWarnings(this.#runtime.tables, found.spec, found.run),
+    ]
     const preview = { rerun, repeats, warnings }
     if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), ...preview }
 

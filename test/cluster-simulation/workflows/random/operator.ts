@@ -52,7 +52,7 @@ export class Operator {
   readonly ids = [0, 1]
   readonly consents: Consent[] = []
   readonly retries: { at: number; root: string }[] = []
-  /** The paths of the failed keys that were accepted or forgotten. */
+  /** The paths of the failed keys that were accepted or forgotten, or freed with a warning. */
   readonly settled: string[] = []
   readonly warnings = new Set<string>()
   /** The latest view of each run, and all views that were seen. */
@@ -160,7 +160,10 @@ export class Operator {
     if (repeats === undefined) return
     this.retries.push({ at: this.#now, root: run.id })
     for (const { step } of repeats) this.consents.push({ at: this.#now, root: run.id, step: namesIn(step).at(-1) })
-    await this.ask('run.retry', request)
+    const warnings = (await this.ask('run.retry', request))?.warnings ?? []
+    const passed = /undone items again \((.*?)\)/.exec(warnings.join())?.[1].split(', ') ?? []
+    for (const [task, id] of passed.map((item) => item.split(' of run ')))
+      this.settled.push(pathOf(id === undefined ? run : this.runs.get(id), task))
   }
 
   /** Checks at the server what became of each call. That is reliable only while no call is stuck on its way. */
