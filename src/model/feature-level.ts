@@ -1,7 +1,7 @@
 import { OperatingError } from './operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 9
+export const supportedFeatureLevel = 10
 
 /**
  * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
@@ -237,6 +237,9 @@ export const levelOf = {
   streamedFiles: 9,
   /** Nodes tell each other why the attempts of their calls went where they did. */
   routeReasons: 9,
+
+  /** Autopilot makes a dead voter a learner. The cluster records since when a member is down, and why one was removed. */
+  demotion: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */
