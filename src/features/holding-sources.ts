@@ -68,7 +68,7 @@ export const unrecordedTables: Readonly<Record<string, readonly string[]>> = {
   // A group and a workflow record only their last author, although an earlier one's part may live on.
   'groups and workflows that someone else has changed since': ['workflows.versions'],
   'the state of runs and schedules': ['workflows.onceKeys', 'workflows.failedKeys', 'workflows.memories'],
-  nodes: ['forcedDrains.nodes'],
+  nodes: ['forcedDrains.nodes', 'outages.removals'],
 }
 
 /** Nothing in these acts for a principal or is a principal's work. */
@@ -89,6 +89,7 @@ export const impersonalTables: readonly string[] = [
   'servers.profiles',
   'placement.placements',
   'placement.absences',
+  'outages.down',
   'processes.servers',
   'audit.chains',
   'audit.closed',

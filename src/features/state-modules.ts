@@ -1,5 +1,6 @@
 import type { StateModule } from '../state/machine/module.ts'
 import { forcedDrainsState } from './cluster/drain/state.ts'
+import { outagesState } from './cluster/membership/state/outages.ts'
 import { placementState } from './servers/placement/state.ts'
 import { affinityState, processesState } from './servers/bindings/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
@@ -61,5 +62,6 @@ export const stateModules: readonly StateModule[] = [
   sessionSettingsState,
   placementState,
   forcedDrainsState,
+  outagesState,
   settingsState,
 ]
