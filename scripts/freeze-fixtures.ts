@@ -16,6 +16,7 @@ import { writeLevel5, writePeople } from '../test/fixtures/releases/level-5.ts'
 import { writeLevel6 } from '../test/fixtures/releases/level-6.ts'
 import { batch, writeLevel7 } from '../test/fixtures/releases/level-7.ts'
 import { startShop, writeLevel8 } from '../test/fixtures/releases/level-8.ts'
+import { startBank, writeLevel9, writeLevel9Commands } from '../test/fixtures/releases/level-9.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
@@ -42,6 +43,7 @@ const target = path.join(repositoryRoot, 'test/fixtures/releases', lastRelease.c
 await mkdir(target)
 const webhook = await startWebhook(503)
 const shop = await startShop()
+const bank = await startBank()
 const registry = await LocalRegistry.start({})
 const env = { npm_config_registry: registry.url }
 const cluster = await startLocalCluster({
@@ -100,10 +102,12 @@ try {
     quorate('workflow', 'test', '--record', level7.succeededRun, 'batch.json'),
   )
   const level8 = await writeLevel8(node, shop)
+  const level9 = await writeLevel9(node, bank)
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
   level5.people.push(await writePeople(node, '-2'))
+  const memories = await writeLevel9Commands(node, level9)
   await runUntil(finishedRun, 'waiting')
   await api(`POST /runs/${finishedRun}/approve`, { step: 'review' })
   await runUntil(finishedRun, 'succeeded')
@@ -162,6 +166,7 @@ try {
     level6,
     level7,
     level8,
+    level9: { ...level9, memories },
   }
   await writeFile(
     path.join(target, 'data-directory.json.gz'),
@@ -176,6 +181,7 @@ try {
 } finally {
   webhook.close()
   shop.close()
+  bank.close()
   await registry.stop()
   await cluster.stop()
 }

@@ -17,6 +17,7 @@ export const releases = [
   { commit: 'c677034e', version: '0.6.0', featureLevel: 6 },
   { commit: '1685b487', version: '0.7.0', featureLevel: 7 },
   { commit: 'd66f496f', version: '0.8.0', featureLevel: 8 },
+  { commit: 'a83a906b', version: '0.9.0', featureLevel: 9 },
 ] as const
 
 export const [firstRelease, secondRelease, thirdRelease] = releases

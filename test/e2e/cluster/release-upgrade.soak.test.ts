@@ -15,6 +15,7 @@ import { checkInterval } from '../../../src/state/machine/checks.ts'
 import { served } from '../../fixtures/releases/level-3.ts'
 import { batch, deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
 import { addPinnedServers, pinnedServers, poll, poller, startShop } from '../../fixtures/releases/level-8.ts'
+import { addBank, repeatedEffects, runUntil, startBank, startPayroll } from '../../fixtures/releases/level-9.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
@@ -195,6 +196,28 @@ async function prepareLevel8(node: LocalNode) {
   }
 }
 
+/**
+ * Adds an API. Returns a function that fails a payment and terminates a run through any node, and checks the recorded
+ * effects and the route through all of them.
+ */
+async function prepareLevel9(node: LocalNode) {
+  const bank = await startBank()
+  onTestFinished(bank.close)
+  await addBank(bodyAt(node), bank)
+  const failed: string[] = []
+  return async (at: LocalNode) => {
+    for (const each of cluster.nodes) await hostsOf(each, 'bank', 3)
+    failed.push(await runUntil(bodyAt(at), 'transfer', { id: randomUUID(), status: 502 }, 'failed'))
+    await api(at, `POST /runs/${await startPayroll(bodyAt(at), randomUUID())}/terminate`, {})
+    for (const read of cluster.nodes.map(bodyAt)) {
+      for (const id of failed) expect(await repeatedEffects(read, id)).toEqual(['possible'])
+      expect((await read('GET /workflows/payroll/memory')).keys).toBe(failed.length)
+      const { calls } = await read(`GET /calls?server=bank&run=${failed.at(-1)}`)
+      expect(calls).toMatchObject([{ attempts: [{ reason: expect.any(String) }] }])
+    }
+  }
+}
+
 /** Every node runs a replica, so the diff covers the tools that each build lists. */
 async function expectPinned(node: LocalNode) {
   for (const [name, { tools, tool, ...call }] of Object.entries(pinnedServers)) {
@@ -261,6 +284,8 @@ describe.each(chosen)('a cluster of $version', (release) => {
         const finishEarlierRun = release.featureLevel >= 7 ? await startLevel7(n2) : undefined
         const useLevel8 = release.featureLevel >= 8 ? await prepareLevel8(n2) : undefined
         await useLevel8?.(n1)
+        const useLevel9 = release.featureLevel >= 9 ? await prepareLevel9(n2) : undefined
+        await useLevel9?.(n1)
         await replace(n1, builtCli)
         // Both builds apply commands of level 2 that either has proposed.
         if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
@@ -272,6 +297,7 @@ describe.each(chosen)('a cluster of $version', (release) => {
           await startLevel7(n2).then((finish) => finish(n1))
         }
         for (const node of [n1, n2]) await useLevel8?.(node)
+        for (const node of [n1, n2]) await useLevel9?.(node)
         expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
         await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
         // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
@@ -292,6 +318,7 @@ describe.each(chosen)('a cluster of $version', (release) => {
         })
         await replace(n1, releasedCli)
         await useLevel8?.(n1)
+        await useLevel9?.(n1)
         await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-before`, { recursive: true }))
         await quorate(n2, 'upgrade', 'finalize')
         if (release.featureLevel >= 2) await useLevel2(n3)
@@ -304,6 +331,7 @@ describe.each(chosen)('a cluster of $version', (release) => {
           await replace(n2, builtCli)
           await useLevel8(n2)
         }
+        await useLevel9?.(n2)
         await progress()
       } finally {
         calls.isRunning = false

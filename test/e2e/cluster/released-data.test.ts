@@ -15,6 +15,7 @@ import { askGroup, entry, ownServer } from '../../fixtures/releases/level-5.ts'
 import { storedModel } from '../../fixtures/releases/level-6.ts'
 import { deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
 import { pinnedServers, poll, startShop } from '../../fixtures/releases/level-8.ts'
+import { bankSettings, repeatedEffects, startBank } from '../../fixtures/releases/level-9.ts'
 import { parseLink } from '../../../src/model/cluster-link.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
@@ -223,6 +224,32 @@ async function expectLevel8(node, { unfinishedRun, memory, record, history, call
   expect((await api('GET /workflows/poller/memory')).values).toEqual({ polls: 3 })
 }
 
+async function expectLevel9(node, { possibleRun, refusedRun, waitingRun, maskedRun, calls, memories }, { isRestored }) {
+  const api = frozenApi(node)
+  for (const [name, memory] of Object.entries(memories))
+    expect(await api(`GET /workflows/${name}/memory`)).toMatchObject(memory)
+  expect(await repeatedEffects(api, possibleRun)).toEqual(['possible'])
+  expect(await repeatedEffects(api, refusedRun)).toEqual([])
+  // Of the two terminated runs, only the items that have paid keep their keys.
+  await api(`POST /runs/${waitingRun}/terminate`, {})
+  expect((await api('GET /workflows/payroll/memory')).keys).toBe(2)
+  if (!isRestored) {
+    const routeOf = ({ id, attempts }) => ({ id, reason: attempts.at(-1).reason })
+    expect(calls.map(routeOf)[0].reason).toBe('the workflow run placed the step on this node')
+    expect((await api('GET /calls?server=bank&outcome=error')).calls.map(routeOf)).toEqual(calls.map(routeOf))
+  }
+
+  const bank = await startBank()
+  onTestFinished(bank.close)
+  const { statuses, files, description } = bankSettings
+  expect((await api('GET /servers/bank')).definition.api).toMatchObject({ statuses, files, description })
+  await api('PATCH /servers/bank', { url: bank.url })
+  expect(await served(api, 'bank__get', { arguments: { path: '/303' } })).toContain(bankSettings.public[0])
+  if (isRestored) await api(`POST /runs/${maskedRun}/resume`, {})
+  await api(`POST /runs/${maskedRun}/signal`, { step: 'go' })
+  expect((await runWhen(api, maskedRun, 'failed')).error.message).toContain('api.public')
+}
+
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
   /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
   async function open(prepare?) {
@@ -278,6 +305,7 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     if (featureLevel >= 6) await expectLevel6(node, frozen.level6, { isRestored })
     if (featureLevel >= 7) await expectLevel7(node, frozen.level7, { isRestored })
     if (featureLevel >= 8) await expectLevel8(node, frozen.level8, { isRestored })
+    if (featureLevel >= 9) await expectLevel9(node, frozen.level9, { isRestored })
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
