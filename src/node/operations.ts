@@ -11,6 +11,7 @@ import { handleOpenApi } from '../api/http/openapi.ts'
 import { wireBackup } from './cluster/backup.ts'
 import type { Parts } from './parts.ts'
 import { adminExpiryWarnings } from '../features/security/access/admin-expiry.ts'
+import { unsandboxedWarnings } from '../features/security/access/core/unsandboxed-servers.ts'
 import { issuerWarnings } from '../features/security/access/issuer-watch.ts'
 import { auditWarnings } from '../features/security/audit/warnings.ts'
 import { SettingDifferences } from '../features/cluster/membership/setting-differences.ts'
@@ -103,6 +104,7 @@ export function wireOperations(
 
 function nodeStatus(
   parts: Parts<
+    | 'catalog'
     | 'reloader'
     | 'scaling'
     | 'servers'
@@ -146,6 +148,12 @@ function nodeStatus(
       ...logTimeWarnings(parts.cluster.state.logTime - parts.clock.now()),
       ...featureWarnings(),
       ...adminExpiryWarnings(parts.access.policies, parts.clock.now()),
+      ...unsandboxedWarnings({
+        policy: parts.access.policies.current,
+        hasHook: parts.access.policies.hasHook,
+        servers: [...parts.servers.registry.entries.values()].flatMap((entry) => (entry.disabled ? [] : entry.policy)),
+        catalog: parts.catalog.current(),
+      }),
       ...auditWarnings(members(), stateOf),
       ...issuerWarnings(parts.access.policies.current, members().filter(isPresent), stateOf),
       ...(isLevelSettled(parts)

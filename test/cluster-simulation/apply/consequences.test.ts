@@ -6,7 +6,7 @@ import { adminKey } from '../world/cluster.ts'
 import { apply } from './applying.ts'
 
 const one = { nodes: 1 }
-const plain = { command: 'notes', state: 'stateless' }
+const plain = { command: 'notes', state: 'stateless', sandbox: true }
 const using = (tool: string, more = {}) => ({ name: 'report', steps: { read: { tool } }, ...more })
 const statusOf = async (cluster, key = adminKey) => (await cluster.must(key, 'GET /status')).warnings
 const preview = async (cluster, change, key = adminKey) =>

@@ -12,7 +12,7 @@ export const noDrop = { name: 'no-drop', tools: ['sql__drop'], deny: 'nobody dro
 
 export function play(scenario, options = {}) {
   const scripts = { sql: () => ({ tools: { read: () => 'rows', drop: () => 'dropped' } }) }
-  const config = { auth: { apiKeys }, mcpServers: { sql: { command: 'sql' } }, ...options.config }
+  const config = { auth: { apiKeys }, mcpServers: { sql: { command: 'sql', sandbox: true } }, ...options.config }
   return simulate({ scripts, ...options, config }, async (cluster) => {
     await cluster.serverWhen('sql', ({ isServing }) => isServing)
     return scenario(cluster, helpersOf(cluster))
