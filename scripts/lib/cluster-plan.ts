@@ -13,6 +13,7 @@ export type ServerPlan = {
   args?: readonly string[]
   env?: Readonly<Record<string, string>>
   sandbox?: boolean | object
+  roots?: 'client' | 'none' | readonly string[]
   url?: string
   timeoutMs?: number
   priority?: number

@@ -41,6 +41,7 @@ import { oauthKey } from './sections/oauth.ts'
 import { packageKey } from './sections/package.ts'
 import { serverTlsKey } from './sections/server-tls.ts'
 import { volumeKey } from './sections/volume.ts'
+import { rootsKey } from './sections/roots.ts'
 import { sandboxKey } from './sections/sandbox.ts'
 import { apiKey, type writingTools } from './sections/http-api.ts'
 
@@ -101,6 +102,7 @@ export const serverSchema = z.strictObject({
   envFile: optionalText({ about: 'dotenv file with further variables for command', ...filled }),
   cwd: optionalText({ about: 'working directory of command', ...filled }),
   sandbox: sandboxKey,
+  roots: rootsKey,
   volume: volumeKey,
   package: packageKey,
   url: optionalText({

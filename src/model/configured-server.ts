@@ -3,6 +3,7 @@ import type { CredentialUse } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
 import type { ServerRateLimit } from './rate-limit.ts'
 import type { RolloutSettings } from './rollout-settings.ts'
+import type { RootsSetting } from './roots.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
 import type { PackageSettings } from './package.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
@@ -48,6 +49,8 @@ export type ConfiguredServer = {
   readonly whenUnavailable: 'keep' | 'hide'
   readonly pinning?: 'off' | 'report' | 'withhold'
   readonly sandbox?: SandboxSettings | null
+  /** Unset means the default, which only the executing node applies; see `rootsFor`. */
+  readonly roots?: RootsSetting | null
   readonly volume?: VolumeSettings | null
   readonly package?: PackageSettings | null
   /** The installed package or the upload that a node runs. Null while there is none yet. */

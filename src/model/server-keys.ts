@@ -53,6 +53,7 @@ export const serverKeys = {
     level: 3,
     members: alike('read', 'write', 'denyRead', 'denyWrite', 'network', 'allowHosts', 'denyHosts', 'memory'),
   },
+  roots: { ...code, level: 10 },
   volume: {
     ...code,
     level: 3,

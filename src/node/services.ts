@@ -319,6 +319,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     documents: wireApiDocuments(parts),
     onApiContact: wireApiOutages(parts),
     rootsOf: attach?.(parts, http)?.rootsOf,
+    hasAuthentication: () => parts.access.isEnabled,
     ...wireCredentials(parts),
     rights,
     pins: wirePinning(parts),

@@ -95,13 +95,20 @@ export function confinesMore(old: ConfiguredServer, next: ConfiguredServer): boo
  * changed.
  */
 export function grantsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
-  return filtersAlike(a, b) && sameValue(a.sandbox, b.sandbox)
+  return filtersAlike(a, b) && sameValue(a.sandbox, b.sandbox) && hasSameRoots(a, b)
+}
+
+/** A process keeps the roots that it was given. */
+function hasSameRoots(a: ConfiguredServer, b: ConfiguredServer): boolean {
+  return sameValue(a.roots ?? null, b.roots ?? null)
 }
 
 /**
- * Whether each user's old process may serve until the new one runs. A changed filter or a tighter sandbox applies at
- * once.
+ * Whether each user's old process may serve until the new one runs. A changed filter, other roots or a tighter sandbox
+ * apply at once.
  */
 export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
-  return old.isolation === next.isolation && filtersAlike(old, next) && !confinesMore(old, next)
+  return (
+    old.isolation === next.isolation && filtersAlike(old, next) && hasSameRoots(old, next) && !confinesMore(old, next)
+  )
 }

@@ -8,6 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { connectServers, defineServer, proxy, UserError } from '../../src/index.ts'
 import { modernRequest } from '../e2e/modern-client.ts'
+import { fixture } from '../e2e/server-api.ts'
 import { waitFor } from '../wait.ts'
 import { authenticate, openClient, textOf } from './helpers.ts'
 
@@ -312,4 +313,14 @@ describe('connectServers', () => {
     onTestFinished(() => client.close())
     expect(client.servers.filter(({ status }) => status === 'ready')).toMatchObject([{ name: 'p' }])
   })
+})
+
+it.each([
+  ['passes them on without authentication', {}, {}, { roots: [{ uri: 'file:///client' }] }],
+  ['refuses with authentication', {}, { authenticate }, { code: -32_601 }],
+  ['follows its entry', { roots: 'client' }, { authenticate }, { roots: [{ uri: 'file:///client' }] }],
+])("a proxy whose command asks for a client's roots %s", async (_, entry, options, expected) => {
+  const url = await serve(proxy({ ...fixture('asking'), ...entry }, { logger, ...options }))
+  const { call } = await openClient(url, { roots: [{ uri: 'file:///client' }], samples: true })
+  expect((await call('ask')).structuredContent.answers['roots/list']).toMatchObject(expected)
 })

@@ -12,7 +12,7 @@ import { callerFilter } from './filter.ts'
 import { callersBackend, localBackend, type LocalNode } from './local-backend.ts'
 import { Mounts } from './mounts.ts'
 import { NodeSessions } from './node-sessions.ts'
-import { rootsSource } from './roots.ts'
+import { serverRoots } from './roots.ts'
 import { callOf } from './sdk-bridge.ts'
 import type { CreateNodeOptions } from './types.ts'
 import { anonymousContext, systemContext } from '../../model/principal.ts'
@@ -70,6 +70,7 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
           clientInfo: clientInfoOf(call?.client),
           requestId: call?.id,
           isFilteredByHost: !origin,
+          isAuthenticated: access.isEnabled,
           envelope: call?.client,
           cluster: () => (cluster ??= clusterOver(callersBackend(localBackend(local, context, extra.signal)))),
           // Sessions may give one name to different servers, so theirs keep their state in memory.
@@ -87,8 +88,8 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
 
   const rootsListeners = new Set<() => void>()
   const rootsOf: Attached['rootsOf'] = (server) => {
-    const roots = mounts.rootsOf(server) ?? options.roots
-    return roots && rootsSource(roots, server, rootsListeners)
+    const roots = mounts.rootsOf(server.name) ?? (server.roots ? undefined : options.roots)
+    return roots && serverRoots(roots, server.name, rootsListeners)
   }
   return {
     parts,

@@ -1,11 +1,13 @@
 import { pathToFileURL } from 'node:url'
-import type { RootsSource } from '../../mcp/upstream/connection/roots.ts'
+import type { ServerRoots } from '../../mcp/upstream/connection/roots.ts'
+import { isRootsMode } from '../../model/roots.ts'
 import type { Root } from '../content.ts'
 import { callerOf } from './filter.ts'
 import type { Roots } from './types.ts'
 
-/** Turns the program's list or callback into the roots of one server. `listeners` are called when roots change. */
-export function rootsSource(roots: Roots, server: string, listeners: Set<() => void>): RootsSource {
+/** Turns the program's option into the roots of one server. `listeners` are called when roots change. */
+export function serverRoots(roots: Roots, server: string, listeners: Set<() => void>): ServerRoots {
+  if (isRootsMode(roots)) return roots
   return {
     list: async (principal) =>
       (typeof roots === 'function' ? await roots(server, callerOf(principal)) : roots).map(toRoot),
@@ -17,8 +19,10 @@ export function rootsSource(roots: Roots, server: string, listeners: Set<() => v
 }
 
 export function checkRoots(roots: Roots | undefined): void {
-  if (roots !== undefined && typeof roots !== 'function' && !Array.isArray(roots))
-    throw new TypeError('roots must be a list of paths or { uri, name } objects, or a function that returns one')
+  if (roots !== undefined && !isRootsMode(roots) && typeof roots !== 'function' && !Array.isArray(roots))
+    throw new TypeError(
+      'roots must be a list of paths or { uri, name } objects, a function that returns one, "client" or "none"',
+    )
 }
 
 function toRoot(root: Root | string): Root {

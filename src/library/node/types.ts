@@ -17,7 +17,7 @@ export type CreateNodeOptions<Data = JsonObject> = {
   readonly filter?: Filter<Data>
   /** Supplies `${NAME}` references and `QUORATE_*` overrides. Default: `process.env`. */
   readonly env?: Readonly<Record<string, string | undefined>>
-  /** The roots of every server that this node runs, in place of the clients' roots. */
+  /** The roots of every server that this node runs, unless its mount or its entry sets `roots`. */
   readonly roots?: Roots<Data>
   /** Whether to ask clients for their roots. Default: true. */
   readonly clientRoots?: boolean
@@ -42,7 +42,12 @@ export type Filter<Data = JsonObject> = (
   request: Caller<Data> & { readonly server: string; readonly tool: string | undefined },
 ) => boolean
 
-export type Roots<Data = JsonObject> = RootList | ((server: string, caller: Caller<Data>) => Awaitable<RootList>)
+/** `client` passes on each client's roots, and `none` offers no roots. */
+export type Roots<Data = JsonObject> =
+  | 'client'
+  | 'none'
+  | RootList
+  | ((server: string, caller: Caller<Data>) => Awaitable<RootList>)
 /** A string is a URI or a file path. */
 type RootList = readonly (Root | string)[]
 
@@ -92,4 +97,4 @@ export type ServerBlock = { readonly mcpServers: Readonly<Record<string, ServerE
 export type SdkServer = { connect(transport: never): Promise<unknown> }
 
 /** Keys of an `mcpServers` entry, such as `priority` or `timeoutMs`, and the server's roots. */
-export type MountOptions<Data = JsonObject> = ServerEntry & { readonly roots?: Roots<Data> }
+export type MountOptions<Data = JsonObject> = Omit<ServerEntry, 'roots'> & { readonly roots?: Roots<Data> }

@@ -2,11 +2,12 @@
 import { catalogDiff, emptyScope } from '../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../mcp/routing/listing.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { isRootsMode } from '../../model/roots.ts'
 import { isObject } from '../../std/is-object.ts'
 import { toJsonText, type JsonText } from '../../std/json-text.ts'
 import type { JsonObject } from '../content.ts'
 import { Emitter } from '../emitter.ts'
-import { checkRoots, rootsSource } from '../node/roots.ts'
+import { checkRoots, serverRoots } from '../node/roots.ts'
 import { logOf } from '../server/logger.ts'
 import { packageVersion } from '../version.ts'
 import { callCombined } from './combined-call.ts'
@@ -98,15 +99,17 @@ export async function openServers(options: ConnectServersOptions): Promise<Serve
   }
 }
 
-function peerOf(server: string, { sample, elicit, roots }: ConnectServersOptions): Peer {
+function peerOf(server: string, { sample, elicit, roots: option = 'none' }: ConnectServersOptions): Peer {
+  const given = serverRoots(option, server, new Set())
+  // The program is the client here, so `client` without a list offers no roots either.
+  const roots = isRootsMode(given) ? undefined : given
   return {
     clientInfo: { name: 'quorate', version: packageVersion() },
     capabilities: { sampling: sample && {}, elicitation: elicit && {}, roots: roots && {} },
     async request({ method, params }) {
       if (method === 'sampling/createMessage' && sample) return sample(params as never)
       if (method === 'elicitation/create' && elicit) return elicit(params as never)
-      if (method === 'roots/list' && roots)
-        return { roots: await rootsSource(roots, server, new Set()).list(undefined) }
+      if (method === 'roots/list' && roots) return { roots: await roots.list(undefined) }
       throw new Error(`the client does not support ${method}`)
     },
     notify: () => undefined,

@@ -7,6 +7,7 @@ import type { ClientEnvelope } from '../../mcp/protocol/modern.ts'
 import { latestSessionRevision } from '../../mcp/protocol/revisions.ts'
 import type { ClientSession } from '../../mcp/upstream/server/upstream.ts'
 import { realPrograms } from '../../mcp/upstream/real-programs.ts'
+import type { RootsProviders } from '../../mcp/upstream/connection/roots.ts'
 import { Upstreams } from '../../mcp/upstream/upstreams.ts'
 import type { ServerName, ServerRequestId, SessionId } from '../../model/ids.ts'
 import { describeError } from '../../model/operating-error.ts'
@@ -59,7 +60,7 @@ export class DirectCalls {
   readonly #ids = new Map<Peer, SessionId>()
   readonly #sessions = new Map<SessionId, Joined>()
 
-  constructor({ log, ...options }: Omit<ServerSetOptions, 'replicas'> & { readonly log: Log }) {
+  constructor({ log, hasAuthentication, ...options }: DirectCallsOptions) {
     const ports = { node: localNode, log, clock: realClock, random: new Random(Date.now()) }
     const find = (id: SessionId): ClientSession | undefined => this.#sessions.get(id)?.record
     const all = (): Joined['record'][] => Array.from(this.#sessions.values(), ({ record }) => record)
@@ -77,6 +78,7 @@ export class DirectCalls {
         new LocalReplicas({
           ...ports,
           upstreams: this.#upstreams,
+          providers: () => ({ hasAuthentication }),
           onStatus,
           notifySession: (id, { message }) => this.#deliver(message, this.#sessions.get(id)?.peer),
         }),
@@ -204,3 +206,6 @@ type Joined = {
 
 const roundsMax = 100
 const dayMs = 86_400_000
+
+type DirectCallsOptions = Omit<ServerSetOptions, 'replicas'> &
+  Pick<RootsProviders, 'hasAuthentication'> & { readonly log: Log }

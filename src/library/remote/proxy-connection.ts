@@ -34,6 +34,8 @@ export class ProxyConnection {
   readonly #subscriptions = new Map<string, Subscription>()
   readonly #subscriber: Peer
   #lists: CatalogScope | undefined
+  /** A proxy can be mounted in several places. It has authentication once a call has come through one that has. */
+  #hasAuthentication = false
 
   constructor(definition: Definition, name: string, entry: object) {
     const several = 'mcpServers' in entry ? (entry as ProxiedServers) : null
@@ -44,7 +46,12 @@ export class ProxyConnection {
     this.#several = several
     this.#entries = several === null ? [[name, entry]] : Object.entries(several.mcpServers)
     const naming = namingOf('proxy', several ?? {})
-    this.#calls = new DirectCalls({ log: definition.log, naming, onChange: () => this.#followLists() })
+    this.#calls = new DirectCalls({
+      log: definition.log,
+      naming,
+      onChange: () => this.#followLists(),
+      hasAuthentication: () => this.#hasAuthentication,
+    })
     this.#subscriber = {
       clientInfo: definition.serverInfo,
       capabilities: {},
@@ -76,6 +83,7 @@ export class ProxyConnection {
   async forward(...[method, params, { extra, caller }]: Parameters<Remote['forward']>): Promise<JsonObject> {
     const { client, data, envelope, isFilteredByHost } = caller
     const { signal } = extra
+    this.#hasAuthentication ||= caller.isAuthenticated === true || data !== undefined
     const receiver: Receiver = {
       request: (request) => extra.sendRequest(request, ResultSchema, { signal, timeout: clientRequestTimeoutMs }),
       notify(message) {

@@ -88,6 +88,8 @@ export type Requester = {
   readonly isLocal?: boolean
   /** It is local, and nothing was meant to authenticate it. */
   readonly isTrusted?: boolean
+  /** A node has authenticated the caller. One with an API key or a token has no `data`. */
+  readonly isAuthenticated?: boolean
   /** Built on demand, since most calls do not use it. */
   cluster(): Cluster
   /** The replicated state of the server below these mounts. Without it, state is kept in memory. */

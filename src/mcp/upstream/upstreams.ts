@@ -17,7 +17,7 @@ import type { ControlMessage } from '../calls/call.ts'
 import { makeServerRequestIds } from '../calls/server-request-ids.ts'
 import { ClientTasks } from './connection/client-tasks.ts'
 import { Clients } from './connection/clients.ts'
-import type { RootsSource } from './connection/roots.ts'
+import { rootsFor, type RootsProviders } from './connection/roots.ts'
 import { ServerRequests } from './connection/server-requests.ts'
 import { defaultLimits, type UpstreamLimits } from './limits.ts'
 import type { Programs } from './programs.ts'
@@ -58,10 +58,8 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'rights'> & {
-  readonly accounts?: Accounts
-  readonly rootsOf?: ((server: ServerName) => RootsSource | undefined) | undefined
-}
+export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'rights'> &
+  RootsProviders & { readonly accounts?: Accounts }
 
 /** Where the connections get their settings, and report to. */
 export type ConnectionOwner = Pick<
@@ -110,7 +108,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, pins, notifyStream, processes, rootsOf, rights } = providers
+    const { accounts, pins, notifyStream, processes, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -135,7 +133,6 @@ export class Upstreams {
     }
     const connect = (credentials: ConnectionCredentials): ConnectionOptions =>
       connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) })
-    const roots = rootsOf?.(server.name)
     const options = {
       ...common,
       ...owner,
@@ -148,7 +145,7 @@ export class Upstreams {
       notifyStream,
       processes,
       rights,
-      roots,
+      roots: rootsFor(server, providers),
       server,
       connect,
     }

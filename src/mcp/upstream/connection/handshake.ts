@@ -1,14 +1,14 @@
 /** What a node sends in `initialize`, and what it requires of the result. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { asJsonText, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { latestSessionRevision, serverRevisions } from '../../protocol/revisions.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { exceedsDepth, nestingMax } from '../../protocol/json-depth.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import { listingsTooLarge } from '../listings/listings.ts'
-import type { RootsSource } from './roots.ts'
+import { withRootsCapability, type ServerRoots } from './roots.ts'
 
 export type Identity = {
   readonly protocolVersion: string
@@ -22,9 +22,9 @@ export function nodeIdentity(version: string): Identity {
   return { protocolVersion: latestSessionRevision, capabilities: appsClientCapabilities, clientInfo }
 }
 
-export function initializeParams(identity: Identity, roots: RootsSource | undefined): JsonText {
+export function initializeParams(identity: Identity, roots: ServerRoots): JsonText {
   const { protocolVersion: offered, capabilities: given, clientInfo } = identity
-  const capabilities = roots ? withJsonMember(given, 'roots', toJsonText({ listChanged: true })) : given
+  const capabilities = withRootsCapability(given, roots, toJsonText({ listChanged: true }))
   const params = `{"protocolVersion":${JSON.stringify(offered)},"capabilities":${capabilities},"clientInfo":${clientInfo}}`
   return asJsonText(params)
 }

@@ -116,9 +116,11 @@ export class IncomingMessages {
   }
 
   #onRequest(request: ServerRequest, on: InFlightCall | null): void {
-    const { roots, audience, log } = this.#options
+    const { audience, log } = this.#options
     if (request.method === 'ping') return this.#link.answer(resultText(request.id, asJsonText('{}')))
-    if (request.method !== 'roots/list' || roots === undefined) return audience.asked(this.#connection, request, on)
+    const roots = this.#options.roots()
+    if (request.method !== 'roots/list' || roots === 'client') return audience.asked(this.#connection, request, on)
+    if (roots === 'none') return this.#connection.refuse(request)
     void rootsResponse(request.id, roots, on?.principal, log).then((response) => {
       if (!this.#ended.aborted) this.#link.answer(response)
     })

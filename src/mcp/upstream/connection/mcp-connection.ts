@@ -1,5 +1,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
+import { isRootsMode } from '../../../model/roots.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { asJsonText, detachJson, type JsonText } from '../../../std/json-text.ts'
@@ -20,7 +21,7 @@ import { Requests, type InFlightCall } from './requests.ts'
 import { TaskOwners } from './task-owners.ts'
 import { errorStatusIn, failedWithStatus, notSent } from './unanswered.ts'
 import { RefusalWatch, type WatchOptions } from './refusal-watch.ts'
-import type { RootsSource } from './roots.ts'
+import type { ServerRoots } from './roots.ts'
 import type { Transit } from '../../../std/transit.ts'
 import { asksToWait, describeStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
 import { RepeatDelays, repeatWaitMaxMs } from './repeat-delays.ts'
@@ -39,7 +40,7 @@ export type ConnectionOptions = {
   readonly server: string
   /** The client identity sent in `initialize`. */
   readonly identity: Identity
-  readonly roots?: RootsSource | undefined
+  readonly roots: () => ServerRoots
   readonly rights?: CallerRights | undefined
   readonly log: Log
   readonly clock: Clock
@@ -158,7 +159,8 @@ export class McpConnection {
     if (wait !== null && wait.ms > repeatWaitMaxMs)
       throw failedWithStatus(this.#options.server, { status: wait.status, retryAfterMs: wait.ms }).error
     const rootsChanged = (): void => this.notify(notificationText('notifications/roots/list_changed'))
-    if (this.#end === null) this.#unwatchRoots = this.#options.roots?.onChange(rootsChanged)
+    const roots = this.#options.roots()
+    if (this.#end === null && !isRootsMode(roots)) this.#unwatchRoots = roots.onChange(rootsChanged)
   }
 
   /** Starts receiving messages that belong to no call. Call it after the handshake. See `Link.listen`. */
@@ -317,7 +319,7 @@ export class McpConnection {
 
   async #handshake(): Promise<JsonText> {
     const { identity, limits, server, roots } = this.#options
-    const answer = await this.#ask('initialize', initializeParams(identity, roots))
+    const answer = await this.#ask('initialize', initializeParams(identity, roots()))
     if (answer.kind === 'error') {
       this.refusal = 'refused'
       throw this.#refusal('initialize', answer.error)

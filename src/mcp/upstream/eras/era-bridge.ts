@@ -21,6 +21,7 @@ import {
 import { toolNameOf } from '../../routing/demand.ts'
 import { refreshListMethod } from '../listings/listings.ts'
 import { nodeIdentity } from '../connection/handshake.ts'
+import { withRootsCapability } from '../connection/roots.ts'
 import type { ServerOptions } from '../server/server-upstreams.ts'
 import type { ClientSession } from '../server/upstream.ts'
 import type { EraLinks } from './era-links.ts'
@@ -126,10 +127,11 @@ export class EraBridge implements Upstreams {
   }
 
   async #sendModern(call: Call, client: ClientEnvelope, send: (modern: Call) => Promise<Outcome>): Promise<Outcome> {
-    const { roots, log } = this.#options
-    const envelope = roots ? { ...client, capabilities: patched(client.capabilities, { roots: emptyObject }) } : client
+    const { log } = this.#options
+    const roots = this.#options.roots()
+    const envelope = { ...client, capabilities: withRootsCapability(client.capabilities, roots, emptyObject) }
     const sendRound = (round: Call): Promise<Outcome> => this.#sendMirrored(round, envelope, send)
-    const outcome = await (roots ? sendWithRoots(call, { roots, log }, sendRound) : sendRound(call))
+    const outcome = await (roots === 'client' ? sendRound(call) : sendWithRoots(call, { roots, log }, sendRound))
     const isWrapped = this.#wrappedTools.size > 0 && this.#wrappedTools.has(toolNameOf(call))
     return isWrapped && outcome.kind === 'result' ? editResult(outcome, withWrappedOutput) : outcome
   }

@@ -1,30 +1,31 @@
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, membersOf, objectAt, objectText, patched, resultTypeOf, textAt } from '../../protocol/modern.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { rootsResponse, type RootsSource } from '../connection/roots.ts'
+import { listedRoots, noRoots, rootsResponse, withRoots, type RootsSource } from '../connection/roots.ts'
 import { undeliveredInput } from './input-rounds.ts'
 import { resultOutline } from '../../protocol/results.ts'
 
 /**
  * Gives a modern server the node's roots instead of the client's. A round that asks only for roots is answered here. In
- * a mixed round the client is asked too, and its roots are replaced.
+ * a mixed round the client is asked too, and its roots are replaced. With `none`, the server gets an empty
+ * list, because this era has no way to refuse one input.
  */
 export async function sendWithRoots(
   call: Call,
-  { roots, log }: { readonly roots: RootsSource; readonly log: Log },
+  { roots, log }: { readonly roots: RootsSource | 'none'; readonly log: Log },
   send: (call: Call) => Promise<Outcome>,
 ): Promise<Outcome> {
   let { params } = call
   for (let round = 0; round < roundsMax; round += 1) {
-    const responses = membersOf(objectAt(params, 'inputResponses') ?? emptyObject)
-    if (responses.some(([, response]) => listsRoots(response))) {
-      const own = textAt(await rootsResponse(toJsonText(0), roots, call.context?.principal, log), 'result')
+    if (listedRoots(params).length > 0) {
+      const own =
+        roots === 'none'
+          ? noRoots
+          : textAt(await rootsResponse(toJsonText(0), roots, call.context?.principal, log), 'result')
       if (own === undefined) break
-      params = patched(params, {
-        inputResponses: objectText(responses.map(([key, response]) => [key, listsRoots(response) ? own : response])),
-      })
+      params = withRoots(params, own)
     }
     const outcome = await send({ ...call, params })
     if (round > 0 && (outcome.kind === 'not-sent' || outcome.kind === 'rejected'))
@@ -33,14 +34,10 @@ export async function sendWithRoots(
     const requests = membersOf(objectAt(outcome.result, 'inputRequests') ?? emptyObject)
     if (requests.length === 0 || requests.some(([, request]) => jsonScalarAt(request, 'method') !== 'roots/list'))
       return outcome
-    const inputResponses = objectText(requests.map(([key]) => [key, toJsonText({ roots: [] })]))
+    const inputResponses = objectText(requests.map(([key]) => [key, noRoots]))
     params = patched(params, { inputResponses, requestState: textAt(outcome.result, 'requestState') })
   }
   return { kind: 'error', error: rpcError(rpcCodes.internalError, `cannot give roots to server ${call.server}`) }
 }
 
 const roundsMax = 8
-
-function listsRoots(response: JsonText): boolean {
-  return textAt(response, 'roots') !== undefined
-}

@@ -4,6 +4,7 @@
  */
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
+import { isRootsMode } from '../../../model/roots.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
 import { jsonMember } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
@@ -69,7 +70,10 @@ export class ServerProcess extends PooledProcess {
       identity: owner.identity,
       audience: this.#audience,
       links: owner.home === undefined || server.link.kind !== 'stdio' ? options.links : options.linksWith(owner.home),
-      roots: roots && { ...roots, list: () => roots.list(this.principal) },
+      roots: () => {
+        const given = roots()
+        return isRootsMode(given) ? given : { ...given, list: () => given.list(this.principal) }
+      },
       log: log.child({ [session === null ? 'caller' : 'session']: owner.key.slice(0, keyShown) }),
       restart: () => (this.hasSubscribers ? 'always' : 'never'),
       // A process can freeze by itself. An HTTP server is checked once, on its main connection.
@@ -170,7 +174,7 @@ export class ServerProcess extends PooledProcess {
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
   actFor(principal: Principal | null | undefined): void {
-    const mustAskAgain = !this.principal && principal && this.host.options.roots !== undefined
+    const mustAskAgain = !this.principal && principal && !isRootsMode(this.host.options.roots())
     this.principal ??= principal
     if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
   }

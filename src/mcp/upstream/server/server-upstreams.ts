@@ -34,6 +34,7 @@ import {
 } from '../connection/lost-state.ts'
 import { keyEnded } from '../connection/unanswered.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
+import { listedRoots, noRoots, withRoots } from '../connection/roots.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import type { ApiLinks } from '../programs.ts'
 import { EraLinks } from '../eras/era-links.ts'
@@ -205,7 +206,9 @@ export class ServerUpstreams implements Connections {
 
   /** A server may execute a method without an id, so a notification is filtered like a call. */
   admits({ method, params }: ClientNotification): boolean {
-    return !this.#filters.listing.refusal({ method, params: params ?? asJsonText('{}') })
+    const message = { method, params: params ?? asJsonText('{}') }
+    const isAboutRoots = method === 'notifications/roots/list_changed' || listedRoots(message.params).length > 0
+    return !(isAboutRoots && this.options.roots() !== 'client') && !this.#filters.listing.refusal(message)
   }
 
   mayWrite(call: Call): boolean {
@@ -252,7 +255,12 @@ export class ServerUpstreams implements Connections {
     if (call.method === refreshListMethod && call.origin === null) return this.main.refreshList(call)
     const refusal = this.#filters.listing.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
-    return this.#filters.listing.answered(call.method, this.#bridge.call(call, listener, cancelled))
+    return this.#filters.listing.answered(call.method, this.#bridge.call(this.#withoutRoots(call), listener, cancelled))
+  }
+
+  /** This covers calls of every era, because a server may read `inputResponses` on a legacy connection too. */
+  #withoutRoots(call: Call): Call {
+    return this.options.roots() === 'client' ? call : { ...call, params: withRoots(call.params, noRoots) }
   }
 
   answerClosed(call: Call): Promise<Outcome> | null {

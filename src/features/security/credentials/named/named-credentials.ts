@@ -83,10 +83,11 @@ export class NamedCredentials implements RegistryCredentials {
   /** The digest is keyed, because the entry may hold secrets. */
   recipientOf(server: string, written: Entry): string {
     const keys = identityKeys.some((key) => written[key]) ? [...recipientKeys, ...identityKeys] : recipientKeys
-    // An entry without a package, `tls` or `api` keeps the digest that earlier releases gave it.
+    // An entry without a package, `tls`, `api` or `roots` keeps the digest that earlier releases gave it.
     const parts = [...keys, ...(written['package'] ? ['package'] : [])].map((key) => written[key] ?? null)
     if (written['tls']) parts.push({ tls: written['tls'] })
     if (written['api']) parts.push({ api: written['api'] })
+    if (written['roots']) parts.push({ roots: written['roots'] })
     const identity = jsonIdentity(parts, () => undefined)
     return this.#ports.sealer.sign(identity, `recipient/${server}`)
   }
