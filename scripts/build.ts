@@ -76,6 +76,7 @@ const [dashboard, ...bundles] = await Promise.all([
       'documents/worker': 'src/config/document/worker.ts',
       'documents/openapi': 'src/features/servers/apis/openapi/worker.ts',
       'documents/api-body': 'src/mcp/upstream/api/body-worker.ts',
+      'documents/policies': 'src/features/security/policies/worker.ts',
     },
   }),
   build({

@@ -53,6 +53,11 @@ export class CostBudget {
     if (this.#left < 0) throw new ValueError(`exceeded the cost limit of ${this.#max} operations`)
   }
 
+  /** Allows the whole amount again. What `once` has built stays. */
+  renew(): void {
+    this.#left = this.#max
+  }
+
   /** Runs `build`, which charges for itself, once per key. A loop thus pays once for a pattern or a time zone. */
   once<Value>(key: unknown, build: () => Value): Value {
     const paid = (this.#paid ??= new Map())

@@ -18,6 +18,7 @@ import { Enforcer, type EnforcerOptions } from '../../features/security/policies
 import { explain, testedPrincipal, toolCounts, type Visibility } from '../../features/security/policies/explain.ts'
 import { openCall } from '../../features/security/approvals/stored-call.ts'
 import { authorizationState } from '../../features/security/authorization-server/state.ts'
+import { PolicyThreads } from '../../features/security/policies/threads.ts'
 import { Guards } from '../../features/security/policies/guards.ts'
 import type { policyList, policyTest } from '../../features/security/policies/operations.ts'
 import { policyWarnings } from '../../features/security/rules/core/policy-lint.ts'
@@ -91,12 +92,14 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
       return servers.registry.documents().tableOf(digest)
     },
   })
+  const threads = new PolicyThreads()
   return {
     enforcer: new Enforcer({
       node,
       policies,
       catalog,
       apis,
+      threads,
       listingLoader,
       guards,
       held,
@@ -129,6 +132,7 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
           catalog: catalog(request),
           workflows: workflows.keys(),
           apiOf: (server, tool) => apis.factsOf(server, tool),
+          threads,
           routes: openRoutesOf(parts.operations.list()),
           visibility: access.allows(request, 'admin') ? visibility : undefined,
         },

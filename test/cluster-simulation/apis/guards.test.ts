@@ -29,6 +29,23 @@ it('denies a payment in every form, through every node and in policy test', () =
   })
 })
 
+it('evaluates every row of a large table, also in policy test', () => {
+  const policies = [{ name: 'p', tools: ['s__post'], when: 'arguments.?body.amount.orValue(0) > 100', deny: 'No' }]
+  return withApi({ config: { policies } }, async ({ cluster, api, call }) => {
+    const rows = Array.from({ length: 6000 }, (_, index) => `${index / 100},900`)
+    const table = (...more) => ({
+      headers: { 'content-type': 'text/csv' },
+      text: ['amount,tax amount', ...rows, ...more].join('\n'),
+    })
+    const tested = (given) => cluster.admin('POST /policies/test', { tool: 's__post', arguments: given })
+    expect((await call('post', table('500,1'))).error).toMatchObject({ code: 'denied', details: { policy: 'p' } })
+    expect(await tested(table('500,1'))).toMatchObject({ decision: 'deny', reason: 'No' })
+    expect(await tested(table())).toMatchObject({ decision: 'allow' })
+    await call('post', table())
+    expect(api.requests.map(({ text }) => text)).toEqual([table().text])
+  })
+})
+
 it('names a deny list that a new, changed or removed document would lift', () =>
   withApi({ entry: { deny: { tools: ['delete'] } } }, async ({ cluster }) => {
     const api = await upload(cluster)

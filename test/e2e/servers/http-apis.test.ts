@@ -47,6 +47,7 @@ const config = {
   registry: { allowHosts: [api.url, docs.url, secureUrl].map((each) => new URL(each).host) },
   policies: [
     { name: 'p', tools: ['plain__*'], when: 'has(arguments.path) && arguments.path == "/admin"', deny: 'No' },
+    { name: 'sum', tools: ['plain__post'], when: 'arguments.?body.amount.orValue(0) > 100', deny: 'Too much' },
     { name: 'held', tools: ['pay__post'], approval: {} },
   ],
   groups: { desk: { tools: { refund: { tool: 'pay__post', arguments: { path: '/refunds' } } } } },
@@ -96,6 +97,19 @@ it('applies roles and policies, and hides the credential', async () => {
   expect((await call('plain__post', {}, 'ada')).status).toBe(403)
   expect((await call('plain__get', { path: '/admin' }, 'ada')).text).toContain('No')
   expect(api.requests).toMatchObject([{ headers: { authorization: `Bearer ${token}` } }])
+})
+
+it('evaluates a policy on every row of a large table, and sends the table unchanged', async () => {
+  const headers = { authorization: `Bearer ${keyOf('admin')}` }
+  const rows = Array.from({ length: 12_000 }, (_, index) => `${index / 200},${'ü'.repeat(100)}`)
+  const table = ['amount,note', ...rows].join('\n')
+  const post = (text) => {
+    const given = { headers: { 'content-type': 'text/csv' }, text }
+    return modernRequest(node.mcpUrl, 'tools/call', { name: 'plain__post', arguments: given }, { headers })
+  }
+  expect(JSON.stringify(await post(`${table}\n500,last`))).toContain('Too much')
+  expect(await post(table)).toMatchObject({ result: { structuredContent: { status: 200 } } })
+  expect(api.requests.map(({ body }) => body === table)).toEqual([true])
 })
 
 it("holds a group's write for approval, limits the rate, and records the call", async () => {

@@ -15,12 +15,13 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { HeldCalls } from '../approvals/held-calls.ts'
 import type { ListingLoader } from '../credentials/personal/listing-loader.ts'
 import { foldCase } from './core/ambiguity.ts'
-import { denialAmong, enforced, judge, lacksDocument, policyDenial, type Finding } from './core/judge.ts'
+import { denialAmong, enforced, judgeBriefly, lacksDocument, policyDenial, type Finding } from './core/judge.ts'
 import type { PolicySet, ToolRules } from './core/policy-set.ts'
 import type { Checked, Guards, GuardVerdict } from './guards.ts'
 import { checkOutcome } from './result-checks.ts'
 import { withWholeParams } from '../../../mcp/calls/large-params.ts'
 import type { ApiLookup } from './api-lookup.ts'
+import type { PolicyThreads } from './threads.ts'
 
 export type PolicyDecision = {
   readonly call: Call
@@ -36,6 +37,7 @@ export type EnforcerOptions = {
   readonly catalog: (context: Call['context']) => Catalog
   readonly apis: Pick<ApiLookup, 'factsOf' | 'readDocuments'>
   readonly listingLoader: Pick<ListingLoader, 'lacks' | 'require'>
+  readonly threads: Pick<PolicyThreads, 'judge'>
   readonly guards: Pick<Guards, 'ask'>
   readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask' | 'withdrawEarlier'>
   readonly resumableCalls: Pick<ResumableCalls, 'call'>
@@ -79,19 +81,35 @@ export class Enforcer {
     const { held } = this.#options
     const rules = this.#rulesOf(given)
     if (rules instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: rules })
-    const isApproved = given.approval !== undefined
-    const mayAttach = !isApproved && held.hasUncollected(rules.tool)
-    if (rules.rules.length === 0 && !mayAttach && !isApproved) return next(given, caller, delivery)
+    if (rules.rules.length === 0 && given.approval === undefined && !held.hasUncollected(rules.tool))
+      return next(given, caller, delivery)
     const call = withWholeParams(given)
-    const judged = judgedCall(call, rules)
+    // An unchanged call keeps its large arguments as bytes, which later stages need not scan.
+    const pass: Receive = (sent, ...rest) => next(sent === call ? given : sent, ...rest)
+    const judged = judgedBriefly(call, rules)
+    if (judged !== null) return this.#apply(pass, judged, caller, delivery, mayWait)
+    return this.#waitBeforeHold(call, caller, delivery, (signal) => this.#judgeOffThread(call, rules, signal)).then(
+      (result) => ('kind' in result ? result : this.#apply(pass, result, caller, delivery, mayWait)),
+    )
+  }
+
+  async #judgeOffThread(call: Call, rules: ToolRules, signal: Signal): Promise<Judged | Outcome> {
+    const findings = await this.#options.threads.judge(rules, call.params, call.context?.principal, signal)
+    if (findings === 'cancelled') return { kind: 'cancelled' }
+    return findings instanceof OperatingError ? { kind: 'rejected', error: findings } : { call, rules, findings }
+  }
+
+  #apply(next: Receive, judged: Judged, caller: Caller, delivery: Delivery, mayWait: boolean): Promise<Outcome> {
+    const { call, rules } = judged
     // A guard may change the arguments, which are then judged without a wait.
     const needsDocument = (each: Finding): boolean => lacksDocument(each) || each.effect === 'check'
     if (mayWait && rules.api?.operations === null && judged.findings.some(needsDocument))
       return this.#judgeWithDocument(next, judged, caller, delivery)
-    if (isApproved) return this.#release(next, judged, caller, delivery)
+    if (call.approval !== undefined) return this.#release(next, judged, caller, delivery)
     this.#report(judged)
     const denial = this.#denial(judged)
     if (denial !== null) return Promise.resolve(denial)
+    const mayAttach = this.#options.held.hasUncollected(rules.tool)
     if (!mayAttach && judged.findings.every(({ effect }) => effect === 'none')) return next(call, caller, delivery)
     return this.#proceed(next, judged, caller, delivery)
   }
@@ -159,7 +177,12 @@ export class Enforcer {
       const hold = { call, original: first.call, tool, inputSchema, approvals, onHeld }
       const outcome = await held.hold(hold, caller, delivery)
       if (outcome !== null)
-        return this.#checkResult({ call, tool }, outcome, this.#resultChecksNow(call), caller.cancelled)
+        return this.#checkResult(
+          { call, tool },
+          outcome,
+          await this.#resultChecksNow(call, caller.cancelled),
+          caller.cancelled,
+        )
     }
     const checks = resultChecks(findings)
     if (checks.length === 0) return next(call, caller, delivery)
@@ -181,9 +204,14 @@ export class Enforcer {
   }
 
   /** The policies may have changed while the call was held. */
-  #resultChecksNow(call: Call): PolicyConfig[] {
+  async #resultChecksNow(call: Call, signal: Signal): Promise<PolicyConfig[]> {
     const rules = this.#rulesOf(call)
-    return rules instanceof OperatingError ? [] : resultChecks(judgedCall(call, rules).findings)
+    if (rules instanceof OperatingError) return []
+    const judged = judgedBriefly(call, rules) ?? (await this.#judgeOffThread(call, rules, signal))
+    // The call has run, so it can no longer be refused. Without findings, every check applies.
+    return resultChecks(
+      'kind' in judged ? rules.rules.map(({ policy }) => ({ policy, effect: 'check' })) : judged.findings,
+    )
   }
 
   /** A redaction changes what the server will receive, so every policy judges the call again. */
@@ -202,7 +230,10 @@ export class Enforcer {
       if (verdict.decision === 'allow') continue
       // The headers mirror the old arguments. The executing node derives them anew.
       const params = patched(call.params, { arguments: verdict.replacement })
-      judged = judgedCall({ ...call, params, paramHeaders: undefined }, rules)
+      const redacted = { ...call, params, paramHeaders: undefined }
+      const again = judgedBriefly(redacted, rules) ?? (await this.#judgeOffThread(redacted, rules, signal))
+      if ('kind' in again) return again
+      judged = again
       const denial = this.#denial(judged)
       if (denial !== null) return denial
     }
@@ -295,8 +326,10 @@ const nameLimitError = new OperatingError(
   `params.name exceeds the limit of ${nameLengthMax} characters, or is repeated more than ${namesMax} times`,
 )
 
-function judgedCall(call: Call, rules: ToolRules): Judged {
-  return { call, rules, findings: rules.rules.length === 0 ? [] : judge(rules, call.params, call.context?.principal) }
+/** Null if the call must be evaluated off the main thread. */
+function judgedBriefly(call: Call, rules: ToolRules): Judged | null {
+  const findings = rules.rules.length === 0 ? [] : judgeBriefly(rules, call.params, call.context?.principal)
+  return findings && { call, rules, findings }
 }
 
 /** A check whose condition cannot be evaluated applies. */

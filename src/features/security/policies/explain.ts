@@ -9,12 +9,15 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
+import { assert } from '../../../std/assert.ts'
 import { asJsonText } from '../../../std/json-text.ts'
+import { LightSignal } from '../../../std/signal.ts'
 import { principalOf, type KnownKey } from '../access/core/policy.ts'
-import { judge, type Finding } from './core/judge.ts'
+import { judgeBriefly, type Finding } from './core/judge.ts'
 import { openRoutesWarning } from './core/open-routes.ts'
 import type { PolicySet } from './core/policy-set.ts'
 import type { Obstacle, policyTest, ToolAccess } from './operations.ts'
+import type { PolicyThreads } from './threads.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import type { ApiFacts } from './core/api-facts.ts'
 
@@ -54,7 +57,7 @@ export function testedPrincipal(
   return { id, roles: rolesOfUser(id), claims, data }
 }
 
-export function explain(
+export async function explain(
   policies: PolicySet,
   {
     catalog,
@@ -62,16 +65,18 @@ export function explain(
     routes,
     visibility,
     apiOf,
+    threads,
   }: {
     readonly catalog: Catalog
     readonly workflows: readonly string[]
     readonly routes?: ReadonlyMap<string, string>
     readonly apiOf?: (server: string, tool: string) => ApiFacts | undefined
     readonly visibility?: Visibility | undefined
+    readonly threads: Pick<PolicyThreads, 'judge'>
   },
   input: Pick<TestInput, 'tool' | 'arguments'>,
   principal: Principal | null,
-): View<typeof policyTest.output> {
+): Promise<View<typeof policyTest.output>> {
   const entry = findQualifiedTool(catalog, input.tool)
   const rules =
     entry === undefined
@@ -90,7 +95,10 @@ export function explain(
     )
   }
   const api = entry && apiOf?.(entry.server, entry.own)
-  const findings = judge({ ...rules, api }, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
+  const call = [{ ...rules, api }, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal] as const
+  const findings = judgeBriefly(...call) ?? (await threads.judge(...call, new LightSignal()))
+  assert(findings !== 'cancelled', 'nothing cancels a test')
+  if (findings instanceof OperatingError) throw findings
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>
     findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce'),
   )

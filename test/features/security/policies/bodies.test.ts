@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { judge } from '../../../../src/features/security/policies/core/judge.ts'
+import { judge, judgeBriefly } from '../../../../src/features/security/policies/core/judge.ts'
 import { PolicySet } from '../../../../src/features/security/policies/core/policy-set.ts'
 import { apiFactsOf } from '../../../../src/features/security/policies/core/api-facts.ts'
 
@@ -126,6 +126,90 @@ it.each([
   '"\\u0061mount": 500',
   '"\\U00000061mo\\\n  unt": 500',
 ])('finds the escaped field in %j', (text) => expect(verdict(large, { text })).toContain('cannot be decoded'))
+
+describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain text of the type %s', (type) => {
+  const judged = (text, when = large, api = entry()) => verdict(when, type ? typed(type, text) : { text }, api)
+
+  it.each([
+    'Amount: 50 EUR',
+    'AMOUNT=5000',
+    '[2027-01-02] Amount: 50 EUR',
+    '[1] Invoice {42}, Amount: 50',
+    'amount\n======\n\n| amount | 50 |',
+    'We have paid the amount, and the amount (net) is 50',
+    'tax_amount: 5, tax-amount=5, amounts: 5, <amount-due>',
+    'Subject: =?utf-8?B?SGk=?=',
+  ])('has no field in %j', (text) => expect(judged(text)).toBe('allowed'))
+
+  it.each([
+    'amount: 50',
+    'to=a&amount=500',
+    "to: a\n'amount' = 500",
+    'data: {\\"amount\\": 500}',
+    '&quot;amount&quot;: 500',
+    '<p><amount>500</amount></p>',
+    '&lt;amount value="500"/>',
+    'amount%3D500',
+  ])('has the field in %j', (text) => expect(judged(text)).toMatch(/it is plain text, and it has "amount"/))
+
+  it('has a nested field by its whole name', () => {
+    const when = 'arguments.?body.to.name.orValue("") == "x"'
+    for (const text of ['to: x', 'to.name=x', 'to%5Bname%5D=x']) expect(judged(text, when)).toContain('plain text')
+    expect(judged('name: x', when)).toBe('allowed')
+  })
+
+  it('has the words of a condition that reads the whole body', () => {
+    const when = 'arguments.?body.orValue({}).exists(key, key == "amount")'
+    expect(judged('Amount: 50', when)).toBe('allowed')
+    expect(judged('amount: 50', when)).toContain('plain text')
+  })
+
+  it('is searched for any spelling if it begins as a JSON object, or the entry may set another type', () => {
+    for (const text of ['{"Amount":500} and more', '[1, {"Amount":500}'])
+      expect(judged(text)).toContain('not valid JSON')
+    expect(judged('amount\n500', large, apiFactsOf([{}], undefined))).toContain('cannot be decoded')
+  })
+
+  it('is covered by a condition on text', () =>
+    expect(judged('Amount: 5000', `${large} || arguments.?text.orValue("").matches("(?i)amount")`)).toBe('denied'))
+})
+
+it.each([
+  typed('text/csv', 'tax amount,amount\n500,5'),
+  typed('text/csv', 'id;"tax amount";amount (net)\n1;500;500'),
+  typed('text/xml', '<p><tax-amount>500</tax-amount></p>'),
+])('matches a column or an element only by its whole name: %j', (given) =>
+  expect(verdict(large, given)).toBe('allowed'),
+)
+
+it.each([
+  ['text/csv', (amounts) => `amount\n${amounts.join('\n')}`],
+  ['text/xml', (amounts) => `<all>${amounts.map((each) => `<p amount="${each}"/>`).join('')}</all>`],
+  ['application/x-ndjson', (amounts) => amounts.map((each) => `{"amount":${each}}`).join('\n')],
+])('evaluates each of 8,000 different records in %s', (type, write) => {
+  const amounts = Array.from({ length: 8000 }, (_, index) => index / 100)
+  expect(verdict(large, typed(type, write(amounts)))).toBe('allowed')
+  expect(verdict(large, typed(type, write([...amounts, 500])))).toBe('denied')
+})
+
+it('leaves a call to another thread if it is long, has many rows, or its condition is costly', () => {
+  function briefly(when, given, mode = 'enforce') {
+    const policy = { name: 'p', tools: ['*'], when, deny: 'denied', approval: null, check: null, mode }
+    const rules = { ...new PolicySet([policy]).forTool('pay', 'post', undefined), api: entry() }
+    return judgeBriefly(rules, JSON.stringify({ arguments: { path: '/pay', ...given } }), null)?.[0].effect
+  }
+  const ids = Array.from({ length: 1000 }, (_, index) => index / 100)
+  const costly = 'arguments.body.all(a, arguments.body.all(b, a + b >= 0.0))'
+  expect(briefly(large, typed('text/csv', 'amount\n5\n500'))).toBe('deny')
+  expect(briefly('arguments.path == "/other"', { text: 'a'.repeat(100_000) })).toBe('none')
+  expect(briefly('arguments.path == "/other"', { text: 'a'.repeat(600_000) })).toBeUndefined()
+  expect(briefly(large, { text: 'a'.repeat(100_000) })).toBeUndefined()
+  for (const mode of ['enforce', 'report']) {
+    expect(briefly(large, typed('text/csv', `amount\n${ids.join('\n')}`), mode)).toBeUndefined()
+    for (const given of [{ body: ids }, { text: JSON.stringify(ids) }])
+      expect(briefly(`has(arguments.body) && ${costly}`, given, mode)).toBeUndefined()
+  }
+})
 
 it('shows a condition on text what is sent', () => {
   const when = 'arguments.?text.orValue("").contains("DROP TABLE")'
@@ -276,7 +360,6 @@ describe('other text', () => {
     typed('text/csv', 'net_total,500'),
     typed('text/csv', 'Net total,500'),
     typed('text/csv', 'Report\nto;net_total\na;500'),
-    typed('text/csv', 'to,net_total (EUR)\na,500'),
     typed('application/jwt', `e30.${btoa('{"net_total":500}')}.`),
     typed('multipart/form-data; boundary=b', parts('name="net_\\total"')),
     typed('multipart/form-data; boundary=b', parts('name*0=net_; name*1=total')),

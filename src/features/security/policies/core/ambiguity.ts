@@ -4,7 +4,7 @@ import { ExactNumber } from '../../../../std/exact-json.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { JsonLimitError } from '../../../../std/json-budget.ts'
 import { closeBrace, closingQuote, openBrace, quote, skipSpace } from '../../../../std/json-syntax.ts'
-import { SchemaShape } from './schema-shape.ts'
+import type { SchemaShape } from './schema-shape.ts'
 
 const colon = 0x3a
 const shown = (key: string): string => JSON.stringify(key.slice(0, 100))
@@ -68,9 +68,9 @@ export class ReadAmbiguities {
   readonly #byPath = new Map<string, string | null>()
 
   /** `given` must be free of `textAmbiguity`. */
-  constructor(given: unknown, inputSchema: unknown) {
+  constructor(given: unknown, shape: SchemaShape) {
     this.#arguments = given
-    this.#shape = new SchemaShape(inputSchema)
+    this.#shape = shape
   }
 
   /** Throws ValueError when the budget is used up. */

@@ -7,8 +7,11 @@ export type Path = readonly string[]
 const startsWith = (path: Path, start: Path): boolean => start.every((key, at) => path[at] === key)
 export const isSame = (path: Path, other: Path): boolean => path.length === other.length && startsWith(path, other)
 
+/** The name of a nested field in a form. */
+export const bracketed = (path: Path): string => path.map((key, at) => (at === 0 ? key : `[${key}]`)).join('')
+
 /** In folded case. A text without a word, such as `$`, counts as the empty word. */
-export const wordsIn = (text: string): string[] => foldCase(text).match(/[\p{L}\p{N}_]+/gu) ?? ['']
+const wordsIn = (text: string): string[] => foldCase(text).match(/[\p{L}\p{N}_]+/gu) ?? ['']
 
 /** Servers map `net-total`, `NetTotal` and `Net total` to `net_total` or `netTotal`. */
 export const looseName = (name: string): string => foldCase(name).replaceAll(/[^\p{L}\p{N}]/gu, '')
@@ -22,6 +25,8 @@ const withinArguments = (paths: readonly Path[]): Path[] =>
 /** The references of one condition to `arguments`. */
 export class References {
   readonly words: readonly string[]
+  /** The same words in their own case. */
+  readonly exactWords: readonly string[]
   readonly paths: readonly Path[]
   readonly typeUses: readonly TypeUse[]
   readonly emptinessTests: readonly Path[]
@@ -32,6 +37,7 @@ export class References {
   /** `paths` has the path within `arguments` of each reference, also of repeated ones. */
   constructor(source: string, paths: readonly Path[]) {
     this.words = wordsIn(source)
+    this.exactWords = source.match(/[\p{L}\p{N}_]+/gu) ?? []
     this.paths = paths
     this.typeUses = typeUsesIn(source).flatMap(({ kind, path: [variable, ...path] }) =>
       variable === 'arguments' ? { kind, path } : [],
@@ -64,6 +70,8 @@ export class FieldUse {
   readonly needsAllFields: boolean
   /** The fields, without a map whose presence is only tested on the way to a member. */
   readonly paths: readonly Path[]
+  /** The names of the fields as the condition writes them. A nested one is `to`, `to.account` and `to[account]`. */
+  readonly exactNames: readonly string[]
   readonly #typeUses: readonly TypeUse[]
   readonly #words: ReadonlySet<string>
   readonly #looseNames: ReadonlySet<string>
@@ -83,6 +91,9 @@ export class FieldUse {
     this.paths = fields.filter((path, at) => fields.findIndex((other) => isSame(other, path)) === at)
     this.#typeUses = typeUses.flatMap(({ kind, path }) => inside(path).map((each) => ({ kind, path: each })))
     const names = this.readsOnlyFields ? this.paths.map(([name = '']) => name) : words
+    const spelled = this.paths.flatMap((path) => [path[0] ?? '', path.join('.'), bracketed(path)])
+    const exactNames = new Set(this.readsOnlyFields ? spelled : [...spelled, ...references.exactWords])
+    this.exactNames = [...exactNames].filter((name) => name !== '')
     this.#words = new Set(names.flatMap(wordsIn))
     this.#looseNames = new Set(names.map(looseName))
     this.#bracketedNames = references.bracketedNames

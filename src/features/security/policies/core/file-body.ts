@@ -88,7 +88,7 @@ function multipartOf(multipart: Arguments, usual: string, given: Arguments, api:
     const isReadAsValue = (name: string): boolean =>
       readAs === 'multipart' ? use.usesAs('scalar', [name]) : use.mayRead(name)
     if ([...fileFields].some(isReadAsValue)) return undecodable('one of those fields is a file')
-    const decoded = form.decodings(use)
+    const decoded = [...form.decodings(use)]
     if (readAs !== 'multipart') return decoded
     return decoded.map((each) => (each.kind === 'fields' ? { ...each, typed: { ...each.typed, ...files } } : each))
   }

@@ -29,17 +29,17 @@ type Setting = {
   readonly path: Path
   readonly hints: TypeHints
   readonly use: FieldUse
-  readonly caller: unknown
+  /** See `stringsOf`. */
+  readonly ofCaller: ReadonlySet<string>
   /** The fields as the caller wrote them, if it used that argument. */
   readonly own?: unknown
 }
 
 /** The fields with their most likely types, and then as strings wherever the condition does not ask for another type. */
-export function typings(fields: unknown, { path: place, hints, use, caller, own = null }: Setting): unknown[] {
-  const ofCaller = quotedIn(JSON.stringify(caller))
-  const ownStrings = quotedIn(stringifyExact(own))
+export function typings(fields: unknown, { path: place, hints, use, ofCaller, own = null }: Setting): unknown[] {
+  const ownStrings = own === null ? null : quotedIn(stringifyExact(own))
   const isLikelyString = (text: string): boolean =>
-    hints.quoted.has(text) || ofCaller.has(text) || (ownStrings.has(text) && !hints.bare.has(text))
+    hints.quoted.has(text) || ofCaller.has(text) || (ownStrings?.has(text) === true && !hints.bare.has(text))
   const typing =
     (isString: (text: string) => boolean): Change =>
     (text, path) => {
@@ -55,6 +55,9 @@ export function typings(fields: unknown, { path: place, hints, use, caller, own 
 const jsonScalar = /^(?:true|false|-?(?:0|[1-9]\d{0,40})(?:\.\d{1,40})?(?:[eE][+-]?\d{1,2})?)$/
 
 const quotedIn = (text: string): Set<string> => new Set(text.match(/(?<=["'])[\w.+-]+(?=["'])/g))
+
+/** The strings of the variable `principal`, with which a condition may compare a field. */
+export const stringsOf = (caller: unknown): Set<string> => quotedIn(JSON.stringify(caller))
 
 /** The items of a list have the path of the list. */
 type Change = (text: string, path: Path) => unknown

@@ -1,6 +1,6 @@
 /** Applies the policies of a tool to one call. */
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
-import { CostBudget, ValueError } from '../../../../expressions/budget.ts'
+import { ValueError, type CostBudget } from '../../../../expressions/budget.ts'
 import type { Variables } from '../../../../expressions/expression.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
@@ -16,6 +16,8 @@ import { unreadDocument } from './decoding.ts'
 import { fileBodyOf, fileUseOf, withMultipart, type FileBody, type FileUse } from './file-body.ts'
 import { RequestBody } from './request-body.ts'
 import { hasUnknown, requestReadings, type Reading } from './request-readings.ts'
+import { SchemaShape } from './schema-shape.ts'
+import { briefLimits, fullLimits, Work, type WorkLimits } from './work.ts'
 
 /** What one policy makes of a call. `none`: its condition is false. */
 export type Finding = { readonly policy: PolicyConfig } & (
@@ -23,23 +25,48 @@ export type Finding = { readonly policy: PolicyConfig } & (
   | { readonly effect: 'deny'; readonly reason: string }
 )
 
-/** What the policies of one mode share while they judge a call. */
-type Work = { readonly budget: CostBudget; readonly ambiguities: ReadAmbiguities }
-
-/** One finding per policy. A policy that cannot judge the call denies it, whatever its action. */
+/** One finding per policy. A policy that cannot judge the call denies it, whatever its action. It may take seconds. */
 export function judge(rules: ToolRules, params: JsonText, principal: Principal | null | undefined): Finding[] {
+  return findingsWithin(rules, params, principal, { limits: fullLimits, works: {} })
+}
+
+/** Parsing JSON of this length takes a few dozen milliseconds at most. */
+const briefLengthMax = 512 * 1024
+/** Likewise for decoding and searching a body or a query, which each policy that reads one does again. */
+const briefDecodingMax = 64 * 1024
+
+/** The findings of `judge`, or null if they would take too long for the main thread. */
+export function judgeBriefly(
+  rules: ToolRules,
+  params: JsonText,
+  principal: Principal | null | undefined,
+): Finding[] | null {
+  const decoders = rules.api ? rules.rules.filter(decodesRequest).length : 0
+  if (params.length > briefLengthMax || decoders * params.length > briefDecodingMax) return null
+  const works: Works = {}
+  const findings = findingsWithin(rules, params, principal, { limits: briefLimits, works })
+  return works.enforce?.isExhausted || works.report?.isExhausted ? null : findings
+}
+
+const decodesRequest = ({ requestUse: use }: Rule): boolean =>
+  use !== null && (use.forms.length > 0 || use.query !== null)
+
+/** A policy that only reports must not use up the budget of those that enforce. */
+type Works = Partial<Record<PolicyConfig['mode'], Work>>
+
+function findingsWithin(
+  rules: ToolRules,
+  params: JsonText,
+  principal: Principal | null | undefined,
+  { limits, works }: { readonly limits: WorkLimits; readonly works: Works },
+): Finding[] {
   const readings =
     rules.resembles === undefined ? readingsOf(params) : ambiguous(`the tool's name only resembles ${rules.resembles}`)
   if (typeof readings === 'string')
     return rules.rules.map(({ policy }) => ({ policy, effect: 'deny', reason: readings }))
   const known = { tool: rules.tool, annotations: rules.annotations, principal: principalVariable(principal) }
   const variables = readings.map((each) => ({ ...known, arguments: each }))
-  // A policy that only reports must not use up the budget of those that enforce.
-  const works: Partial<Record<PolicyConfig['mode'], Work>> = {}
-  const newWork = (): Work => ({
-    budget: new CostBudget(),
-    ambiguities: new ReadAmbiguities(readings[0], rules.inputSchema),
-  })
+  const examined: Partial<Record<PolicyConfig['mode'], ReadAmbiguities>> = {}
   const { api } = rules
   const given = readings[0] as Arguments
   const fileUse = api ? fileUseOf(given, api.isSchemaInDoubt ? undefined : rules.inputSchema) : {}
@@ -47,6 +74,7 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   const upload = api && !ordinary ? fileBodyOf(fileUse, given, api) : null
   const body = ordinary ?? upload?.body ?? null
   const { inputSchema } = rules
+  let anyShape: SchemaShape | undefined
   const subject = api && {
     given,
     body,
@@ -56,10 +84,14 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   }
   return rules.rules.map((rule): Finding => {
     const { policy } = rule
-    const work = (works[policy.mode] ??= newWork())
-    let holds = conditionHolds(rule, variables, rules, work)
-    if (upload && rule.reads.length > 0) holds ||= holdsOnReading(rule, upload.equivalent, { known, rules, work })
-    const holdsOn = (reading: Reading): boolean | string => holdsOnReading(rule, reading, { known, rules, work })
+    const work = (works[policy.mode] ??= new Work(limits))
+    const ambiguities = (examined[policy.mode] ??= new ReadAmbiguities(given, new SchemaShape(inputSchema)))
+    let holds = conditionHolds(rule, variables, rules, { budget: work.budget, ambiguities })
+    const holdsOn = (reading: Reading): boolean | string =>
+      work.onReading((budget) =>
+        holdsOnReading(rule, reading, { known, rules, budget, anyShape: (anyShape ??= new SchemaShape(undefined)) }),
+      )
+    if (upload && rule.reads.length > 0) holds ||= holdsOn(upload.equivalent)
     if (holds === false && subject && rule.requestUse !== null)
       for (const reading of requestReadings(rule.requestUse, subject, (each) => holdsOn(each) === false)) {
         holds = holdsOn(reading)
@@ -133,7 +165,7 @@ function conditionHolds(
   { condition, reads }: Rule,
   readings: readonly Variables[],
   { annotations }: ToolRules,
-  { budget, ambiguities }: Work,
+  { budget, ambiguities }: { readonly budget: CostBudget; readonly ambiguities: ReadAmbiguities },
 ): boolean | string {
   if (condition === null) return true
   if (condition instanceof ValueError) return condition.message
@@ -154,37 +186,28 @@ function conditionHolds(
   }
 }
 
-/** A table has a reading for each row, and all policies of a call share the budget. */
-function chargeReading({ budget }: Work): string | null {
-  try {
-    budget.charge(costPerReading)
-    return null
-  } catch (error) {
-    if (error instanceof ValueError) return `judging each part of the request ${error.message}`
-    throw error
-  }
+type Setting = {
+  readonly known: Variables
+  readonly rules: ToolRules
+  readonly budget: CostBudget
+  /** The tool's schema describes only the call as it is written. */
+  readonly anyShape: SchemaShape
 }
 
-const costPerReading = 300
-
-type Setting = { readonly known: Variables; readonly rules: ToolRules; readonly work: Work }
-
 /** Judges the call as the API may read it. */
-function holdsOnReading(rule: Rule, reading: Reading, { known, rules, work }: Setting): boolean | string {
+function holdsOnReading(rule: Rule, reading: Reading, { known, rules, budget, anyShape }: Setting): boolean | string {
   const { candidates, isOptional, unknown } = reading
   let problem = ''
-  const overrun = chargeReading(work)
-  if (overrun !== null) return overrun
   for (const given of candidates) {
     const isKnown = unknown === undefined && !hasUnknown(given)
     const variables = [given, ...(isKnown ? numberReadings(given) : [])].map((each) => ({ ...known, arguments: each }))
-    const ambiguities = new ReadAmbiguities(isKnown ? given : {}, undefined)
-    const holds = conditionHolds(rule, variables, rules, { ...work, ambiguities })
+    const ambiguities = new ReadAmbiguities(isKnown ? given : {}, anyShape)
+    const holds = conditionHolds(rule, variables, rules, { budget, ambiguities })
     if (typeof holds === 'boolean') return holds
     problem ||= holds
   }
   if (unknown === unreadDocument) return unreadDocument
-  if (isOptional === true && !work.budget.isExhausted) return false
+  if (isOptional === true && !budget.isExhausted) return false
   if (unknown === undefined) return problem
   return `its condition reads fields of the request, which cannot be decoded: ${unknown}; send JSON in body, or fields in form`
 }

@@ -1,4 +1,4 @@
-/** A text that cannot be decoded has only the fields that it names, with or without escapes. */
+/** A body in an unknown or broken format has only the fields that it names, with or without escapes. */
 import { lettersOf, type FieldUse } from './field-use.ts'
 import { isCsv } from './records.ts'
 
@@ -34,8 +34,7 @@ function mayEncodeNames(text: string, type: string): boolean {
 }
 
 function viewsOf(text: string, type: string): View[] {
-  const unescaped = [...new Set([text, withoutEscapes(text, 'utf8'), withoutEscapes(text, 'latin1')])]
-  return unescaped.flatMap((whole) => {
+  return withAndWithoutEscapes(text).flatMap((whole) => {
     const joined = [whole, whole.replaceAll(fillers, '')]
     // A name in a table may have spaces.
     const texts = new Set(isCsv(type) ? joined.flatMap((each) => [each, each.replaceAll(' ', '-')]) : joined)
@@ -65,6 +64,10 @@ function isWithinSentence(text: string, start: number, end: number): boolean {
   return /^[\p{L}\p{N}] $/u.test(before) && /^(?: [\p{L}\p{N}]|[.!?](?:\s|$))/u.test(text.slice(end, end + 2))
 }
 
+export function withAndWithoutEscapes(text: string): string[] {
+  return [...new Set([text, withoutEscapes(text, 'utf8'), withoutEscapes(text, 'latin1')])]
+}
+
 /** Undoes the escapes of URLs, of string literals and of XML. */
 function withoutEscapes(text: string, charset: BufferEncoding): string {
   const character = (digits: string, base: number): string =>
@@ -73,8 +76,10 @@ function withoutEscapes(text: string, charset: BufferEncoding): string {
     .replaceAll(/(?:%[\da-f]{2})+/gi, (bytes) => Buffer.from(bytes.replaceAll('%', ''), 'hex').toString(charset))
     .replaceAll(hexEscapes, (escape) => character(escape.replaceAll(/[^\da-f]/gi, ''), 16))
     .replaceAll(/&#(\d+);/g, (_, digits: string) => character(digits, 10))
+    .replaceAll(/&(lt|quot|apos);/g, (_, name: keyof typeof entities) => entities[name])
     .replaceAll(/\\\r?\n[ \t]*/g, '')
 }
 
+const entities = { lt: '<', quot: '"', apos: "'" }
 const hexEscapes =
   /\\(?:x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8}|u\{[\da-fA-F]{1,8}\})|%u[\da-fA-F]{4}|&#x[\da-fA-F]+;/g

@@ -6,27 +6,26 @@ import { CostBudget, ValueError } from '../../../../expressions/budget.ts'
 import { readRows } from '../../../../expressions/functions/csv-rows.ts'
 import { readXml, type Element } from '../../../../expressions/functions/xml.ts'
 import { unknown, type Decoding } from './decoding.ts'
-import { looseName, wordsIn, type FieldUse, type Path } from './field-use.ts'
+import { bracketed, looseName, type FieldUse, type Path } from './field-use.ts'
 import { decodeEntries, type Entry } from './form-fields.ts'
 
 /** An element, an attribute, a row or a cell. `name` is loose, and `text` is null unless it is the whole value. */
 type Part = { readonly name: string; readonly text: string | null; readonly members: readonly Part[] }
 
-const recordsMax = 5000
+/** Parsing is linear, and the size of a call limits it. */
+const unlimited = (): CostBudget => new CostBudget(Infinity)
 
 export type Records = {
   /** The root element, or the rows. */
   readonly outer: readonly Part[]
   /** The other parts with members. They count only if they have one of the fields. */
   readonly others: readonly Part[]
-  /** The cells of a header, which are free text. */
-  readonly labels: readonly string[]
 }
 
 const isXml = (type: string): boolean => /^[^;]*[/+]xml\s*(?:;|$)/.test(type)
 export const isCsv = (type: string): boolean => /^[^;]*[/+-](?:csv|tab-separated-values)\s*(?:;|$)/.test(type)
 
-/** Null if the text is neither XML nor CSV, or too large to parse. */
+/** Null if the text is neither XML nor CSV, or does not parse. */
 export function recordsIn(text: string, type: string): Records | null {
   try {
     if (isXml(type)) return xmlRecords(text)
@@ -40,10 +39,10 @@ export function recordsIn(text: string, type: string): Records | null {
 function xmlRecords(text: string): Records | null {
   // The parser skips these declarations, which can add content.
   if (/<!(?:ENTITY|ATTLIST)/.test(text)) return null
-  const root = partOf(readXml(new CostBudget(), text))
+  const root = partOf(readXml(unlimited(), text))
   const parents = [root]
   for (const { members } of parents) for (const member of members) if (member.members.length > 0) parents.push(member)
-  return { outer: [root], others: [{ name: '', text: null, members: [root] }, ...parents.slice(1)], labels: [] }
+  return { outer: [root], others: [{ name: '', text: null, members: [root] }, ...parents.slice(1)] }
 }
 
 function partOf({ name, attributes, text, children }: Element): Part {
@@ -66,7 +65,7 @@ function csvRecords(text: string, type: string): Records | null {
   const [firstLine = ''] = /^\s*.*/.exec(text) ?? []
   const unquoted = firstLine.replaceAll(/"[^"]*"/g, '')
   const [delimiter = ',', ...others] = [',', ';', '\t', '|'].filter((each) => unquoted.includes(each))
-  const rows = readRows(new CostBudget(), text, delimiter, { trimsCells: true }).map(({ cells }) => cells)
+  const rows = readRows(unlimited(), text, delimiter, { trimsCells: true }).map(({ cells }) => cells)
   const labels = rows.length > 1 && !type.includes('absent') ? rows.shift() : undefined
   // An API may find other columns in such a table, for example below a title.
   const isRegular = others.length === 0 && labels !== undefined && rows.every((cells) => cells.length <= labels.length)
@@ -74,48 +73,41 @@ function csvRecords(text: string, type: string): Records | null {
   const columns = labels.map(looseName)
   const cellOf = (cell: string, at: number): Part => ({ name: columns[at] ?? '', text: cell, members: [] })
   const filled = (cells: readonly string[]): Part[] => cells.map(cellOf).filter((cell) => cell.text !== '')
-  return { outer: rows.map((cells) => ({ name: '', text: null, members: filled(cells) })), others: [], labels }
+  return { outer: rows.map((cells) => ({ name: '', text: null, members: filled(cells) })), others: [] }
 }
 
-/** The condition must read only named fields. */
-export function decodeRecords({ outer, others, labels }: Records, use: FieldUse): Decoding[] {
+/** The condition must read only named fields. A column or an element is such a field only by its whole name. */
+export function* decodeRecords({ outer, others }: Records, use: FieldUse): Generator<Decoding> {
   const paths = use.paths.map((path) => ({ loose: path.map(looseName), name: bracketed(path) }))
-  const isField = (label: string): boolean => paths.some(({ loose }) => loose.join('') === looseName(label))
-  const names = (label: string): boolean => use.paths.some((path) => path.every((key) => hasWord(label, key)))
-  const unclear = labels.find((label) => !isField(label) && names(label))
-  if (unclear !== undefined) return [unknown(`its column ${JSON.stringify(unclear.slice(0, 100))} may be such a field`)]
-  const found = new Map<string, Entry[]>()
+  // Records that agree in the condition's fields get the same verdict.
+  const found = new Set<string>()
   for (const [at, record] of [...outer, ...others].entries()) {
     // As in `<field name="amount">`, the field's value may be anywhere.
     if (record.members.some(({ text }) => text && text.length < 1024 && use.isNameOfField(text)))
-      return [unknown('it has the name of such a field as a value')]
+      return yield unknown('it has the name of such a field as a value')
     const entries: Entry[] = []
     for (const { loose, name } of paths)
       for (const value of valuesAt(record, loose)) {
-        if (value === null) return [unknown(`its field ${JSON.stringify(name)} is not a single value`)]
+        if (value === null) return yield unknown(`its field ${JSON.stringify(name)} is not a single value`)
         entries.push([name, value])
       }
-    if (entries.length > 0 || at < outer.length) found.set(JSON.stringify(entries), entries)
-    if (found.size > recordsMax) return [unknown(`it has those fields more than ${recordsMax} times`)]
+    const key = JSON.stringify(entries)
+    if (found.has(key) || (entries.length === 0 && at >= outer.length)) continue
+    found.add(key)
+    yield* entries.length === 0 ? [{ kind: 'unrelated' } as const] : decodeEntries(entries, use)
   }
-  return [...found.values()].flatMap((entries): Decoding[] =>
-    entries.length === 0 ? [{ kind: 'unrelated' }] : decodeEntries(entries, use),
-  )
 }
-
-const hasWord = (label: string, name: string): boolean =>
-  wordsIn(label.replaceAll('"', '')).some((word) => looseName(word) === looseName(name))
-
-const bracketed = (path: Path): string => path.map((key, at) => (at === 0 ? key : `[${key}]`)).join('')
 
 /** A column such as `to.account` counts as a nested field. Null stands for a value that is no text. */
 function valuesAt({ members }: Part, path: Path): (string | null)[] {
-  const [first, ...rest] = path
   const whole = path.join('')
-  return members.flatMap((member) => {
-    if (member.name === whole) return [member.text]
-    if (member.name !== first) return []
-    const values = valuesAt(member, rest)
-    return values.length > 0 ? values : [null]
-  })
+  const values: (string | null)[] = []
+  for (const member of members) {
+    if (member.name === whole) values.push(member.text)
+    else if (member.name === path[0]) {
+      const nested = valuesAt(member, path.slice(1))
+      for (const value of nested.length > 0 ? nested : [null]) values.push(value)
+    }
+  }
+  return values
 }

@@ -13,7 +13,7 @@ export type SentBody = Pick<RequestBody, 'form' | 'given'> & {
   /** Null if it is unknown. */
   readonly text: string | null
   /** For a condition that reads the body in the argument `readAs`. */
-  readonly decodings: (use: FieldUse, readAs: BodyForm) => Decoding[]
+  readonly decodings: (use: FieldUse, readAs: BodyForm) => Iterable<Decoding>
 }
 
 const formType = 'application/x-www-form-urlencoded'
@@ -52,16 +52,16 @@ export class RequestBody {
     return this.#text
   }
 
-  /** The decodings other than the JSON in `body` itself. */
-  decodings(use: FieldUse): Decoding[] {
+  /** The decodings other than the JSON in `body` itself. Those of a table are made one by one. */
+  *decodings(use: FieldUse): Generator<Decoding> {
     const { forms, operations } = this.#api
-    if (this.form !== 'body') return this.#decode(this.form === 'form' ? asForm : asText, use)
-    if (operations === null) return [unknown(unreadDocument)]
+    if (this.form !== 'body') return yield* this.#decode(this.form === 'form' ? asForm : asText, use)
+    if (operations === null) return yield unknown(unreadDocument)
     const encodings = [...(forms.includes('form') ? [asJson] : []), ...operations.flatMap(({ body }) => body ?? [])]
-    return encodings.flatMap((encoding) => this.#decode(encoding, use))
+    for (const encoding of encodings) yield* this.#decode(encoding, use)
   }
 
-  #decode(encoding: BodyEncoding, use: FieldUse): Decoding[] {
+  #decode(encoding: BodyEncoding, use: FieldUse): Iterable<Decoding> {
     const { kind, styles } = encoding
     const { given } = this
     if (kind === 'text') {

@@ -8,7 +8,7 @@ import { isMap } from '../../../../mcp/upstream/api/values.ts'
 import { bodyForms, type ApiFacts, type BodyForm, type Styles } from './api-facts.ts'
 import { unreadDocument, type Decoding, type Fields } from './decoding.ts'
 import { FieldUse, References, type Path } from './field-use.ts'
-import { typeHintsIn, typings, type TypeHints } from './form-types.ts'
+import { stringsOf, typeHintsIn, typings, type TypeHints } from './form-types.ts'
 import type { SentBody } from './request-body.ts'
 import { SchemaShape } from './schema-shape.ts'
 import { sentFields } from './sent-fields.ts'
@@ -86,9 +86,10 @@ function* bodyReadings(use: RequestUse, { given, body, api, caller }: Subject, i
   const rest = picked(given, (name) => name === 'multipart' || !api.forms.includes(name as BodyForm))
   for (const form of use.forms.filter((each) => api.forms.includes(each))) {
     // The last candidate decides a condition that does not depend on an ambiguous field.
+    const last = withUnknown(rest, form)
     const holding = (...values: unknown[]): Arguments[] => [
       ...values.map((value) => ({ ...rest, [form]: value })),
-      withUnknown(rest, form),
+      last,
     ]
     if (form === 'text') {
       if (body.text === null) yield { candidates: holding(), unknown: 'it has a file of the step' }
@@ -101,7 +102,13 @@ function* bodyReadings(use: RequestUse, { given, body, api, caller }: Subject, i
     }
     // A text may have thousands of records. They need no decoding if the rest of the call, such as its path, decides.
     if (typeof body.given === 'string' && isFalseOn({ candidates: holding() })) continue
-    const setting = { path: [form], hints: use.hints, use: use.body, caller, isOwn: body.form === form }
+    const setting = {
+      path: [form],
+      hints: use.hints,
+      use: use.body,
+      ofCaller: stringsOf(caller),
+      isOwn: body.form === form,
+    }
     if (body.form === 'body' && form !== 'body') yield { candidates: holding(...typings(body.given, setting)) }
     for (const decoding of body.decodings(use.body, form)) {
       if (decoding.kind === 'unknown') yield { candidates: holding(), unknown: decoding.reason }
@@ -119,7 +126,7 @@ function queryReadings(use: RequestUse, subject: Subject): Reading[] {
   const { given, api, caller } = subject
   const ofDocuments = parameterReadings(use, subject)
   if (use.query === null || !api.forms.includes('form') || !isMap(given['query'])) return ofDocuments
-  const setting = { path: ['query'], hints: use.hints, use: use.query, caller, isOwn: true }
+  const setting = { path: ['query'], hints: use.hints, use: use.query, ofCaller: stringsOf(caller), isOwn: true }
   const ofQuery = sentFields(given['query'], use.query).map((decoding): Reading => {
     if (decoding.kind !== 'fields') return { candidates: [withUnknown({}, 'query')], unknown: reasonOf(decoding) }
     return { candidates: spellingsOf(decoding, setting).map((query) => ({ query })), isOptional: decoding.isVariant }
@@ -147,7 +154,7 @@ function parameterReadings({ parameters: use, hints }: RequestUse, subject: Subj
     const isInQuery = (name: string): boolean => Object.hasOwn(styles, name)
     // A member of an exploded map cannot replace an argument that goes elsewhere, such as into the path.
     const mayChange = (name: string): boolean => isInQuery(name) || (mayBeParameter(name) && !shape.names.has(name))
-    const setting = { path: [], hints, use, caller, isOwn: true }
+    const setting = { path: [], hints, use, ofCaller: stringsOf(caller), isOwn: true }
     return sentFields(picked(given, isInQuery), use, { styles, shape }).map((decoding) => {
       if (decoding.kind !== 'fields') return unknownIn(names.filter(mayChange), reasonOf(decoding))
       const candidates = spellingsOf(decoding, setting).map((fields) => picked(fields, mayChange))
@@ -169,8 +176,8 @@ type Setting = Omit<Parameters<typeof typings>[1], 'own'> & {
   readonly isOwn: boolean
 }
 
-function spellingsOf({ value, typed, written }: Fields, { isOwn, ...rest }: Setting): Arguments[] {
-  const setting = { ...rest, own: isOwn ? written : undefined }
+function spellingsOf({ value, typed, written }: Fields, given: Setting): Arguments[] {
+  const setting = given.isOwn && written ? { ...given, own: written } : given
   const spellings = [...typings(value, setting), ...(written ? [...typings(written, setting), written] : [])]
   return spellings.map((fields) => ({ ...(fields as Arguments), ...typed }))
 }

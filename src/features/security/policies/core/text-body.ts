@@ -12,9 +12,8 @@ import { unknown, type Decoding } from './decoding.ts'
 import { lettersOf, type FieldUse } from './field-use.ts'
 import { decodeForm } from './form-fields.ts'
 import { NamedFields } from './named-fields.ts'
+import { isPlainText, PlainText } from './plain-text.ts'
 import { decodeRecords, isCsv, recordsIn, type Records } from './records.ts'
-
-const linesMax = 5000
 
 /** All policies of a call share its parsing. */
 export class TextBody {
@@ -24,10 +23,12 @@ export class TextBody {
   readonly #isForm: boolean
   /** The entry may set the type of a form. */
   readonly #mayBeForm: boolean
+  readonly #isTypeKnown: boolean
   #json: Decoding[] | null | undefined
   #records: Records | null | undefined
   #letters: string | undefined
   #named: NamedFields | undefined
+  #plain: PlainText | undefined
   #recoded: TextBody[] | null | undefined
 
   constructor(text: string, type: string, { isTypeKnown = true } = {}) {
@@ -35,20 +36,22 @@ export class TextBody {
     this.#type = type
     this.#isForm = type.includes('x-www-form-urlencoded')
     this.#mayBeForm = this.#isForm || !isTypeKnown
+    this.#isTypeKnown = isTypeKnown
   }
 
   /** Empty if it counts as no body. */
-  decodings(use: FieldUse): Decoding[] {
-    return [...this.#asUtf8(use), ...this.inOtherCharsets(use)]
+  *decodings(use: FieldUse): Generator<Decoding> {
+    yield* this.#asUtf8(use)
+    yield* this.inOtherCharsets(use)
   }
 
   inOtherCharsets(use: FieldUse): Decoding[] {
     if (this.#recoded === undefined) {
       const texts = inDeclaredCharsets(this.#text, this.#type, this.#isForm)?.filter((text) => text !== this.#text)
-      this.#recoded = texts?.map((text) => new TextBody(text, this.#type)) ?? null
+      this.#recoded = texts?.map((text) => new TextBody(text, this.#type, { isTypeKnown: this.#isTypeKnown })) ?? null
     }
     if (this.#recoded === null) return [unknown('its charset is unknown')]
-    return this.#recoded.flatMap((body) => body.#asUtf8(use)).filter((each) => hasFields(each, use))
+    return this.#recoded.flatMap((body) => [...body.#asUtf8(use)]).filter((each) => hasFields(each, use))
   }
 
   /** A string within JSON can hold `&amount=5&`, which is a field to a server that expects a form. */
@@ -62,11 +65,13 @@ export class TextBody {
     return decodings.filter((each) => each.kind === 'fields' && Object.keys(each.value).some(isField))
   }
 
-  #asUtf8(use: FieldUse): Decoding[] {
+  #asUtf8(use: FieldUse): Iterable<Decoding> {
     // Many servers parse JSON whatever the content type says.
     if (this.#json === undefined) this.#json = jsonIn(this.#text)
     if (this.#json?.every((each) => !use.readsOnlyFields || isCollection(each)))
       return [...distinctLines(this.#json, use), ...this.formWithinJson(use)]
+    // An entry that this node lacks may replace the content type.
+    if (this.#isTypeKnown && isPlainText(this.#type) && !startsAsJsonObject.test(this.#text)) return this.#asPlain(use)
     // Some servers read the JSON at the start of a body, and ignore the rest.
     const startsAsJson = /^\s*(?:\{|\[\s*["{[\d])/.test(this.#text)
     if (startsAsJson) return this.#undecoded(use, 'it is not valid JSON')
@@ -79,8 +84,13 @@ export class TextBody {
     return this.#undecoded(use, 'its content type names no format in which it can be parsed')
   }
 
+  #asPlain(use: FieldUse): Decoding[] {
+    const why = (this.#plain ??= new PlainText(this.#text)).whyMayHave(use)
+    return why === null ? [] : [unknown(`it is plain text, and ${why}`)]
+  }
+
   #undecoded(use: FieldUse, problem: string): Decoding[] {
-    const isPlain = /^(?:text\/(?:plain|markdown)|$)/.test(this.#type)
+    const isPlain = isPlainText(this.#type)
     if (!isPlain && !use.readsOnlyFields) return [unknown('it is neither JSON nor a form')]
     this.#named ??= new NamedFields(this.#text, this.#type)
     const why = this.#named.whyMayHave(use)
@@ -88,6 +98,9 @@ export class TextBody {
     return [this.#json?.find(({ kind }) => kind === 'unknown') ?? unknown(`${problem}, and ${why}`)]
   }
 }
+
+/** Also a list with an object in it, but not a prefix such as `[2027-01-02]`. */
+const startsAsJsonObject = /^\s*(?:\[[^\]{]*)?\{/
 
 const isCollection = (each: Decoding): boolean =>
   each.kind === 'json' && (isMap(each.value) || Array.isArray(each.value))
@@ -112,9 +125,8 @@ function distinctLines(lines: readonly Decoding[], use: FieldUse): readonly Deco
 function jsonIn(text: string): Decoding[] | null {
   if (isJson(text)) return [decodeJson(text)]
   if (!text.startsWith('{')) return null
-  const lines = text.split('\n', linesMax + 1)
-  const filled = lines.filter((line) => line.trim() !== '')
-  if (lines.length > linesMax || !filled.every((line) => line.startsWith('{') && isJson(line))) return null
+  const filled = text.split('\n').filter((line) => line.trim() !== '')
+  if (!filled.every((line) => line.startsWith('{') && isJson(line))) return null
   const [whole] = jsonIn(`[${filled.join(',')}]`) ?? []
   if (whole?.kind !== 'json') return whole ? [whole] : null
   return (whole.value as unknown[]).map((value) => ({ kind: 'json', value }))

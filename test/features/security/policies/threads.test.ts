@@ -1,0 +1,48 @@
+import { expect, it } from 'vitest'
+import { judge } from '../../../../src/features/security/policies/core/judge.ts'
+import { PolicySet } from '../../../../src/features/security/policies/core/policy-set.ts'
+import { PolicyThreads } from '../../../../src/features/security/policies/threads.ts'
+import { LightSignal } from '../../../../src/std/signal.ts'
+
+const policyOf = (name, when) => ({
+  name,
+  tools: ['*'],
+  when,
+  deny: 'No',
+  approval: null,
+  check: null,
+  mode: 'enforce',
+})
+const policies = [policyOf('large', 'arguments.amount > 100'), policyOf('guest', 'principal.data.plan == "guest"')]
+const rules = new PolicySet(policies).forTool('pay', 'post', undefined)
+const paramsOf = (amount, note = '') => JSON.stringify({ arguments: { amount, note } })
+const caller = (id) => ({ id, roles: [], data: { plan: 'guest' } })
+
+it('finds what the main thread would, also for a rule that applies without its condition', async () => {
+  const unconditional = { ...rules, rules: rules.rules.map((rule) => ({ ...rule, condition: null, reads: [] })) }
+  for (const each of [rules, unconditional]) {
+    const findings = await new PolicyThreads().judge(each, paramsOf(5), caller('a'), new LightSignal())
+    expect(findings).toEqual(judge(each, paramsOf(5), caller('a')))
+    expect(findings[0].policy).toBe(policies[0])
+  }
+})
+
+it('lets callers take turns', async () => {
+  const threads = new PolicyThreads()
+  const order = []
+  const send = (id) => threads.judge(rules, paramsOf(5), caller(id), new LightSignal()).then(() => order.push(id))
+  await Promise.all(['a', 'a', 'a', 'b'].map(send))
+  expect(order).toEqual(['a', 'b', 'a', 'a'])
+})
+
+it("refuses only the caller whose waiting calls exceed the limit, and frees a cancelled call's share", async () => {
+  const threads = new PolicyThreads()
+  const params = paramsOf(5, 'a'.repeat(2 ** 21))
+  const cancelled = new LightSignal()
+  const waiting = Array.from({ length: 63 }, () => threads.judge(rules, params, caller('a'), cancelled))
+  const further = ['a', 'b'].map((id) => threads.judge(rules, params, caller(id), new LightSignal()))
+  cancelled.abort()
+  expect(new Set(await Promise.all(waiting))).toEqual(new Set(['cancelled']))
+  expect(await Promise.all(further)).toMatchObject([{ code: 'overloaded' }, [{ effect: 'none' }, { effect: 'deny' }]])
+  await expect.poll(() => threads.judge(rules, params, caller('a'), new LightSignal())).toHaveLength(2)
+})
