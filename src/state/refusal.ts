@@ -47,6 +47,7 @@ export function refusal(
 const rejectionReasons: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'the node is already a voter or learner',
   promote: 'the node is not a learner, or has not caught up with the log',
+  demote: 'the node is not a voter, or is the only one',
   remove: 'the node is not a member, or is the only voter',
 }
 const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const

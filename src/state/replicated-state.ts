@@ -326,5 +326,6 @@ const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const
 const titles: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'add learner',
   promote: 'promote',
+  demote: 'demote',
   remove: 'remove',
 }

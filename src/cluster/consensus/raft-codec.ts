@@ -206,7 +206,7 @@ function dataBytes(packed: readonly unknown[]): number {
   return bytes
 }
 
-/** `['command', data]` or `['add-learner', node, promote]`, `['promote', node]`, `['remove', node]`. */
+/** `['command', data]`, `['add-learner', node, promote]`, or `[kind, node]` for the other changes. */
 function packContent(content: ProposalContent): readonly PackedValue[] {
   if (content.kind === 'command') return [content.kind, content.data]
   const { change } = content
@@ -222,7 +222,7 @@ function unpackContent(value: unknown): ProposalContent | null {
 }
 
 function changeOf(kind: unknown, node: NodeId, promote: unknown): ConfigurationChange | null {
-  if (kind === 'promote' || kind === 'remove') return { kind, node }
+  if (kind === 'promote' || kind === 'demote' || kind === 'remove') return { kind, node }
   return kind === 'add-learner' && typeof promote === 'boolean' ? { kind, node, promote } : null
 }
 

@@ -59,7 +59,7 @@ export function appendConfiguration(core: Core, id: ProposalId, configuration: C
 
 const noProposal = '' as ProposalId
 
-/** Follows up on a committed configuration: leaves a joint one, or steps down if this leader was removed. */
+/** Follows up on a committed configuration: leaves a joint one, or steps down if this leader no longer votes. */
 export function settleConfiguration(core: Core): void {
   const { configuration, configurationIndex } = core.log
   if (configurationIndex > core.commitIndex || !core.hasCommittedOwnTerm) return
@@ -70,7 +70,7 @@ export function settleConfiguration(core: Core): void {
   }
 }
 
-/** A removed leader announces the commit index, and tells one voter to campaign immediately. */
+/** A removed or demoted leader announces the commit index, and tells one voter to campaign immediately. */
 function resign(core: Core): void {
   for (const [member, progress] of core.progress) sendHeartbeat(core, member, progress)
   const successor = furthestVoter(core)

@@ -13,6 +13,11 @@ export type Configuration = {
   readonly learners: readonly NodeId[]
   /** Learners that are promoted automatically once they have caught up. */
   readonly promotable: readonly NodeId[]
+  /**
+   * Outgoing voters that become learners when the joint configuration ends. Absent unless there are any, so that every
+   * other configuration has the bytes that releases below feature level 10 write.
+   */
+  readonly learnersNext?: readonly NodeId[]
 }
 
 /** The configuration of a joining node that has not received any entries yet. */
@@ -32,8 +37,8 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 export function encodeConfiguration(configuration: Configuration): Uint8Array {
-  const { clusterId, voters, votersOutgoing, learners, promotable } = configuration
-  return encoder.encode(JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable }))
+  const { clusterId, voters, votersOutgoing, learners, promotable, learnersNext } = configuration
+  return encoder.encode(JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable, learnersNext }))
 }
 
 /** Returns undefined if the bytes are not a valid configuration. */
@@ -45,14 +50,18 @@ export function decodeConfiguration(data: Uint8Array): Configuration | undefined
     return undefined
   }
   if (typeof value !== 'object' || value === null) return undefined
-  const { clusterId, voters, votersOutgoing, learners, promotable } = value as Record<string, unknown>
+  const { clusterId, voters, votersOutgoing, learners, promotable, learnersNext } = value as Record<string, unknown>
   if (typeof clusterId !== 'string' || clusterId === '') return undefined
   if (!isIdList(voters) || voters.length === 0 || !isIdList(votersOutgoing)) return undefined
   if (!isIdList(learners) || !isIdList(promotable)) return undefined
   const voting = new Set([...voters, ...votersOutgoing])
   const learning = new Set(learners)
   if (learners.some((id) => voting.has(id)) || promotable.some((id) => !learning.has(id))) return undefined
-  return { clusterId: clusterId as ClusterId, voters, votersOutgoing, learners, promotable }
+  const configuration = { clusterId: clusterId as ClusterId, voters, votersOutgoing, learners, promotable }
+  if (learnersNext === undefined) return configuration
+  if (!isIdList(learnersNext) || learnersNext.length === 0) return undefined
+  if (learnersNext.some((id) => voters.includes(id) || !votersOutgoing.includes(id))) return undefined
+  return { ...configuration, learnersNext }
 }
 
 function isIdList(value: unknown): value is NodeId[] {
@@ -68,6 +77,8 @@ export type ConfigurationChange =
   /** A learner receives the log but does not vote. With `promote`, it becomes a voter once it has caught up. */
   | { readonly kind: 'add-learner'; readonly node: NodeId; readonly promote: boolean }
   | { readonly kind: 'promote'; readonly node: NodeId }
+  /** Makes a voter a learner. A leader that demotes itself steps down once that is committed. */
+  | { readonly kind: 'demote'; readonly node: NodeId }
   /** Removes a voter or learner. A leader that removes itself steps down once that is committed. */
   | { readonly kind: 'remove'; readonly node: NodeId }
 
@@ -93,6 +104,9 @@ export function changeConfiguration(from: Configuration, change: ConfigurationCh
     case 'promote':
       if (!learners.includes(node)) return undefined
       return { ...withoutNode(from, node), voters: including(voters, node), votersOutgoing: voters }
+    case 'demote':
+      if (!voters.includes(node) || voters.length === 1) return undefined
+      return { ...withoutNode(from, node), votersOutgoing: voters, learnersNext: [node] }
     case 'remove':
       if (learners.includes(node)) return withoutNode(from, node)
       if (!voters.includes(node) || voters.length === 1) return undefined
@@ -107,8 +121,8 @@ export function isJoint(configuration: Configuration): boolean {
 }
 
 /** The configuration that follows a committed joint one. */
-export function leaveJoint(configuration: Configuration): Configuration {
-  return { ...configuration, votersOutgoing: [] }
+export function leaveJoint({ learnersNext = [], ...joint }: Configuration): Configuration {
+  return { ...joint, votersOutgoing: [], learners: [...joint.learners, ...learnersNext].sort(compareIds) }
 }
 
 function withoutNode(from: Configuration, node: NodeId): Configuration {

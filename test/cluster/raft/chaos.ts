@@ -352,6 +352,7 @@ class Run {
       ...joined.map((node) => ({ kind: 'add-learner', node, promote: this.#random.below(2) === 0 }) as const),
       ...learners.map((node) => ({ kind: 'promote', node }) as const),
       ...learners.map((node) => ({ kind: 'remove', node }) as const),
+      ...(voters.length > 2 ? voters.map((node) => ({ kind: 'demote', node }) as const) : []),
       ...(voters.length > 2 ? voters.map((node) => ({ kind: 'remove', node }) as const) : []),
     ]
     const change = this.#pick(changes)

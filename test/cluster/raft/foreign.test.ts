@@ -21,7 +21,7 @@ const kind = <K extends string>(name: K): fc.Arbitrary<K> => fc.constant(name)
 const granted = fc.boolean()
 const why = fc.constantFrom('no-leader', 'not-leader', 'overloaded', 'too-large', 'overwritten')
 const change = fc.record({
-  kind: fc.constantFrom('add-learner', 'promote', 'remove'),
+  kind: fc.constantFrom('add-learner', 'promote', 'demote', 'remove'),
   node: fc.constantFrom('n1', 'n3', 'n9', ''),
   promote: fc.boolean(),
 })

@@ -25,10 +25,20 @@ export function entryText(entry: Entry): string {
   return `${placeText(entry)}:${configuration === undefined ? 'configuration' : membersText(configuration)}`
 }
 
-/** `{n1 n2 n3}`, or `{n1 n2}+{n1 n2 n3}` if joint. Learners follow `learns`, and `*` marks promotable ones. */
-export function membersText({ voters, votersOutgoing, learners, promotable }: Configuration): string {
+/**
+ * `{n1 n2 n3}`, or `{n1 n2}+{n1 n2 n3}` if joint. Learners follow `learns`, `*` marks promotable ones, and a voter that is
+ * becoming one is in parentheses.
+ */
+export function membersText({
+  voters,
+  votersOutgoing,
+  learners,
+  promotable,
+  learnersNext = [],
+}: Configuration): string {
   const sets = [voters, votersOutgoing].filter((set) => set.length > 0).map((set) => `{${set.join(' ')}}`)
   const marked = learners.map((id) => (promotable.includes(id) ? `${id}*` : id))
+  marked.push(...learnersNext.map((id) => `(${id})`))
   return `${sets.join('+') || '{}'}${marked.length === 0 ? '' : ` learns ${marked.join(' ')}`}`
 }
 

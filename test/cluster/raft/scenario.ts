@@ -4,7 +4,7 @@
  *   cluster SIZE [election=10] [heartbeat=3] [append=1000] ...   log NODE TERMS [term=T] [vote=N] [commit=I] [recovering=yes]   start
  *   join NODE (with an empty disk)   tick NODE [COUNT]   beat NODE (heartbeats, then settle)   clock MS   campaign NODE
  *   lead NODE (campaign, then settle)   propose NODE TEXT   read NODE   transfer NODE [TO]
- *   change NODE add-learner|promote|remove WHO [promote=yes]   snapshot NODE [INDEX]   persist NODE   crash NODE
+ *   change NODE add-learner|promote|demote|remove WHO [promote=yes]   snapshot NODE [INDEX]   persist NODE   crash NODE
  *   restart NODE   state [NODE]   members NODE   status NODE   times NODE (of its log)
  *   silent NODE (its state machine stops reporting progress)   applies NODE (it resumes)
  *   deliver FROM->TO [COUNT]   deliver all   drop FROM->TO [COUNT]   unsent FROM->TO   copy FROM->TO
@@ -324,7 +324,7 @@ function linkFilter(link: string): (message: Message) => boolean {
 }
 
 function parseChange([kind, node]: readonly string[], given: ReadonlyMap<string, string>): ConfigurationChange {
-  if (kind === 'promote' || kind === 'remove') return { kind, node: node as NodeId }
+  if (kind === 'promote' || kind === 'demote' || kind === 'remove') return { kind, node: node as NodeId }
   if (kind !== 'add-learner') throw new Error(`no change ${kind}`)
   return { kind, node: node as NodeId, promote: given.get('promote') === 'yes' }
 }
