@@ -1,6 +1,7 @@
 /**
  * Keeps blobs safe across a change of the voters. Raft moves the log to a new majority by itself, but not the blobs
- * that the log refers to. Every promotion and removal therefore goes through `change`, on the node that proposes it:
+ * that the log refers to. Every promotion, demotion and removal therefore goes through `change`, on the node that
+ * proposes it:
  *
  * 1. The voters after the change fetch the referenced blobs. Writes are not affected, however long this takes.
  * 2. The change is announced to every member. From then on, a write needs a majority of both the old and the new
@@ -8,8 +9,8 @@
  * 3. After a linearizable read, step 1 is repeated for those blobs and for the references that are new.
  *
  * So each blob is either counted in step 1 or 3, or was written for the new voters. A learner is promoted only with
- * every blob that any node can supply. A member is removed only if a majority of the remaining voters has every blob
- * that it may hold.
+ * every blob that any node can supply. A member is demoted or removed only if a majority of the remaining voters has
+ * every blob that it may hold.
  */
 import { levelOf } from '../model/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -92,11 +93,8 @@ export class BlobCopies {
     const startedAt = clock.monotonic()
     const leftMs = (): number => Math.ceil(Math.max(timeoutMs / 4, startedAt + timeoutMs - clock.monotonic()))
     const members = await newestMembers(timeoutMs)
-    const isPossible =
-      members.learners.includes(change.node) ||
-      (change.kind === 'remove' && members.voters.includes(change.node) && members.voters.length > 1)
     // Raft refuses an impossible change in its own words.
-    if (!isPossible) return propose(leftMs())
+    if (!isPossible(change, members)) return propose(leftMs())
     const deadline = clock.monotonic() + timeoutMs * copyingShare[force ? 'forced' : 'normal']
     const id = `${this.#options.node} ${++this.#attempts}`
     const attempt = { id, change, members, deadline, safe: new Set<BlobKey>() }
@@ -238,6 +236,12 @@ export class BlobCopies {
   }
 }
 
+function isPossible({ kind, node }: VoterChange, { voters, learners }: Members): boolean {
+  const isLearner = learners.includes(node)
+  const isOneOfSeveralVoters = voters.includes(node) && voters.length > 1
+  return { promote: isLearner, demote: isOneOfSeveralVoters, remove: isLearner || isOneOfSeveralVoters }[kind]
+}
+
 type Holder = { has(blob: StoredBlob): Promise<boolean>; copy(blob: StoredBlob): Promise<unknown> }
 
 /** What each node lacks. Null if it did not answer. */
@@ -274,7 +278,8 @@ function explain(change: VoterChange, members: Members, survey: Survey, unsafe: 
   const way = isOnlyCopy
     ? `${node} may have the only copy, so start it again`
     : 'copying goes on, so try again shortly, and check these nodes and their disks if this lasts'
-  return `remove ${node}: no majority of the remaining voters has ${what}: ${after.flatMap(stateOf).join(', ')}; ${way}; to risk the data, add --force`
+  const forced = kind === 'remove' ? '; to risk the data, add --force' : ''
+  return `${kind} ${node}: no majority of the remaining voters has ${what}: ${after.flatMap(stateOf).join(', ')}; ${way}${forced}`
 }
 
 function underWay({ kind, node }: VoterChange, why: string): OperatingError {

@@ -5,7 +5,7 @@ import type { BlobKey, StoredBlob } from './keys.ts'
 
 export type Members = Readonly<Record<'voters' | 'votersOutgoing' | 'learners', readonly NodeId[]>>
 
-export type VoterChange = { readonly kind: 'promote' | 'remove'; readonly node: NodeId }
+export type VoterChange = { readonly kind: 'promote' | 'demote' | 'remove'; readonly node: NodeId }
 
 /** Tells the attempts at one change apart. A node below feature level 7 may send none. */
 export type AttemptId = { readonly attempt?: string }

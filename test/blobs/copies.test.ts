@@ -54,6 +54,16 @@ it('takes away a needed copy only with force', async () => {
   expect(cluster.configuration.voters).toEqual(['n2', 'n3'])
 })
 
+it('demotes a voter only when the remaining voters have its blobs', async () => {
+  const cluster = await clusterOf(3)
+  cluster.nodes.get('n3').isFull = true
+  const key = await cluster.run(cluster.write('n1'))
+  await expect(cluster.run(cluster.change('n2', 'demote', 'n1'))).rejects.toThrow(/^demote n1: .*n3 lacks 1;/)
+  cluster.nodes.get('n3').isFull = false
+  await cluster.run(cluster.change('n2', 'demote', 'n1'))
+  expect([cluster.configuration.learners, cluster.holdersOf(key)]).toEqual([['n1'], ['n2', 'n3']])
+})
+
 it('keeps a dead voter that may have the only copy, and lets a lost blob block nothing else', async () => {
   const cluster = await clusterOf(3)
   await cluster.run(cluster.write('n1'))
@@ -147,7 +157,7 @@ async function simulate(seed) {
     for (const id of cluster.configuration.voters) {
       await grow()
       cluster.nodes.get(id).isDown = random.below(2) === 0
-      await change('remove', id)
+      await change(pick(['remove', 'demote']), id)
     }
     while (cluster.configuration.voters.length > 1) await change('remove', pick(cluster.configuration.voters))
   }
