@@ -93,7 +93,8 @@ export function startAccess(
   const { policies } = access
   const { rpc } = peers
   const members = (): NodeId[] => cluster.state.members().map((member) => member.node)
-  const limiter = new RateLimiter({ node, members, isReachable: (other) => peers.reachable(other), rpc, clock })
+  const voters = (): readonly NodeId[] => cluster.position?.configuration.voters ?? [node]
+  const limiter = new RateLimiter({ node, members, voters, isReachable: (other) => peers.reachable(other), rpc, clock })
   const startGate = wireStartGate(parts)
   access.onDenied((context, action, target) => {
     void chargedDenial(access, limiter, context, action).then(({ code }) => audit.denied(context, action, target, code))

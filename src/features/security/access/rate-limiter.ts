@@ -59,18 +59,19 @@ export class RateLimiter {
     try {
       return await rpc.request(counter, leasePermits, request, { timeoutMs: leaseTimeoutMs })
     } catch {
-      return this.#grant(request, 1)
+      return this.#grant(request, [node])
     }
   }
 
-  /** A majority may use the whole limit, and a minority only its share. */
-  #grant({ subject, limit, count }: LeaseRequest, nodes = this.#reachable().length): Permits {
-    const share = nodes / this.#members().length
-    const requests = share > 0.5 ? limit.requests : Math.ceil(limit.requests * share)
+  /** The side with the quorum may use the whole limit, however many members are down. Another side gets its share. */
+  #grant({ subject, limit, count }: LeaseRequest, side = this.#reachable()): Permits {
+    const voters = this.#options.voters()
+    const hasQuorum = voters.filter((voter) => side.includes(voter)).length > voters.length / 2
+    const requests = hasQuorum ? limit.requests : Math.ceil((limit.requests * side.length) / this.#members().length)
     const { window } = this.#account(subject, limit)
     const permits = window.take(count, { ...limit, requests }, this.#options.clock.monotonic())
     // The whole limit may be available again long before the window moves on.
-    return share > 0.5 ? permits : { ...permits, retryAfterMs: Math.min(permits.retryAfterMs, minorityRetryMs) }
+    return hasQuorum ? permits : { ...permits, retryAfterMs: Math.min(permits.retryAfterMs, minorityRetryMs) }
   }
 
   #members(): NodeId[] {
@@ -103,6 +104,7 @@ export class RateLimiter {
 export type RateLimiterOptions = {
   readonly node: NodeId
   readonly members: () => readonly NodeId[]
+  readonly voters: () => readonly NodeId[]
   readonly isReachable: (node: NodeId) => boolean
   readonly rpc: Rpc
   readonly clock: Pick<Clock, 'monotonic'>

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { RateLimiter } from '../../../../src/features/security/access/rate-limiter.ts'
 
-function simulate(size) {
+function simulate(size, voters = size) {
   const nodes = Array.from({ length: size }, (_, at) => `n${at}`)
   const handlers = new Map()
   const world = { now: 0, leases: 0, linked: (_a, _b) => true, isLosing: false, leaseMs: 0 }
@@ -10,6 +10,7 @@ function simulate(size) {
       new RateLimiter({
         node,
         members: () => nodes,
+        voters: () => nodes.slice(0, voters),
         isReachable: (other) => world.linked(node, other),
         clock: { monotonic: () => world.now },
         rpc: {
@@ -70,6 +71,12 @@ it('gives a majority the limit and a minority its share', async () => {
   world.linked = (a, b) => a < 'n3' === b < 'n3'
   expect(await burst(limit, 1000, (at) => at % 3)).toBe(100)
   expect(await burst(limit, 1000, (at) => 3 + (at % 2))).toBe(40)
+})
+
+it('gives the side with the quorum the whole limit, although most members are down', async () => {
+  const { world, burst } = simulate(7, 3)
+  world.linked = (a, b) => a < 'n2' && b < 'n2'
+  expect(await burst(limit, 1000, (at) => at % 2)).toBe(100)
 })
 
 it('stays below twice the limit when leases time out', async () => {
