@@ -32,7 +32,7 @@ export class SimAutopilot {
   readonly #waiting: Set<NodeId>
   #pending: { readonly life: Life; readonly sinceUs: number } | null = null
   #isPaused = false
-  readonly counts = { promotions: 0, removals: 0, joins: 0 }
+  readonly counts = { promotions: 0, demotions: 0, removals: 0, joins: 0 }
 
   constructor(simulation: Simulation, plan: AutopilotPlan) {
     this.#simulation = simulation
@@ -135,7 +135,7 @@ export class SimAutopilot {
     const { life } = node
     const raft = life?.status_?.raft ?? null
     if (life === null || raft === null || life.process.isPaused) return
-    const core = this.#cores.get(life) ?? new Autopilot(this.#plan)
+    const core = this.#cores.get(life) ?? new Autopilot({ ...this.#plan, removeAfterMs: Infinity })
     this.#cores.set(life, core)
     if (raft.role !== 'leader') {
       this.#signsMs.delete(life)
@@ -144,11 +144,14 @@ export class SimAutopilot {
     const nowMs = life.process.clock.monotonic()
     const gossip = this.#gossip(node)
     this.#noteSigns(life, { nowMs, gossip })
-    const { decision } = core.observe({ nowMs, raft, gossip, draining: new Map() })
+    const ids = this.#simulation.nodes.map(({ id }) => id)
+    const reports = { downMs: new Map(), directLinks: new Map(ids.map((id) => [id, ids])), brokenLinks: new Map() }
+    const observation = { nowMs, raft, gossip, draining: new Map(), ...(this.#plan.demotes && { reports }) }
+    const { decision } = core.observe(observation)
     if (decision === null || this.#isBusy()) return
     const silentMs = nowMs - (this.#signsMs.get(life)?.get(decision.node) ?? nowMs)
     this.#check({ leader: node.id, decision, silentMs }, raft.configuration)
-    this.counts[decision.kind === 'promote' ? 'promotions' : 'removals'] += 1
+    this.counts[{ promote: 'promotions', demote: 'demotions', remove: 'removals' }[decision.kind]] += 1
     this.#propose(node, { kind: decision.kind, node: decision.node })
   }
 
@@ -199,7 +202,7 @@ export class SimAutopilot {
   }
 
   /**
-   * Autopilot may be wrong about liveness, but never against a sign of life. It removes only a node that was dead to
+   * Autopilot may be wrong about liveness, but never against a sign of life. It demotes or removes only a node that was dead to
    * both gossip and Raft at every check for `deadVoterMs`. A majority of the resulting voters must not be silent.
    */
   #check({ leader, decision, silentMs }: Decided, configuration: Configuration): void {
@@ -210,7 +213,7 @@ export class SimAutopilot {
     const fail = (why: string): void =>
       world.violate('autopilot keeps to its rules', `${leader} would ${decision.kind} ${decision.node}: ${why}`)
     if (changed === undefined) return fail('that is no change')
-    if (decision.kind === 'remove' && voters.includes(decision.node)) {
+    if (decision.kind !== 'promote' && voters.includes(decision.node)) {
       if (silentMs < this.#plan.deadVoterMs) return fail(`it gave a sign of life ${Math.round(silentMs)} ms ago`)
       if (changed.voters.length < 3) return fail(`only ${changed.voters.join(' ')} would be left`)
     }

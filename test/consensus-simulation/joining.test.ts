@@ -21,7 +21,8 @@ describe('simulated clusters with joining nodes and autopilot', () => {
       const mean = (name: keyof Outcome['counts']): number => (total.get(name) ?? 0) / seeds
       expect(mean('joins')).toBeGreaterThan(1.5)
       expect(mean('promotions')).toBeGreaterThan(0.7)
-      expect(mean('removals')).toBeGreaterThan(0.2)
+      expect(mean('demotions')).toBeGreaterThan(0.15)
+      expect(mean('removals')).toBeGreaterThan(0.05)
       expect(mean('crashes')).toBeGreaterThan(5)
     },
   )

@@ -47,7 +47,7 @@ export type Fault = { readonly atMs: number } & (
   | { readonly kind: 'transfer'; readonly to: number | null }
   | {
       readonly kind: 'change'
-      readonly change: 'add-learner' | 'add-promotable' | 'promote' | 'remove'
+      readonly change: 'add-learner' | 'add-promotable' | 'promote' | 'demote' | 'remove'
       readonly node: Target
     }
 )
@@ -217,7 +217,7 @@ const kinds: Record<Kind, Draw> = {
   transfer: (stream, nodes) => ({ kind: 'transfer', to: stream.chance(300) ? null : stream.below(nodes) }),
   change: (stream, nodes) => ({
     kind: 'change',
-    change: stream.pick(['add-learner', 'add-promotable', 'add-promotable', 'promote', 'remove', 'remove'] as const),
+    change: stream.pick(['add-learner', 'add-promotable', 'add-promotable', 'promote', 'remove', 'demote'] as const),
     node: target(stream, nodes),
   }),
 }

@@ -42,6 +42,7 @@ export type Outcome = {
     readonly changes: number
     /** Autopilot's changes, if it runs. */
     readonly promotions: number
+    readonly demotions: number
     readonly removals: number
     readonly joins: number
   }
@@ -130,7 +131,7 @@ export class Simulation {
         quarantines: this.nodes.reduce((sum, { disk }) => sum + disk.quarantines, 0),
         snapshots: this.nodes.filter(({ disk }) => disk.image.snapshot !== null).length,
         changes: this.invariants.committed.filter(({ configuration }) => configuration !== null).length - 1,
-        ...(this.autopilot?.counts ?? { promotions: 0, removals: 0, joins: 0 }),
+        ...(this.autopilot?.counts ?? { promotions: 0, demotions: 0, removals: 0, joins: 0 }),
       },
     }
   }

@@ -5,16 +5,21 @@ import type { NodeId } from '../../model/ids.ts'
 import { failureToleranceOf, wholeLinks } from './failure-tolerance.ts'
 import { HealthHistory } from './health.ts'
 import type { Health } from './health.ts'
-import { deadLearnerMs, votersLeftMin } from './limits.ts'
-import type { AutopilotOptions, Decision, Hold, HoldKind, Observation, Verdict } from './observation.ts'
+import { deadLearnerMs, votersLeftMin, watchedShare } from './limits.ts'
+import type { AutopilotOptions, Decision, Hold, HoldKind, Observation, Reports, Verdict } from './observation.ts'
+import { candidatesAmong, newVoters } from './promotion.ts'
 
 /**
- * The leader's policy for promoting and removing members. Given an observation, it returns the next change and the
- * reasons for holding back others. It never demotes a live voter. For any input:
+ * The leader's policy for promoting, demoting and removing members. Given an observation, it returns the next change and
+ * the reasons for holding back others.
+ *
+ * A dead voter makes the quorum larger than it needs to be, so it soon loses its vote. It stays a member, because most
+ * machines come back, and is removed only after days. For any input:
  * - It makes one change at a time, and only after the previous one is committed.
  * - A majority of both the old and the new voters has been healthy for the stabilization time.
- * - It never removes a drained node, because the operator intends to restart it.
- * - Promotions never end at an even number of voters. If two are needed, both must be ready first.
+ * - It demotes a live voter only if that node has `node.voter: false`.
+ * - It never demotes or removes a drained node, because the operator intends to restart it.
+ * - Promotions never end at an even number of voters, and never make the cluster easier to stop (promotion.ts).
  */
 export class Autopilot {
   readonly #options: AutopilotOptions
@@ -43,6 +48,9 @@ class Evaluation {
   readonly #holds: Hold[] = []
   /** The number of voters that promotions aim for. */
   readonly #target: number
+  /** The voters that need no replacement. */
+  readonly #staying: readonly NodeId[]
+  readonly #healthy: readonly NodeId[]
 
   constructor(options: AutopilotOptions, observation: Observation, healths: ReadonlyMap<NodeId, Health>) {
     this.#options = options
@@ -50,18 +58,22 @@ class Evaluation {
     this.#healths = healths
     this.#configuration = observation.raft.configuration
     const { voters, learners } = this.#configuration
-    const able = [...voters, ...learners].filter((node) => !this.#isGone(node) && !this.#leaves(node))
+    const able = [...voters, ...learners].filter((node) => !this.#isGone(node) && this.#mayVote(node))
     this.#target = oddUpTo(Math.min(able.length, options.votersMax))
+    this.#staying = voters.filter((node) => !this.#isLongDead(node) && this.#mayVote(node))
+    this.#healthy = [...healths].flatMap(([node, { problem }]) => (problem === null ? node : []))
   }
 
   verdict(): Verdict {
     const decision = this.#canDecide() ? this.#decide() : null
     const { voters } = this.#configuration
-    const healthy = [...this.#healths].flatMap(([node, { problem }]) => (problem === null ? node : []))
-    const failureTolerance = failureToleranceOf(voters, healthy, this.#observation.links ?? wholeLinks)
-    // Autopilot never demotes, so the target is never below the current count.
+    const failureTolerance = failureToleranceOf(voters, this.#healthy, this.#observation.links ?? wholeLinks)
+    // Autopilot demotes no voter merely because there are many, so the target is never below the current count.
     const voterTarget = Math.max(this.#target, oddUpTo(voters.length))
-    return { voterTarget, failureTolerance, decision, holds: this.#holds }
+    const deadMs = new Map(
+      [...this.#healths].flatMap(([node, health]) => (health.isDead ? [[node, health.deadMs]] : [])),
+    )
+    return { voterTarget, failureTolerance, decision, holds: this.#holds, candidates: this.#candidates(), deadMs }
   }
 
   /** Whether this node may make a change now. */
@@ -78,33 +90,57 @@ class Evaluation {
   }
 
   /**
-   * Replacing a dead voter takes a promotion and a removal. An even voter count (including the dead) shrinks first, and
-   * an odd one grows first.
+   * Replacing a voter takes a promotion and a demotion. An even voter count (including the dead) shrinks first, and an
+   * odd one grows first.
    */
   #decide(): Decision | null {
     const isEven = this.#configuration.voters.length % 2 === 0
-    const change = isEven
-      ? (this.#removalOfVoter() ?? this.#promotion())
-      : (this.#promotion() ?? this.#removalOfVoter())
+    const demotion = (): Decision | null => this.#demotionOfDead() ?? this.#demotionOfNonVoter()
+    const change = isEven ? (demotion() ?? this.#promotion()) : (this.#promotion() ?? demotion())
     return change ?? this.#removalOfLearner()
   }
 
-  #removalOfVoter(): Decision | null {
+  #demotionOfDead(): Decision | null {
     const { voters, learners } = this.#configuration
     const span = seconds(this.#options.deadVoterMs)
     const areFew = voters.length <= votersLeftMin
+    const kind = this.#observation.reports === undefined ? 'remove' : 'demote'
+    const hasSpare = learners.some((node) => this.#mayVote(node))
     for (const node of voters) {
       if (!this.#healthOf(node).isDead) continue
       if (this.#isAwaited(node)) {
         const way = `if it does not return: quorate node remove ${node}`
         this.#hold('awaited', node, `${node} is down but drained, so it is expected back; ${way}`)
-      } else if (!this.#isLongDead(node) && !(areFew && learners.length === 0)) {
-        this.#hold('not-long-dead', node, `${node} is dead: it will be replaced or removed after ${span}`)
+      } else if (!this.#isLongDead(node) && !(areFew && !hasSpare)) {
+        const fate = kind === 'demote' ? 'lose its vote' : 'be replaced or removed'
+        this.#hold('not-long-dead', node, `${node} is dead: it will ${fate} after ${span}`)
       } else if (areFew) {
         const left = `${node} is dead, and without it too few voters would be left (${voters.length - 1})`
         this.#hold('too-few-left', node, `${left}: start it again, or it stays until a new node can replace it`)
       } else {
-        const decision = this.#safe({ kind: 'remove', node, why: `the voter has been dead for ${span}` })
+        const decision = this.#safe({ kind, node, why: `the voter has been dead for ${span}` })
+        if (decision !== null) return decision
+      }
+    }
+    return null
+  }
+
+  /** The voters must not end up as two, where the failure of either stops the cluster. */
+  #demotionOfNonVoter(): Decision | null {
+    const { nonVoters, reports } = this.#observation
+    const { voters } = this.#configuration
+    for (const node of voters.filter(
+      (voter) => nonVoters?.has(voter) === true && !this.#observation.draining.has(voter),
+    )) {
+      const keeps = `${node} has node.voter: false, but keeps its vote until`
+      if (reports === undefined) {
+        this.#hold('vote-needed', node, `${keeps} the cluster is at feature level 10`)
+      } else if (voters.length <= votersLeftMin && this.#staying.length !== 1) {
+        this.#hold('vote-needed', node, `${keeps} another node can take it; add a node that may vote`)
+      } else if (!this.#staying.every((voter) => this.#isStable(voter))) {
+        this.#hold('vote-needed', node, `${keeps} the other voters are healthy`)
+      } else {
+        const decision = this.#safe({ kind: 'demote', node, why: 'it has node.voter: false' })
         if (decision !== null) return decision
       }
     }
@@ -113,27 +149,60 @@ class Evaluation {
 
   #promotion(): Decision | null {
     const { voters, learners } = this.#configuration
-    const staying = voters.filter((node) => !this.#isLongDead(node) && !this.#leaves(node))
+    const staying = this.#staying
     if (staying.length >= this.#target) {
-      if (learners.length > 0) this.#hold('enough-voters', null, 'no promotion needed: there are enough voters')
+      const isAnyDead = voters.some((voter) => this.#healthOf(voter).isDead)
+      if (learners.length > 0 && !isAnyDead)
+        this.#hold('enough-voters', null, 'no promotion needed: there are enough voters')
       return null
     }
-    const [node, second] = learners.filter((learner) => this.#isReady(learner))
-    if (node === undefined) return null
+    const ready = learners.filter((learner) => this.#isReady(learner))
+    const [first, second] = ready
+    if (first === undefined) return null
     if (staying.length % 2 === 1 && second === undefined) {
       const even = `${staying.length + 1} voters tolerate no more failures than ${staying.length}`
-      this.#hold('alone', node, `${node} stays a learner until another one is ready too: ${even}`)
+      this.#hold('alone', first, `${first} stays a learner until another one is ready too: ${even}`)
       return null
     }
+    const node = this.#observation.reports === undefined ? first : this.#bestOf(ready, this.#observation.reports)
+    if (node === undefined) return null
     const gone = voters.find((voter) => !staying.includes(voter))
     const why = gone === undefined ? `the target is ${this.#target} voters` : `it replaces ${gone}`
     return this.#safe({ kind: 'promote', node, why })
   }
 
+  #bestOf(ready: readonly NodeId[], { directLinks }: Reports): NodeId | undefined {
+    const candidates = this.#candidates().filter((node) => ready.includes(node))
+    const untried = candidates.filter((node) => !directLinks.has(node))
+    const [node] = newVoters({
+      voters: this.#configuration.voters,
+      staying: this.#staying,
+      candidates: candidates.filter((each) => directLinks.has(each)),
+      healthy: this.#healthy,
+      links: this.#observation.links ?? wholeLinks,
+      directLinks,
+    })
+    if (node !== undefined) return node
+    for (const each of untried)
+      this.#hold('links-untried', each, `${each} stays a learner until it has tried its links`)
+    if (untried.length > 0 || candidates.length === 0) return undefined
+    const way = 'they need direct links to each other and to the voters, on the Raft port'
+    this.#hold('no-gain', null, `promoting ${candidates.join(', ')} would not make the cluster harder to stop: ${way}`)
+    return undefined
+  }
+
+  /** They are named before they are stable, so that trying their links delays no promotion. */
+  #candidates(): NodeId[] {
+    const { reports } = this.#observation
+    if (reports === undefined || this.#staying.length >= this.#target) return []
+    const able = this.#configuration.learners.filter((node) => this.#healthy.includes(node) && this.#mayVote(node))
+    return candidatesAmong(able, reports.brokenLinks)
+  }
+
   #isReady(learner: NodeId): boolean {
     const { isDead, problem } = this.#healthOf(learner)
     const { stabilizationMs } = this.#options
-    if (isDead || this.#leaves(learner)) return false
+    if (isDead || !this.#mayVote(learner)) return false
     if (problem === null && this.#observation.fetching?.has(learner) === true) {
       this.#hold('missing-copies', learner, `${learner} stays a learner until it has fetched the stored data`)
       return false
@@ -148,10 +217,16 @@ class Evaluation {
   }
 
   #removalOfLearner(): Decision | null {
-    const isForgotten = (node: NodeId): boolean => this.#isGone(node) && this.#healthOf(node).deadMs >= deadLearnerMs
+    const { reports } = this.#observation
+    const limitMs = reports === undefined ? deadLearnerMs : this.#options.removeAfterMs
+    const isForgotten = (node: NodeId): boolean => {
+      const { deadMs } = this.#healthOf(node)
+      const downMs = reports === undefined ? deadMs : (reports.downMs.get(node) ?? 0)
+      return this.#isGone(node) && downMs >= limitMs && deadMs >= limitMs * watchedShare
+    }
     const node = this.#configuration.learners.find(isForgotten)
     if (node === undefined) return null
-    return this.#safe({ kind: 'remove', node, why: `the learner has been dead for ${seconds(deadLearnerMs)}` })
+    return this.#safe({ kind: 'remove', node, why: `the learner has been dead for ${seconds(limitMs)}` })
   }
 
   /** Returns null and records a hold unless both the old and the new voters have a stable majority. */
@@ -161,7 +236,7 @@ class Evaluation {
     for (const [node] of this.#healths) if (this.#isStable(node)) votes.set(node, true)
     if (changed !== undefined && tallyVotes(changed, votes) === 'won') return decision
     const { kind, node } = decision
-    const undone = `${node} is not ${kind === 'promote' ? 'promoted' : 'removed'}`
+    const undone = `${node} is not ${kind}d`
     this.#hold('no-sure-majority', node, `${undone} until a majority of the voters has been healthy for long enough`)
     return null
   }
@@ -183,8 +258,9 @@ class Evaluation {
     return this.#observation.draining.get(node) === 'drain'
   }
 
-  #leaves(node: NodeId): boolean {
-    return this.#observation.draining.get(node) === 'leave'
+  #mayVote(node: NodeId): boolean {
+    const { draining, nonVoters } = this.#observation
+    return draining.get(node) !== 'leave' && nonVoters?.has(node) !== true
   }
 
   #healthOf(node: NodeId): Health {

@@ -19,6 +19,19 @@ export type Observation = {
   readonly fetching?: ReadonlySet<NodeId>
   /** Default: every link is direct. */
   readonly links?: RaftLinks | undefined
+  /** Members that have `node.voter: false`. */
+  readonly nonVoters?: ReadonlySet<NodeId>
+  /** Absent below feature level 10, where autopilot removes a dead voter, and promotes without trying the links. */
+  readonly reports?: Reports | undefined
+}
+
+export type Reports = {
+  /** How long each member has been down, according to the log. An election does not restart this time. */
+  readonly downMs: ReadonlyMap<NodeId, number>
+  /** For each candidate that has tried its links, the members to which it has a direct Raft link. */
+  readonly directLinks: ReadonlyMap<NodeId, readonly NodeId[]>
+  /** The number of each member's links that are broken, on either port. */
+  readonly brokenLinks: ReadonlyMap<NodeId, number>
 }
 
 /** Autopilot's conclusion from one observation. */
@@ -31,10 +44,14 @@ export type Verdict = {
   readonly decision: Decision | null
   /** Why expected changes are not being made. A hold's text stays the same while its reason lasts. */
   readonly holds: readonly Hold[]
+  /** The learners that may be promoted next. They must try their Raft links to each other. */
+  readonly candidates: readonly NodeId[]
+  /** How long this leader has seen each dead member dead. */
+  readonly deadMs: ReadonlyMap<NodeId, number>
 }
 
 export type Decision = {
-  readonly kind: 'promote' | 'remove'
+  readonly kind: 'promote' | 'demote' | 'remove'
   readonly node: NodeId
   /** The reason, as the rest of a sentence that starts with the action. */
   readonly why: string
@@ -63,19 +80,27 @@ export type HoldKind =
   | 'enough-voters'
   /** Promoting a single learner would make the voter count even. */
   | 'alone'
+  /** A candidate has not reported its links yet. */
+  | 'links-untried'
+  /** With their links, the candidates would not make the cluster harder to stop. */
+  | 'no-gain'
+  /** A voter with `node.voter: false` cannot give up its vote yet. */
+  | 'vote-needed'
   /** A voter has not been dead for long enough. */
   | 'not-long-dead'
   /** A dead voter was drained by an operator. */
   | 'awaited'
-  /** Removing a dead voter would leave too few. */
+  /** Too few voters would be left without a dead one. */
   | 'too-few-left'
   /** The change would not have a stable majority. */
   | 'no-sure-majority'
 
 export type AutopilotOptions = {
   readonly votersMax: number
-  /** A voter that has been dead for this long is replaced or removed. */
+  /** A voter that has been dead for this long loses its vote. */
   readonly deadVoterMs: number
+  /** A learner that has been down for this long is removed. */
+  readonly removeAfterMs: number
   /** A member counts as stable after being healthy for this long. */
   readonly stabilizationMs: number
 }

@@ -1,4 +1,4 @@
-/** The `autopilot` section: automatic promotion and replacement of voters. */
+/** The `autopilot` section: automatic promotion, demotion and removal of members. */
 import { z } from 'zod'
 import { wholeNumber } from '../keys.ts'
 
@@ -8,7 +8,14 @@ export const autopilotSection = z.strictObject({
     unit: 'ms',
     min: 1000,
     max: 604_800_000,
-    about: 'time before an unreachable voter is replaced or removed',
+    about: 'time before a voter that is down loses its vote',
+  }),
+  removeAfterMs: wholeNumber({
+    default: 604_800_000,
+    unit: 'ms',
+    min: 1000,
+    max: 315_360_000_000,
+    about: 'time before a member that is down is removed',
   }),
   stabilizationMs: wholeNumber({
     default: 2000,

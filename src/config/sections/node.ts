@@ -28,6 +28,7 @@ export const nodeSection = z.strictObject({
   }),
   dataDir: text({ default: usualDataDir, about: 'directory for persistent state', ...filled }),
   privatePaths: textList({ about: 'further files and directories that no sandbox may see', ...pathList }),
+  voter: flag({ default: true, about: 'whether this node may become a Raft voter' }),
   labels: textMap({ about: 'labels used for placement', ...labels }),
   capacity: z
     .strictObject({

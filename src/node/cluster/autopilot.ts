@@ -1,39 +1,61 @@
-import type { GossipDriver } from '../../cluster/gossip-driver/gossip-driver.ts'
-import type { Config } from '../../config/schema.ts'
+import type { Reports } from '../../cluster/autopilot/observation.ts'
+import type { RaftStatus } from '../../cluster/raft/effects.ts'
 import { AutopilotDriver } from '../../features/cluster/membership/autopilot.ts'
-import type { AutopilotDriverOptions } from '../../features/cluster/membership/autopilot.ts'
 import { autopilotKey, encodeVerdict } from '../../features/cluster/membership/autopilot-views.ts'
-import type { ConsensusHandle } from './consensus.ts'
+import { downTimes, OutageRecorder } from '../../features/cluster/membership/outages.ts'
+import { outagesState } from '../../features/cluster/membership/state/outages.ts'
+import type { NodeId } from '../../model/ids.ts'
+import type { Parts } from '../parts.ts'
 
 /** Starts autopilot, which re-evaluates the voters whenever Raft or gossip reports a change. */
-export function startAutopilot({ config, consensus, gossip, ...ports }: StartAutopilotOptions): AutopilotDriver {
-  const { cluster } = consensus
+export function startAutopilot(
+  parts: Parts<'consensus' | 'cluster' | 'events' | 'peers' | 'changeMembers' | 'missingCopies'>,
+): AutopilotDriver {
+  const { config, consensus, cluster, peers, events, missingCopies, stops, clock, random, log } = parts
+  const { gossip, voting, linkReports } = peers
+  const raft = (): RaftStatus | null => consensus.status().raft
+  const outages = cluster.module(outagesState)
+  const recorder = new OutageRecorder({ state: outages, raft, clock, random, log })
+  stops.add('outages', () => recorder.stop())
+  const reports = ({ configuration }: RaftStatus): Reports => {
+    const directLinks = new Map<NodeId, readonly NodeId[]>()
+    for (const learner of configuration.learners) {
+      const links = voting.directLinksOf(learner)
+      if (links !== undefined) directLinks.set(learner, links)
+    }
+    const brokenLinks = new Map<NodeId, number>()
+    for (const { from, to } of configuration.learners.length === 0 ? [] : linkReports.faults())
+      for (const end of [from, to]) brokenLinks.set(end, (brokenLinks.get(end) ?? 0) + 1)
+    return { downMs: downTimes(outages, clock.now()), directLinks, brokenLinks }
+  }
   let gossiped = ''
   const autopilot = new AutopilotDriver({
     ...config.autopilot,
     votersMax: config.consensus.maxVoters,
-    raft: () => consensus.status().raft,
+    raft,
     gossip,
     state: cluster.state,
+    change: parts.changeMembers,
+    links: () => linkReports.raftLinks(),
+    isFetching: (learner) => missingCopies.isFetching(learner),
+    mayVote: (member) => voting.mayVote(member),
+    reports: (status) => (outages.isEnabled ? reports(status) : undefined),
     onVerdict(verdict) {
+      recorder.observe(verdict)
+      voting.nameCandidates(verdict?.candidates ?? [])
       const text = encodeVerdict(verdict)
       if (text !== gossiped) gossip.setState(autopilotKey, (gossiped = text))
     },
-    ...ports,
+    events,
+    clock,
+    random,
+    log,
   })
+  stops.add('autopilot', () => autopilot.stop())
   const reconcile = (): void => autopilot.reconcile()
   consensus.onStatus(reconcile)
   consensus.onNews(reconcile)
   gossip.onMember(reconcile)
   autopilot.start()
   return autopilot
-}
-
-export type StartAutopilotOptions = Pick<
-  AutopilotDriverOptions,
-  'change' | 'isFetching' | 'links' | 'events' | 'clock' | 'random' | 'log'
-> & {
-  readonly config: Config
-  readonly consensus: ConsensusHandle
-  readonly gossip: GossipDriver
 }

@@ -6,7 +6,9 @@ import { BlobCopies } from '../../blobs/copies.ts'
 import { BlobFiles } from '../../blobs/files.ts'
 import type { Members } from '../../blobs/quorums.ts'
 import { BlobStore } from '../../blobs/store.ts'
-import { noConfiguration, type ConfigurationChange } from '../../cluster/raft/configuration.ts'
+import { noConfiguration } from '../../cluster/raft/configuration.ts'
+import { MemberChanges, type ChangeMembers } from '../../features/cluster/membership/member-changes.ts'
+import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { encodeMissing, missingBlobsKey, MissingCopies } from '../../features/cluster/membership/missing-copies.ts'
 import { levelOf } from '../../model/feature-level.ts'
 import { deferred } from '../../std/deferred.ts'
@@ -16,8 +18,8 @@ import type { PeerNetwork } from './peer-network.ts'
 export type BlobParts = {
   readonly blobs: BlobStore
   readonly missingCopies: MissingCopies
-  /** The only way to promote or remove a member. `force` accepts that blobs are left with too few copies. */
-  readonly changeMembers: (change: ConfigurationChange, timeoutMs: number, force?: boolean) => Promise<void>
+  /** The only way to promote, demote or remove a member. */
+  readonly changeMembers: ChangeMembers
   /** Call once every feature has registered its blobs. Changes wait for that. */
   readonly blobsRegistered: () => void
 }
@@ -69,15 +71,14 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     featureLevel: () => cluster.state.featureLevel,
     clock,
   })
-  const registered = deferred<void>()
-  return {
-    blobs,
-    missingCopies,
-    async changeMembers(change, timeoutMs, force = false) {
-      if (change.kind === 'add-learner') return cluster.change(change, timeoutMs)
-      await registered.promise
-      return copies.change(change, { timeoutMs, force }, (leftMs) => cluster.change(change, leftMs))
-    },
-    blobsRegistered: () => registered.resolve(),
-  }
+  const registered = deferred<BlobCopies>()
+  const changes = new MemberChanges({
+    cluster,
+    copies: registered.promise,
+    outages: cluster.module(outagesState),
+    voting: peers.voting,
+    isStatefulSet: config.cluster.statefulSet !== null,
+    clock,
+  })
+  return { blobs, missingCopies, changeMembers: changes.change, blobsRegistered: () => registered.resolve(copies) }
 }

@@ -9,6 +9,8 @@ import { Publisher } from '../../features/servers/registry/publisher.ts'
 import { evictedByGossip, watchOwnRecord } from '../../features/cluster/membership/removal.ts'
 import { RequestedPromotions } from '../../features/cluster/membership/requested-promotions.ts'
 import { SelfReport } from '../../features/cluster/membership/self-report.ts'
+import { outagesState } from '../../features/cluster/membership/state/outages.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { MembershipParts, Parts } from '../parts.ts'
 
 /** Starts the drivers that publish this node and track the other members. */
@@ -30,7 +32,7 @@ export function wireMembership(
   processes: Pick<ProcessUsage, 'total'>,
 ): MembershipParts {
   const { config, version, node, generation, startedAt, consensus, cluster, peers, servers } = parts
-  const { changeMembers, missingCopies, drainingMembers, events, failed, stops, clock, random, log } = parts
+  const { changeMembers, drainingMembers, events, failed, stops, clock, random, log } = parts
   const member = { addresses: peers.addresses, labels: config.node.labels, version, startedAt }
   const selfReport = new SelfReport({
     gossip: peers.gossip,
@@ -84,22 +86,12 @@ export function wireMembership(
   consensus.onStatus(() => events.raftChanged(consensus.status().raft))
   events.raftChanged(consensus.status().raft)
   peers.gossip.onMember((event) => events.memberChanged(event))
-  const autopilot = startAutopilot({
-    config,
-    consensus,
-    gossip: peers.gossip,
-    change: changeMembers,
-    links: () => peers.linkReports.raftLinks(),
-    isFetching: (learner) => missingCopies.isFetching(learner),
-    events,
-    clock,
-    random,
-    log,
-  })
-  stops.add('autopilot', () => autopilot.stop())
+  const autopilot = startAutopilot(parts)
+  const mayVote = (other: NodeId): boolean => peers.voting.mayVote(other)
   const promotions = new RequestedPromotions({
     raft: () => consensus.status().raft,
     votersMax: config.consensus.maxVoters,
+    mayVote,
     promote: (learner) => changeMembers({ kind: 'promote', node: learner }, promotionMs),
     clock,
     random,
@@ -120,6 +112,8 @@ export function wireMembership(
     newestConfiguration: (timeoutMs) => cluster.newestConfiguration(timeoutMs),
     propose: (...proposal) => cluster.propose(...proposal),
     changeConfiguration: changeMembers,
+    outages: cluster.module(outagesState).tables,
+    mayVote,
     clock,
   })
   return {

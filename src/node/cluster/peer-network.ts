@@ -32,6 +32,7 @@ import { joinAnswerMs, Joins } from '../../features/cluster/membership/joins.ts'
 import { LinkReports } from '../../features/cluster/membership/link-reports.ts'
 import { PeerAddresses } from '../../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../../features/cluster/membership/version-mismatch.ts'
+import { candidatesKey, Voting } from '../../features/cluster/membership/voting.ts'
 import { levelOf, refuseOutdated } from '../../model/feature-level.ts'
 import type { PeerFigures } from '../../features/observability/metrics/mcp-metrics.ts'
 import type { Network } from '../network.ts'
@@ -53,6 +54,7 @@ export type PeerNetwork = {
   readonly handoffs: LinkedHandoffs
   readonly gossip: GossipDriver
   readonly linkReports: LinkReports
+  readonly voting: Voting
   /** The advertised addresses of all three listeners. */
   readonly addresses: Addresses
   reachable(node: NodeId): boolean
@@ -205,12 +207,22 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     log,
   })
   const driver = gossip
+  const voting = new Voting({
+    self: node,
+    mayVote: config.node.voter,
+    gossip: driver,
+    consensus: () => consensus.status(),
+  })
   const others = new PeerAddresses({
     node,
     directory: () => consensus.cluster.state.members(),
     linked: () => linked.values(),
     gossiped: () => driver.members(),
+    gossipedRaftAddress: (peer) => driver.published(peer).state.get('address.raft'),
     configuration: () => consensus.status().raft?.configuration ?? null,
+    // After a long absence, this node's configuration may name none of the present voters.
+    alsoDials: (peer) =>
+      driver.published(peer).state.get('role') === 'voter' || voting.fellowCandidates().includes(peer),
     dial: (peers) => links.setDirectory(peers),
     learn: (peer, raft) => thread.learnPeer(peer, raft),
   })
@@ -221,19 +233,25 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     const { raft, reached, brokenLinks } = consensus.status()
     mismatch.status(raft)
     linkTimeouts.update(raft?.configuration ?? null, reached)
-    const votersNow = `${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
+    const votersNow = `${raft?.leader} ${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
     if (votersNow !== voters) others.follow()
     voters = votersNow
     const membersNow = members().join()
     if (membersNow !== memberList) transport.relays?.review()
     memberList = membersNow
     if (supportsRelays()) linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
+    voting.reportLinks()
   }
   consensus.onStatus(followStatus)
   followStatus()
   consensus.onNews(() => others.follow())
   listeners.push(() => others.follow())
   driver.onMember(() => others.follow())
+  driver.onChange(({ key }) => {
+    if (key !== candidatesKey && key !== 'role') return
+    others.follow()
+    voting.reportLinks()
+  })
   const firstLinks = new FirstLinks({
     opening: () =>
       memberIdsOf(consensus.status().raft?.configuration).filter(
@@ -251,6 +269,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     notifications: lane.notifications,
     handoffs: lane.handoffs,
     linkReports,
+    voting,
     gossip: driver,
     addresses,
     reachable: (other) => links.reachable(other),

@@ -27,8 +27,9 @@ export function startScaling(
       other === node ||
       peers.reachable(other) ||
       peers.gossip.members().some((member) => member.node === other && isLive(member)),
+    mayVote: (other) => peers.voting.mayVote(other),
     rpc: peers.rpc,
-    removeMember: (member, timeoutMs) => nodeCommands.removeMember(member, timeoutMs),
+    removeMember: (member, timeoutMs) => nodeCommands.removeMember(member, timeoutMs, false, 'scaled'),
     requestLeave: (timeoutMs) => drains.request('leave', { id: node }, { timeoutMs }),
     cancelDrain: (member, timeoutMs) => drains.cancel(member, { timeoutMs }),
     isRemoving: () => draining.phase === 'leaving',

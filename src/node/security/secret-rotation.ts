@@ -1,5 +1,7 @@
 import path from 'node:path'
 import { membershipFileName } from '../../config/check.ts'
+import { downTimes } from '../../features/cluster/membership/outages.ts'
+import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { OutdatedSecret } from '../../features/security/tls/outdated-secret.ts'
 import { secretRotate, secretStatus } from '../../features/security/tls/operations.ts'
 import { SecretRotation } from '../../features/security/tls/rotation.ts'
@@ -14,6 +16,7 @@ export function startSecretRotation(
 ): void {
   const { node, consensus, cluster, peers, isLeader, operations, events, metrics, stops, clock, random, log } = parts
   const { secrets, sealer } = consensus
+  const outages = cluster.module(outagesState)
   const rotation = new SecretRotation({
     node,
     keyring: cluster.module(keyringState),
@@ -23,6 +26,9 @@ export function startSecretRotation(
     members: () => cluster.position?.configuration ?? { voters: [], votersOutgoing: [], learners: [] },
     isLeader,
     isReachable: (other) => other === node || peers.reachable(other),
+    isLongDown: (other) =>
+      cluster.position?.configuration.learners.includes(other) === true &&
+      (downTimes(outages, clock.now()).get(other) ?? 0) >= parts.config.autopilot.deadVoterMs,
     async revokeTokens(timeoutMs) {
       const tokens = cluster.state.tokens().filter(({ isRevoked }) => !isRevoked)
       await Promise.all(tokens.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)))

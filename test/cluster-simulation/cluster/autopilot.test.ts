@@ -55,21 +55,20 @@ it('replaces a killed voter after the dead timeout, while writes continue', () =
     const living = cluster.machines.filter((machine) => machine !== dead)
     dead.kill()
     let writes = 0
-    for (; eventsOf('removed').length === 0 && writes < 1000; await cluster.time.sleep(50)) {
+    for (; eventsOf('demoted').length === 0 && writes < 1000; await cluster.time.sleep(50)) {
       const options = { machine: living[(writes += 1) % 2], timeoutMs: 500 }
       expect((await cluster.send(adminKey, `PUT /kv/key-${writes}`, writes, options)).body.error).toBeUndefined()
     }
     expect(writes).toBeGreaterThan(50)
-    expect(await members()).toBe(`${living.map(({ id }) => id).join(' ')} | `)
-    const [[promoted], [removed], [died]] = ['promoted', 'removed', 'dead'].map(eventsOf)
+    expect(await members()).toBe(`${living.map(({ id }) => id).join(' ')} | ${dead.id}`)
+    const [[promoted], [demoted], [died]] = ['promoted', 'demoted', 'dead'].map(eventsOf)
     expect(promoted).toMatchObject({ node: 'n4', reason: `autopilot: it replaces ${dead.id}` })
-    expect(removed).toMatchObject({ node: dead.id, reason: 'autopilot: the voter has been dead for 3 s' })
-    expect(promoted.time).toBeLessThanOrEqual(removed.time)
+    expect(demoted).toMatchObject({ node: dead.id, reason: 'autopilot: the voter has been dead for 3 s' })
+    expect(promoted.time).toBeLessThanOrEqual(demoted.time)
     expect(promoted.time - died.time).toBeGreaterThanOrEqual(deadVoterMs)
     const metrics = await cluster.fetch('/metrics', { headers: { authorization: `Bearer ${adminKey}` } }, leader)
-    expect(metrics.text).toContain('\nquorate_autopilot_changes_total{change="remove"} 1\n')
-    const isListed = ({ id, raft }) => id === dead.id && raft !== 'none'
-    await cluster.waitFor('the directory without it', async () => !(await get('/members')).members.some(isListed))
+    expect(metrics.text).toContain('\nquorate_autopilot_changes_total{change="demote"} 1\n')
+    expect((await get('/members')).members).toContainEqual(expect.objectContaining({ id: dead.id, status: 'dead' }))
   }))
 
 it('promotes a fourth and a fifth node together, so that there are four voters only briefly', () =>

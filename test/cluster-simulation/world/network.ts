@@ -20,6 +20,8 @@ export class Network {
   /** What the nodes have sent each other. */
   bytesSent = 0
   tunnelsOpened = 0
+  /** Hosts that accept no connection from another node, like a laptop behind NAT. */
+  readonly dialsOnly = new Set<string>()
   readonly #cuts = new Map<string, number>()
   readonly #repairedAt = new Map<string, number>()
 
@@ -64,6 +66,7 @@ export class Network {
   reach(from: Host, address: string) {
     const host = this.hostAt(address)
     if (!this.isWired(from, host) || host.process?.state === 'frozen') return 'silent'
+    if (from !== host && this.hosts.has(from.id) && this.dialsOnly.has(host.id)) return 'silent'
     return this.listeners.get(address) ?? 'refused'
   }
 }

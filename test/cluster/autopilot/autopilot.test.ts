@@ -37,9 +37,9 @@ const rules: Readonly<Record<string, readonly Row[]>> = {
   ],
 
   'a dead voter': [
-    ['stays for deadVoterMs', ['59 s: 1 2 3:dead | 4'], 'enough-voters, not-long-dead 3'],
+    ['stays for deadVoterMs', ['59 s: 1 2 3:dead | 4'], 'not-long-dead 3'],
     ['then has a learner promoted in its place', ['60 s: 1 2 3:dead | 4'], 'promote 4'],
-    ['is removed once the learner votes', ['60 s: 1 2 3:dead | 4', '0 s: 1 2 3:dead 4'], 'remove 3'],
+    ['is demoted once the learner votes', ['60 s: 1 2 3:dead | 4', '0 s: 1 2 3:dead 4'], 'demote 3'],
     ['includes one that has left', ['60 s: 1 2 3:left | 4'], 'promote 4'],
     ['includes one that gossip never heard of', ['60 s: 1 2 3:unknown | 4'], 'promote 4'],
     ['excludes one that Raft hears', ['99 s: 1 2 3:gone | 4'], 'enough-voters'],
@@ -47,36 +47,32 @@ const rules: Readonly<Record<string, readonly Row[]>> = {
     [
       'restarts its timer if it was alive in between',
       ['50 s: 1 2 3:dead | 4', '0 s: 1 2 3:suspect | 4', '50 s: 1 2 3:dead | 4'],
-      'enough-voters, not-long-dead 3',
+      'not-long-dead 3',
     ],
-    [
-      'is not replaced if it was drained, because it is expected back',
-      ['99 s: 1 2 3:down | 4'],
-      'enough-voters, awaited 3',
-    ],
-    ['of five is not removed when it was drained', ['99 s: 1 2 3 4 5:down'], 'awaited 5'],
+    ['is not replaced if it was drained, because it is expected back', ['99 s: 1 2 3:down | 4'], 'awaited 3'],
+    ['of five is not demoted when it was drained', ['99 s: 1 2 3 4 5:down'], 'awaited 5'],
     ['is replaced once the drain is cancelled', ['60 s: 1 2 3:down | 4', '0 s: 1 2 3:dead | 4'], 'promote 4'],
     ['of three is not announced as replaced without a learner', ['9 s: 1 2 3:dead'], 'too-few-left 3'],
-    ['of three is not removed without a learner', ['99 s: 1 2 3:dead'], 'too-few-left 3'],
+    ['of three is not demoted without a learner', ['99 s: 1 2 3:dead'], 'too-few-left 3'],
     [
-      'of three is not removed while the learner is not ready',
+      'of three is not demoted while the learner is not ready',
       ['99 s: 1 2 3:dead | 4:behind'],
       'not-sound 4, too-few-left 3',
     ],
-    ['of four is removed', ['60 s: 1 2 3 4:dead'], 'remove 4'],
-    ['of five is removed', ['60 s: 1 2 3 4 5:dead'], 'remove 5'],
+    ['of four is demoted', ['60 s: 1 2 3 4:dead'], 'demote 4'],
+    ['of five is demoted', ['60 s: 1 2 3 4 5:dead'], 'demote 5'],
     ['of five is replaced if there is a learner', ['60 s: 1 2 3 4 5:dead | 6'], 'promote 6'],
     [
-      'is removed before a second one is replaced',
+      'is demoted before a second one is replaced',
       ['60 s: 1 2 3 4:dead 5:dead | 6 7', '0 s: 1 2 3 4:dead 5:dead 6 | 7'],
-      'remove 4',
+      'demote 4',
     ],
     [
-      'is removed before one that died more recently',
+      'is demoted before one that died more recently',
       ['30 s: 1 2 3 4:dead 5', '30 s: 1 2 3:dead 4:dead 5'],
-      'remove 4',
+      'demote 4',
     ],
-    ['that was told to leave is still removed', ['2 s: 1 2 3 4:leave', '60 s: 1 2 3 4:dead'], 'remove 4'],
+    ['that was told to leave is still demoted', ['2 s: 1 2 3 4:leave', '60 s: 1 2 3 4:dead'], 'demote 4'],
   ],
 
   'autopilot does nothing': [
@@ -97,14 +93,54 @@ const rules: Readonly<Record<string, readonly Row[]>> = {
     [
       'in a new term, until it has observed for long enough',
       ['99 s: 1 2 3:dead | 4', '59 s: 1 2 3:dead | 4; term 2'],
-      'enough-voters, not-long-dead 3',
+      'not-long-dead 3',
     ],
     [
       'after a gap in its observations',
       ['30 s: 1 2 3:dead | 4', '31 s: blind', '0 s: 1 2 3:dead | 4'],
-      'enough-voters, not-long-dead 3',
+      'not-long-dead 3',
     ],
-    ['about a dead learner for a day', [`${dayLong - 1} s: 1 2 3 | 4:dead`], 'enough-voters'],
+    ['about a dead learner for more than a day', [`${dayLong + 5} s: 1 2 3 | 4:dead`], 'enough-voters'],
+  ],
+
+  'a demoted member that returns': [
+    ['votes again if the voters are even', ['9 s: 1 2 3 4 | 5:dead', '2 s: 1 2 3 4 | 5'], 'promote 5'],
+    ['stays a learner if another has its vote', ['9 s: 1 2 4 | 3:dead', '9 s: 1 2 4 | 3'], 'enough-voters'],
+  ],
+
+  'with their links, autopilot promotes': [
+    ['no two laptops beside one voter', ['9 s: 1 | 2:laptop 3:laptop'], 'no-gain'],
+    ['a laptop and a server, which reach each other', ['2 s: 1 | 2:laptop 3:laptop 4'], 'promote 4'],
+    ['two servers before any laptop', ['2 s: 1 2 3 | 4:laptop 5:laptop 6 7'], 'promote 6'],
+    ['two laptops beside three voters, which any of those can lead', ['2 s: 1 2 3 | 4:laptop 5:laptop'], 'promote 4'],
+    ['the second of a pair that has begun', ['2 s: 1 2:laptop | 3:laptop'], 'promote 3'],
+    ['a laptop in place of a dead voter', ['60 s: 1 2:laptop 3:dead | 4:laptop'], 'promote 4'],
+    ['no replacement that lowers the tolerance', ['9 s: 1 2:laptop 3:novote | 4:laptop'], 'no-gain, vote-needed 3'],
+    ['nobody who has not tried them', ['9 s: 1 | 2 3:untried'], 'links-untried 3'],
+    ['two others meanwhile', ['9 s: 1 | 2:untried 3 4'], 'promote 3'],
+  ],
+
+  'a node with node.voter: false': [
+    ['is not promoted', ['9 s: 1 2 | 3:novote'], 'enough-voters'],
+    ['is no half of a pair', ['9 s: 1 | 2 3:novote'], 'enough-voters'],
+    ['is skipped for another learner', ['2 s: 1 2 | 3:novote 4'], 'promote 4'],
+    ['does not replace a dead voter', ['99 s: 1 2 3:dead | 4:novote'], 'too-few-left 3'],
+    ['is replaced first if it votes', ['2 s: 1 2 3:novote | 4'], 'promote 4'],
+    ['then gives up its vote', ['2 s: 1 2 3:novote 4'], 'demote 3'],
+    ['gives up its vote as one of five', ['2 s: 1 2 3 4 5:novote'], 'demote 5'],
+    ['gives up its vote as the leader', ['2 s: 1:novote 2 3 4'], 'demote 1'],
+    ['gives up its vote if one voter stays', ['2 s: 1 2:novote 3:novote'], 'demote 2'],
+    ['keeps its vote if two voters would be left', ['9 s: 1 2 3:novote'], 'vote-needed 3'],
+    ['keeps its vote if no other node may have it', ['9 s: 1:novote 2:novote'], 'vote-needed 1, vote-needed 2'],
+    ['keeps its vote while another voter is down', ['9 s: 1 2 3 4:dead 5:novote'], 'not-long-dead 4, vote-needed 5'],
+  ],
+
+  'below feature level 10, autopilot': [
+    ['removes a dead voter', ['60 s: 1 2 3 4:dead; level 9'], 'remove 4'],
+    ['keeps a dead learner for a day', [`${dayLong - 1} s: 1 2 3 | 4:dead; level 9`], 'enough-voters'],
+    ['then removes it', [`${dayLong} s: 1 2 3 | 4:dead; level 9`], 'remove 4'],
+    ['promotes without trying links', ['2 s: 1 | 2:untried 3:untried; level 9'], 'promote 2'],
+    ['demotes nobody', ['9 s: 1 2 3 4:novote; level 9'], 'vote-needed 4'],
   ],
 }
 
@@ -115,9 +151,29 @@ describe.each(Object.entries(rules))('%s', (_, rows) => {
 })
 
 describe('autopilot', () => {
-  it('removes a learner that has been dead for a day, unless it was drained', () => {
-    expect(textOf(played([`${dayLong} s: 1 2 3 | 4:dead`]))).toBe('remove 4')
-    expect(textOf(played([`${dayLong} s: 1 2 3 | 4:down`]))).toBe('enough-voters')
+  it.each([
+    ['keeps a learner that is down', ['999 s: 1 2 3 | 4:dead'], 'enough-voters'],
+    ['removes it after removeAfterMs', ['1000 s: 1 2 3 | 4:dead'], 'remove 4'],
+    ['counts that time across an election', ['900 s: 1 2 3 | 4:dead', '100 s: 1 2 3 | 4:dead; term 2'], 'remove 4'],
+    [
+      'counts it anew after a return',
+      ['900 s: 1 2 3 | 4:dead', '0 s: 1 2 3 | 4', '900 s: 1 2 3 | 4:dead'],
+      'enough-voters',
+    ],
+    ['never removes a drained learner', ['1000 s: 1 2 3 | 4:down'], 'enough-voters'],
+    ['never removes one of three voters', ['1000 s: 1 2 3:dead'], 'too-few-left 3'],
+    [
+      'lets a learner boot after the whole cluster was off',
+      ['9 s: 1 2 3 | 4:dead', '5000 s: blind', '9 s: 1 2 3 | 4:dead'],
+      'enough-voters',
+    ],
+  ])('%s', (_, phases, does) => {
+    expect(textOf(played(phases, { removeAfterMs: 1_000_000 }))).toBe(does)
+  })
+
+  it('names candidates before they are stable, and only while it needs a voter', () => {
+    expect(played(['0 s: 1 | 2 3 4:novote 5:dead']).candidates).toEqual(['2', '3'])
+    expect(played(['9 s: 1 2 3 | 4']).candidates).toEqual([])
   })
 
   it.each([
@@ -158,6 +214,6 @@ describe('autopilot', () => {
     expect(played(['60 s: 1 2 3:dead | 4']).decision?.why).toBe('it replaces 3')
     const [earlier, later] = ['3 s: 1 2 3:dead 4 5', '9 s: 1 2 3:dead 4 5'].map((phase) => played([phase]).holds)
     expect(earlier).toEqual(later)
-    expect(later?.map(({ why }) => why)).toEqual(['3 is dead: it will be replaced or removed after 60 s'])
+    expect(later?.map(({ why }) => why)).toEqual(['3 is dead: it will lose its vote after 60 s'])
   })
 })

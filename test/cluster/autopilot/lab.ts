@@ -1,5 +1,5 @@
 import { Autopilot } from '../../../src/cluster/autopilot/autopilot.ts'
-import type { AutopilotOptions, Observation, Verdict } from '../../../src/cluster/autopilot/observation.ts'
+import type { AutopilotOptions, Decision, Observation, Verdict } from '../../../src/cluster/autopilot/observation.ts'
 import type { MemberStatus } from '../../../src/cluster/gossip/messages.ts'
 import { changeConfiguration, leaveJoint, makeConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import type { Configuration } from '../../../src/cluster/raft/configuration.ts'
@@ -28,6 +28,12 @@ export const conditions = {
   /** Drained by an operator, then stopped. */
   down: { gossip: 'left', isActive: false },
   leave: {},
+  /** It has `node.voter: false`. */
+  novote: {},
+  /** It has Raft links only to the nodes that are not laptops. */
+  laptop: {},
+  /** A learner that has not reported its links. */
+  untried: {},
 } as const satisfies Record<string, Partial<MemberProgress> & { gossip?: MemberStatus | undefined }>
 
 export type Condition = keyof typeof conditions
@@ -37,9 +43,18 @@ export type Cluster = {
   readonly conditions: ReadonlyMap<string, Condition>
   readonly isUnsettled?: boolean
   readonly term?: number
+  /** The cluster is below feature level 10. */
+  readonly isOld?: boolean
+  /** Since when the log says that each member is down. */
+  readonly downSinceMs?: ReadonlyMap<string, number>
 }
 
-export const options: AutopilotOptions = { votersMax: 5, deadVoterMs: 60_000, stabilizationMs: 2000 }
+export const options: AutopilotOptions = {
+  votersMax: 5,
+  deadVoterMs: 60_000,
+  removeAfterMs: 604_800_000,
+  stabilizationMs: 2000,
+}
 
 export function commitIndex(): number {
   return 5000
@@ -77,10 +92,22 @@ export function observationOf(cluster: Cluster, nowMs: number): Observation {
     if (condition === 'leave') return [[node as NodeId, 'leave']]
     return condition === 'drain' || condition === 'down' ? [[node as NodeId, 'drain']] : []
   })
-  return { nowMs, raft, gossip, draining: new Map(draining) }
+  const members = [id, ...others]
+  const having = (condition: Condition) => members.filter((node) => cluster.conditions.get(node) === condition)
+  const laptops = having('laptop')
+  const linksOf = (node) => members.filter((to) => to !== node && !(laptops.includes(node) && laptops.includes(to)))
+  const reports = {
+    downMs: new Map([...(cluster.downSinceMs ?? [])].map(([node, sinceMs]) => [node as NodeId, nowMs - sinceMs])),
+    directLinks: new Map(
+      members.filter((node) => !having('untried').includes(node)).map((node) => [node, linksOf(node)]),
+    ),
+    brokenLinks: new Map(laptops.map((node) => [node, laptops.length - 1])),
+  }
+  const nonVoters = new Set(having('novote'))
+  return { nowMs, raft, gossip, draining: new Map(draining), nonVoters, reports: cluster.isOld ? undefined : reports }
 }
 
-/** Parses `1 2 3:dead | 4 5:suspect`: voters, then learners, optionally followed by `changing` or `term N`. */
+/** Parses `1 2 3:dead | 4 5:suspect`: voters, then learners, optionally followed by `changing`, `level 9` or `term N`. */
 export function clusterOf(text: string): Cluster {
   const [members = '', ...more] = text.split(';').map((part) => part.trim())
   const [voters = [], learners = []] = members.split('|').map((part) => part.split(' ').filter((word) => word !== ''))
@@ -95,6 +122,7 @@ export function clusterOf(text: string): Cluster {
   return {
     ...cluster,
     isUnsettled: more.includes('changing'),
+    isOld: more.includes('level 9'),
     ...(term === undefined ? {} : { term: Number(term.slice(5)) }),
   }
 }
@@ -104,6 +132,7 @@ export function played(phases: readonly string[], given: Partial<AutopilotOption
   const autopilot = new Autopilot({ ...options, ...given })
   let nowMs = 0
   let verdict: Verdict | undefined
+  let downSinceMs = new Map<string, number>()
   for (const phase of phases) {
     const [span = '', text = ''] = phase.split(/ s:/)
     if (text.trim() === 'blind') {
@@ -111,8 +140,11 @@ export function played(phases: readonly string[], given: Partial<AutopilotOption
       continue
     }
     const everyS = Number(span) > 1000 ? 5 : 1
+    const cluster = clusterOf(text)
+    const down = [...cluster.conditions].filter(([, condition]) => ['dead', 'down'].includes(condition))
+    downSinceMs = new Map(down.map(([node]) => [node, downSinceMs.get(node) ?? nowMs]))
     for (let second = Number(span) % everyS; second <= Number(span); second += everyS) {
-      verdict = autopilot.observe(observationOf(clusterOf(text), nowMs + second * 1000))
+      verdict = autopilot.observe(observationOf({ ...cluster, downSinceMs }, nowMs + second * 1000))
     }
     nowMs += Number(span) * 1000
   }
@@ -126,7 +158,7 @@ export function textOf({ decision, holds }: Verdict): string {
   return holds.map(({ kind, node }) => (node === null ? kind : `${kind} ${node}`)).join(', ') || 'nothing'
 }
 
-export function changed(cluster: Cluster, { kind, node }: { kind: 'promote' | 'remove'; node: NodeId }): Cluster {
+export function changed(cluster: Cluster, { kind, node }: Pick<Decision, 'kind' | 'node'>): Cluster {
   const { configuration } = observationOf(cluster, 0).raft
   const next = changeConfiguration(configuration, { kind, node })
   if (next === undefined) throw new Error(`${kind} ${node} makes no sense`)

@@ -13,7 +13,8 @@ const { deadVoterMs, stabilizationMs, votersMax } = options
 const deadConditions: readonly string[] = ['dead', 'left', 'unknown']
 /** A leader is alive and has the whole log. */
 const ofLeader = ['recovering', 'drain', 'leave', null] as const
-const names = Object.keys(conditions) as Condition[]
+/** The cases of `autopilot.test.ts` cover the links. */
+const names = Object.keys(conditions).filter((name) => name !== 'laptop' && name !== 'untried') as Condition[]
 
 const step = fc.oneof(
   {
@@ -54,7 +55,13 @@ class World {
     const next = new Map(this.cluster.conditions)
     if (condition === null) next.delete(node)
     else next.set(node, condition)
-    if (!isSame && (this.cluster.conditions.get(node) ?? null) !== condition) this.#sinceMs.set(node, this.nowMs)
+    const wasHealthy = this.isHealthy(node)
+    if (
+      !isSame &&
+      !(wasHealthy && (condition ?? 'novote') === 'novote') &&
+      (this.cluster.conditions.get(node) ?? null) !== condition
+    )
+      this.#sinceMs.set(node, this.nowMs)
     this.cluster = { ...this.cluster, conditions: next }
   }
 
@@ -85,14 +92,19 @@ class World {
     return this.isDead(node) && this.lasts(node) >= deadVoterMs
   }
 
-  isSure(node: string): boolean {
-    const condition = this.cluster.conditions.get(node)
-    return condition === undefined && this.lasts(node) >= stabilizationMs
+  isHealthy(node: string): boolean {
+    return (this.cluster.conditions.get(node) ?? 'novote') === 'novote'
   }
 
-  /** The voters that are neither long dead nor leaving. */
+  isSure(node: string): boolean {
+    return this.isHealthy(node) && this.lasts(node) >= stabilizationMs
+  }
+
+  /** The voters that are not long dead, and want to keep their vote. */
   staying({ voters }: Cluster = this.cluster): readonly string[] {
-    return voters.filter((voter) => !this.isLongDead(voter) && this.cluster.conditions.get(voter) !== 'leave')
+    return voters.filter(
+      (voter) => !this.isLongDead(voter) && !['leave', 'novote'].includes(this.cluster.conditions.get(voter)),
+    )
   }
 
   observe(isUnsettled = false): Verdict {
@@ -114,9 +126,15 @@ function claim(world: World, { kind, node }: Decision): Cluster {
   if (kind === 'promote') {
     expect(world.isSure(node), `${node} is ready`).toBe(true)
     expect(world.staying(after).length).toBeLessThanOrEqual(votersMax)
+    expect(world.cluster.conditions.get(node)).not.toBe('novote')
+    return after
+  }
+  expect(after.learners, `${node} stays a member`).toContain(node)
+  if (world.cluster.conditions.get(node) === 'novote') {
+    expect(after.voters.length >= votersLeftMin || world.staying().length === 1, 'not two voters in the end').toBe(true)
   } else {
     expect(world.isLongDead(node), `${node} is dead`).toBe(true)
-    if (world.cluster.voters.includes(node)) expect(after.voters.length).toBeGreaterThanOrEqual(votersLeftMin)
+    expect(after.voters.length).toBeGreaterThanOrEqual(votersLeftMin)
   }
   return after
 }
@@ -128,7 +146,7 @@ function follow(world: World): void {
     const after = claim(world, decision)
     expect(world.observe(true).decision, 'a second change').toBeNull()
     world.cluster = after
-    const isOddAgain = decision.kind === 'remove' || world.staying().length % 2 === 1
+    const isOddAgain = decision.kind === 'demote' || world.staying().length % 2 === 1
     expect(isOddAgain || world.observe().decision !== null, 'an even number by promotion alone').toBe(true)
   }
 }

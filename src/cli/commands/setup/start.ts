@@ -26,6 +26,7 @@ export type StartNode = (config: Config, options: NodeOptions) => Promise<Runnin
 type StartOptions = Readonly<Record<string, string | boolean | undefined>> & {
   readonly config?: string
   readonly insecure?: boolean
+  readonly vote?: boolean
   readonly stopWithStdin?: boolean
   readonly reloadSocket?: string
 }
@@ -52,6 +53,7 @@ export function addStart(program: Command, context: CommandContext, startNode: S
   start.option('--config <file>', 'configuration file (default: cluster.yaml)')
   for (const [flag, argument, key, about] of overrides) start.option(`${flag} ${argument}`, `${about} (${key})`)
   start
+    .option('--no-vote', 'never become a Raft voter, as on a laptop (node.voter)')
     .option('--insecure', 'allow a non-loopback listen.http without authentication or TLS')
     .addOption(new Option('--stop-with-stdin', 'stop when stdin closes').hideHelp())
     .addOption(new Option('--reload-socket <file>', 'answer "config reload --socket" at this path').hideHelp())
@@ -122,10 +124,11 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
 }
 
 function flagsOf(options: StartOptions): FlagOverride[] {
-  return overrides.flatMap(([flag, , key]) => {
+  const given = overrides.flatMap(([flag, , key]) => {
     const value = options[camelCase(flag)]
     return typeof value === 'string' ? [{ key, flag, value }] : []
   })
+  return options.vote === false ? [...given, { key: 'node.voter', flag: '--no-vote', value: 'false' }] : given
 }
 
 /** `--node-id` -> `nodeId`, as commander names it. */

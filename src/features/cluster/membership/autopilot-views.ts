@@ -1,4 +1,5 @@
 import type { AutopilotView } from './schemas.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import type { Verdict } from '../../../cluster/autopilot/observation.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 
@@ -23,10 +24,10 @@ export function gossipedVerdict(leaderState: ReadonlyMap<string, string>): Autop
   return JSON.parse(leaderState.get(autopilotKey) ?? 'null') as AutopilotView | null
 }
 
-/** Problems with the set of voters that an operator should fix. */
-export function voterWarnings(raft: RaftStatus | null): readonly string[] {
-  const { voters = [], votersOutgoing = [] } = raft?.configuration ?? {}
-  if (voters.length === 0 || voters.length % 2 === 1 || votersOutgoing.length > 0) return []
+/** Problems with the set of voters that an operator should fix. A learner that may vote mends an even number by itself. */
+export function voterWarnings(raft: RaftStatus | null, mayVote: (node: NodeId) => boolean): readonly string[] {
+  const { voters = [], votersOutgoing = [], learners = [] } = raft?.configuration ?? {}
+  if (voters.length === 0 || voters.length % 2 === 1 || votersOutgoing.length > 0 || learners.some(mayVote)) return []
   const odd = 'add or remove a node'
   return [`${voters.length} voters: an even number of voters tolerates no more failures than one less; ${odd}`]
 }

@@ -8,11 +8,12 @@ import { Autopilot } from '../../../cluster/autopilot/autopilot.ts'
 import type { AutopilotOptions, Decision, Observation, Verdict } from '../../../cluster/autopilot/observation.ts'
 import type { MemberStatus } from '../../../cluster/gossip/messages.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
-import type { ConfigurationChange } from '../../../cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
+import { memberIdsOf } from '../../../cluster/raft/quorum.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { drainingKey } from '../drain/draining-members.ts'
+import type { ChangeMembers } from './member-changes.ts'
 
 /**
  * Drives autopilot on the leader. It evaluates the cluster every second and on each update, and proposes one change at
@@ -22,7 +23,7 @@ export class AutopilotDriver {
   readonly #options: AutopilotDriverOptions
   readonly #core: Autopilot
   readonly #backoff: Backoff
-  readonly #counters: AutopilotCounters = { promotions: 0, removals: 0, refusals: 0 }
+  readonly #counters: AutopilotCounters = { promotions: 0, demotions: 0, removals: 0, refusals: 0 }
   #verdict: Verdict | null = null
   /** Messages that were logged and still apply. */
   #logged: ReadonlySet<string> = new Set()
@@ -96,7 +97,7 @@ export class AutopilotDriver {
   }
 
   #observe(raft: RaftStatus): Observation {
-    const { clock, gossip, state } = this.#options
+    const { clock, gossip, state, mayVote, links, reports } = this.#options
     const known = new Map<NodeId, MemberStatus>()
     const draining = new Map<NodeId, 'drain' | 'leave'>()
     for (const { node, status } of gossip.members()) known.set(node, status)
@@ -109,7 +110,9 @@ export class AutopilotDriver {
     }
     for (const [node, drain] of state.drains()) draining.set(node, drain)
     const fetching = new Set(raft.configuration.learners.filter((node) => this.#options.isFetching?.(node)))
-    return { nowMs: clock.monotonic(), raft, gossip: known, draining, fetching, links: this.#options.links?.() }
+    const nonVoters = new Set(memberIdsOf(raft.configuration).filter((node) => mayVote?.(node) === false))
+    const nowMs = clock.monotonic()
+    return { nowMs, raft, gossip: known, draining, fetching, nonVoters, links: links?.(), reports: reports?.(raft) }
   }
 
   /** Logs each decision, and each reason for holding back, once while it applies. */
@@ -132,10 +135,10 @@ export class AutopilotDriver {
     this.#isChanging = true
     events.explain(node, `autopilot: ${why}`)
     try {
-      await change({ kind, node }, changeMs)
+      await change(kind === 'remove' ? { kind, node, cause: 'down' } : { kind, node }, changeMs)
       this.#blocked = null
       this.#backoff.reset()
-      this.#counters[kind === 'promote' ? 'promotions' : 'removals'] += 1
+      this.#counters[counterOf[kind]] += 1
       log.info('autopilot-changed', { change: kind, member: node, why })
       // A dead node cannot announce its own removal.
       if (kind === 'remove') gossip.remove(node)
@@ -161,7 +164,7 @@ export class AutopilotDriver {
 }
 
 /** Changes made since the process started, and changes that were refused or have an unknown outcome. */
-export type AutopilotCounters = { promotions: number; removals: number; refusals: number }
+export type AutopilotCounters = { promotions: number; demotions: number; removals: number; refusals: number }
 
 export type AutopilotDriverOptions = AutopilotOptions & {
   /** Null before the cluster has formed. */
@@ -171,16 +174,19 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   /** Whether a node is still fetching blobs. */
   readonly isFetching?: (node: NodeId) => boolean
   /** Proposes a configuration change. */
-  readonly change: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
+  readonly change: ChangeMembers
   /** Receives the reason for an upcoming change to a node, and null if the change was not made. */
   readonly events: { explain(node: NodeId, why: string | null): void }
   /** Called after each evaluation, and with null when this node stops leading. */
   readonly onVerdict?: (verdict: Verdict | null) => void
   readonly links?: () => Observation['links']
+  readonly mayVote?: (node: NodeId) => boolean
+  readonly reports?: (raft: RaftStatus) => Observation['reports']
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
 }
 
+const counterOf = { promote: 'promotions', demote: 'demotions', remove: 'removals' } as const
 const beatMs = 1000
 const changeMs = 5000

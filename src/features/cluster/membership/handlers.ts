@@ -2,12 +2,12 @@
 import type { NodeId } from '../../../model/ids.ts'
 import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
-import type { ConfigurationChange } from '../../../cluster/raft/configuration.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { DrainRequests } from '../drain/requests.ts'
 import type { Directory } from './directory.ts'
 import { forwardedTransfer } from './forwarded-transfer.ts'
 import type { Leadership } from './leadership.ts'
+import type { ChangeMembers } from './member-changes.ts'
 import type { NodeCommands } from './node-commands.ts'
 import {
   nodeDrain,
@@ -34,7 +34,7 @@ export type MembershipHandlerParts = {
   readonly drains: Pick<DrainRequests, 'request' | 'cancel'>
   readonly leadership: Pick<Leadership, 'transfer'>
   readonly directory: Pick<Directory, 'introduce'>
-  readonly changeMembers: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
+  readonly changeMembers: ChangeMembers
   readonly peers: { readonly rpc: Rpc }
   readonly tokens: OperatorTokens
   readonly settings: { keepFileOf(node: NodeId): Promise<void> }

@@ -1,5 +1,5 @@
 import type { MemberView as GossipMember } from '../../../cluster/gossip/effects.ts'
-import type { Configuration, ConfigurationChange } from '../../../cluster/raft/configuration.ts'
+import type { Configuration } from '../../../cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 import { hasLinkedQuorum, wholeLinks, type RaftLinks } from '../../../cluster/autopilot/failure-tolerance.ts'
 import { describeLinkFault } from '../../../model/links.ts'
@@ -12,6 +12,10 @@ import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { ChangeMembers } from './member-changes.ts'
+import type { OutagesState } from './outages.ts'
+import { describeRemoval } from './removal.ts'
+import type { RemovalCause } from './state/outages.ts'
 
 /**
  * Handles operator requests to drain a node, make it leave, or remove it. Any node accepts them. A drain or leave is
@@ -45,7 +49,7 @@ export class NodeCommands {
   }
 
   checkRemove(id: string, force: boolean, verb: Removal = 'remove'): NodeId {
-    const node = this.#known(id, 'remove')
+    const node = this.#known(id, verb)
     if (!force) this.#refuseLive(node, verb)
     if (!force && this.#counts(node)) this.#refuseUnknownStatus(node, verb)
     this.checkRemoveMember(node)
@@ -80,8 +84,9 @@ export class NodeCommands {
     // A node that is missing from the local configuration may have just joined.
     const isCounted = this.#counts(node) || isMember(await newestConfiguration(timeoutMs), node)
     if (!force && isCounted) this.#refuseUnknownStatus(node, verb)
+    const cause = verb === 'replace' ? 'replaced' : 'requested'
     if (isCounted)
-      await this.#removeFromConfiguration(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse, force })
+      await this.#removeFromConfiguration(node, { cause, timeoutMs: endMs - clock.monotonic(), refuse, force })
     this.#removeFromGossip(node)
   }
 
@@ -109,9 +114,9 @@ export class NodeCommands {
   }
 
   /** Removes any member of the configuration, alive or not. It does not wait for another change to finish. */
-  async removeMember(node: NodeId, timeoutMs: number, force = false): Promise<void> {
+  async removeMember(node: NodeId, timeoutMs: number, force = false, cause: RemovalCause = 'requested'): Promise<void> {
     this.checkRemoveMember(node)
-    await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs, force)
+    await this.#options.changeConfiguration({ kind: 'remove', node, cause }, timeoutMs, force)
     this.#removeFromGossip(node)
   }
 
@@ -124,7 +129,7 @@ export class NodeCommands {
     }
     if (!isCounted()) return
     try {
-      await this.#removeFromConfiguration(node, { what: 'leave', timeoutMs, force })
+      await this.#removeFromConfiguration(node, { cause: 'left', timeoutMs, force })
     } catch (error) {
       // The removal may have succeeded despite the error.
       if (isCounted()) throw error
@@ -138,7 +143,9 @@ export class NodeCommands {
     const isListed = state.members().some((member) => member.node === node)
     const isGossiped = gossip.members().some((member) => member.node === node && member.status !== 'left')
     if (node === self || this.#counts(node) || isListed || isGossiped) return node
-    throw new OperatingError('not-found', `${what} ${id}: there is no such node; see: quorate node list`)
+    const removal = this.#options.outages.removals.get(id)
+    const why = removal === undefined ? 'there is no such node; see: quorate node list' : describeRemoval(node, removal)
+    throw new OperatingError('not-found', `${what} ${id}: ${why}`)
   }
 
   /** Uses this node's view, which may be stale. */
@@ -161,7 +168,7 @@ export class NodeCommands {
   }
 
   #refuseUnknownStatus(node: NodeId, verb: Removal): void {
-    if (this.#statusOf(node) !== 'unknown') return
+    if (this.#statusOf(node) !== 'unknown' || this.#options.outages.down.has(node)) return
     const way = `retry shortly; if it is permanently gone: quorate node ${verb} ${node} --force`
     throw refused(`${verb} ${node}: gossip has not heard of it since this node started, so it may be alive; ${way}`)
   }
@@ -221,9 +228,9 @@ export class NodeCommands {
 
   /** Autopilot promotes no single learner, because that would make the number of voters even. */
   #wayToSecondVoter(): string {
-    const { raft, state } = this.#options
+    const { raft, state, mayVote } = this.#options
     const learner = raft()?.configuration.learners.find(
-      (each) => this.#statusOf(each) === 'alive' && !state.drains().has(each),
+      (each) => this.#statusOf(each) === 'alive' && !state.drains().has(each) && mayVote(each),
     )
     return learner === undefined
       ? 'add another node first: quorate token create; then make it a voter: quorate raft promote ID'
@@ -260,16 +267,21 @@ export class NodeCommands {
    */
   async #removeFromConfiguration(
     node: NodeId,
-    { what, timeoutMs, force, refuse }: { what: string; timeoutMs: number; force: boolean; refuse?: () => void },
+    {
+      cause,
+      timeoutMs,
+      force,
+      refuse,
+    }: { cause: RemovalCause; timeoutMs: number; force: boolean; refuse?: () => void },
   ): Promise<void> {
     const { clock, changeConfiguration } = this.#options
     const endMs = clock.monotonic() + timeoutMs
     for (;;) {
       refuse?.()
-      this.#refuseWithoutQuorum(node, what)
+      this.#refuseWithoutQuorum(node, cause === 'left' ? 'leave' : 'remove')
       const leftMs = Math.max(1, endMs - clock.monotonic())
       try {
-        return await changeConfiguration({ kind: 'remove', node }, leftMs, force)
+        return await changeConfiguration({ kind: 'remove', node, cause }, leftMs, force)
       } catch (error) {
         const isUnderWay = error instanceof OperatingError && error.code === 'change-under-way'
         if (!isUnderWay || leftMs <= retryMs) throw error
@@ -297,7 +309,9 @@ export type NodeCommandsOptions = {
   readonly gossip: { members(): readonly GossipMember[]; remove(node: NodeId): void }
   readonly propose: (command: Command, timeoutMs: number) => Promise<CommandResult>
   /** Without `force`, it refuses to take away a copy of a blob that a majority needs. */
-  readonly changeConfiguration: (change: ConfigurationChange, timeoutMs: number, force: boolean) => Promise<void>
+  readonly changeConfiguration: ChangeMembers
+  readonly outages: OutagesState['tables']
+  readonly mayVote: (node: NodeId) => boolean
   readonly clock: Clock
 }
 

@@ -8,7 +8,7 @@ import type { Member } from '../../../model/member.ts'
  * Tracks the addresses of other nodes and decides which to dial. Addresses come from link handshakes, the directory,
  * and gossip, which works without a quorum. The newest generation wins whatever its source, so a node that restarts at
  * another address is found again. Every peer listener in the directory is dialled. A voter dials every Raft listener,
- * and other nodes dial only the voters'.
+ * and other nodes dial only the voters', and those of `alsoDials`.
  */
 export class PeerAddresses {
   readonly #options: PeerAddressesOptions
@@ -60,11 +60,13 @@ export class PeerAddresses {
   #speaksWith(other: NodeId): boolean {
     const { voters = [], votersOutgoing = [] } = this.#options.configuration() ?? {}
     if (voters.length === 0) return true
-    return [...voters, ...votersOutgoing].some((voter) => voter === this.#options.node || voter === other)
+    const isNeeded = [...voters, ...votersOutgoing].some((voter) => voter === this.#options.node || voter === other)
+    return isNeeded || this.#options.alsoDials?.(other) === true
   }
 
-  #learn(other: NodeId, { generation, peer, raft }: Place): void {
-    if (raft === null) return
+  #learn(other: NodeId, { generation, peer, raft: listed }: Place): void {
+    const raft = listed ?? this.#options.gossipedRaftAddress?.(other)
+    if (raft === undefined) return
     const known = this.#learned.get(other)
     if (known !== undefined && (known.generation > generation || known.raft === raft)) return
     this.#learned.set(other, { generation, peer, raft })
@@ -78,8 +80,12 @@ export type PeerAddressesOptions = {
   /** The handshakes of the currently linked nodes. */
   readonly linked: () => Iterable<Pick<PeerHello, 'node' | 'generation' | 'addresses'>>
   readonly gossiped: () => readonly Pick<MemberView, 'node' | 'generation' | 'address'>[]
+  /** For a node that has joined or moved since this one last received the log. */
+  readonly gossipedRaftAddress?: (node: NodeId) => string | undefined
   /** Null before the cluster has formed. */
   readonly configuration: () => Configuration | null
+  /** Whether to dial the Raft listener of a node although neither it nor this node is known to vote. */
+  readonly alsoDials?: (node: NodeId) => boolean
   /** Replaces the set of peer listeners to dial. */
   readonly dial: (addresses: readonly string[]) => void
   /** Passes a node's Raft address to consensus. */

@@ -28,13 +28,14 @@ export class RequestedPromotions {
   }
 
   async #pass(): Promise<void> {
-    const { votersMax, promote } = this.#options
+    const { votersMax, mayVote, promote } = this.#options
     const raft = this.#options.raft()
     if (raft?.role !== 'leader' || raft.configuration.voters.length >= votersMax) return
     this.reconcile()
     const ready = raft.progress.filter(
       ({ node, isActive, isRecovering, state, match }) =>
         raft.configuration.promotable.includes(node) &&
+        mayVote(node) &&
         isActive &&
         !isRecovering &&
         state === 'replicate' &&
@@ -49,6 +50,7 @@ export class RequestedPromotions {
 export type RequestedPromotionsOptions = LoopPorts & {
   readonly raft: () => RaftStatus | null
   readonly votersMax: number
+  readonly mayVote: (node: NodeId) => boolean
   readonly promote: (node: NodeId) => Promise<void>
 }
 

@@ -96,7 +96,7 @@ export type RaftView = View<typeof raftSchema>
 export const autopilotSchema = z.object({
   voterTarget: z.int(),
   failureTolerance: z.int().describe('How many healthy voters or relays can fail before the quorum is lost.'),
-  next: z.object({ kind: z.enum(['promote', 'remove']), node: z.string(), why: z.string() }).nullable(),
+  next: z.object({ kind: z.enum(['promote', 'demote', 'remove']), node: z.string(), why: z.string() }).nullable(),
   holds: z.array(z.string()).describe('Why the autopilot is holding back a change.'),
 })
 export type AutopilotView = View<typeof autopilotSchema>

@@ -1,4 +1,3 @@
-import type { ConfigurationChange } from '../../../cluster/raft/configuration.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -6,6 +5,7 @@ import { ordinalOf } from '../../../model/pod-names.ts'
 import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
+import type { ChangeMembers } from '../membership/member-changes.ts'
 import { admissionStep, type Applicant } from './core/rules.ts'
 
 /**
@@ -16,7 +16,7 @@ export const admitPod: RpcMethod<Omit<Applicant, 'node'>, null> = { name: 'membe
 export type AdmissionOptions = {
   readonly statefulSet: string
   readonly cluster: Pick<Cluster, 'newestConfiguration' | 'state'>
-  readonly changeMembers: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
+  readonly changeMembers: ChangeMembers
   readonly cancelDrain: (node: NodeId, timeoutMs: number) => Promise<void>
   readonly log: Log
 }
@@ -40,7 +40,7 @@ export async function admit(applicant: Applicant, options: AdmissionOptions): Pr
   if (step === 'cancel-leave') await cancelDrain(node, stepMs)
   else
     await changeMembers(
-      step === 'add' ? { kind: 'add-learner', node, promote: false } : { kind: 'remove', node },
+      step === 'add' ? { kind: 'add-learner', node, promote: false } : { kind: 'remove', node, cause: 'replaced' },
       stepMs,
     )
   log.info('pod-admission', { node, step })

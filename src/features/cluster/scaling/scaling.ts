@@ -137,9 +137,9 @@ export class Scaling {
 
   /** Once the request is replicated, the node's drain does the rest. */
   async #requestLeave(scale: Scale): Promise<void> {
-    const { node, status, cluster, isAlive, changeMembers, requestLeave } = this.#options
+    const { node, status, cluster, isAlive, mayVote, changeMembers, requestLeave } = this.#options
     const configuration = status().raft?.configuration
-    const heir = configuration && heirsOf(scale, configuration).find(isAlive)
+    const heir = configuration && heirsOf(scale, configuration).find((each) => isAlive(each) && mayVote(each))
     await this.#attempt('leave', 'this pod cannot leave the cluster yet', async () => {
       if (heir !== undefined) await changeMembers({ kind: 'promote', node: heir }, stepMs)
       if (cluster.state.drains().get(node) !== 'leave') await requestLeave(stepMs)
@@ -202,6 +202,7 @@ export type ScalingOptions = AdmissionOptions & {
   /** The linked nodes that understand `admitPod`. */
   readonly peers: () => readonly NodeId[]
   readonly isAlive: (node: NodeId) => boolean
+  readonly mayVote: (node: NodeId) => boolean
   readonly rpc: Rpc
   readonly removeMember: (node: NodeId, timeoutMs: number) => Promise<void>
   readonly requestLeave: (timeoutMs: number) => Promise<unknown>

@@ -73,10 +73,11 @@ export class ClusterEvents {
 
   #emitChanges(from: Configuration, to: Configuration): void {
     for (const node of to.voters) if (!from.voters.includes(node)) this.#emitChange('promoted', node)
+    for (const node of to.learners) if (from.voters.includes(node)) this.#emitChange('demoted', node)
     for (const node of [...from.voters, ...from.learners]) if (!isMember(to, node)) this.#emitChange('removed', node)
   }
 
-  #emitChange(kind: 'promoted' | 'removed', node: NodeId): void {
+  #emitChange(kind: 'promoted' | 'demoted' | 'removed', node: NodeId): void {
     const reason = this.#explained?.node === node ? this.#explained.why : null
     if (reason !== null) this.#explained = null
     this.#emit({ kind, time: this.#now(), node, reason })

@@ -70,6 +70,7 @@ export function addMembershipMetrics(metrics: Metrics, sources: MembershipSource
   )
   metrics.counter('quorate_autopilot_changes_total', 'Configuration changes made by autopilot.', 'change', () => ({
     promote: autopilot.counters.promotions,
+    demote: autopilot.counters.demotions,
     remove: autopilot.counters.removals,
   }))
   metrics.counter(

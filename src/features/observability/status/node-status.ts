@@ -5,6 +5,7 @@ import type { ConsensusStatus, QuarantineStatus } from '../../../cluster/consens
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import type { AutopilotDriver } from '../../cluster/membership/autopilot.ts'
 import { autopilotView, gossipedVerdict, voterWarnings } from '../../cluster/membership/autopilot-views.ts'
+import { mayVote } from '../../cluster/membership/voting.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Draining } from '../../cluster/drain/draining.ts'
 import type { DrainRequests } from '../../cluster/drain/requests.ts'
@@ -48,7 +49,7 @@ export class NodeStatus {
         (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
       links: this.#parts.linkFaults().map((fault) => ({ ...fault, message: describeLinkFault(fault) })),
       warnings: [
-        ...voterWarnings(raft),
+        ...voterWarnings(raft, (id) => mayVote(gossip.published(id).state)),
         ...this.#stuckDrains(),
         ...shortfalls.flatMap(copyWarnings),
         ...this.#parts.warnings(),

@@ -89,11 +89,10 @@ export class SecretRotation {
   }
 
   #canComplete({ completedAt, force }: Rotation): boolean {
-    const { keyring, members, isLeader, isReachable } = this.#options
+    const { keyring, members, isLeader, isReachable, isLongDown } = this.#options
+    const maySkip = (node: NodeId): boolean => !isReachable(node) && (force || isLongDown(node))
     const hasInstalled = (node: NodeId): boolean => keyring.tables.progress.has(node)
-    return (
-      completedAt === null && isLeader() && canRetire(members(), hasInstalled, (node) => force && !isReachable(node))
-    )
+    return completedAt === null && isLeader() && canRetire(members(), hasInstalled, maySkip)
   }
 
   async #reconcile(): Promise<void> {
@@ -139,6 +138,8 @@ export type SecretRotationOptions = LoopPorts & {
   readonly members: () => Members
   readonly isLeader: () => boolean
   readonly isReachable: (node: NodeId) => boolean
+  /** A learner that has been down for `autopilot.deadVoterMs`. It may stay away for days, so nothing waits for it. */
+  readonly isLongDown: (node: NodeId) => boolean
   /** Join tokens are derived from the old secret. */
   readonly revokeTokens: (timeoutMs: number) => Promise<void>
 }

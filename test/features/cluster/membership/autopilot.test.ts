@@ -84,6 +84,7 @@ class Leader {
       },
       state: this.#state(),
       change: (change) => this.#change(change),
+      reports: () => this.#seen().reports,
       events: this.events,
       clock: this.clock,
       random: new Random(1),
@@ -98,7 +99,7 @@ class Leader {
   }
 
   /** The proposed change is committed. */
-  async done(kind: 'promote' | 'remove', node: string): Promise<void> {
+  async done(kind: 'promote' | 'demote' | 'remove', node: string): Promise<void> {
     this.cluster = changed(this.cluster, { kind, node: node as NodeId })
     this.events.raftChanged(this.status())
     this.outcome.resolve()
@@ -159,16 +160,23 @@ describe("autopilot's driver", () => {
     expect(leader.driver).toMatchObject({ counters: { promotions: 2 }, verdict: { voterTarget: 5 } })
   })
 
+  it('tells gossip of a member that it has removed', async () => {
+    const leader = new Leader('1 2 3 4:dead; level 9')
+    await leader.clock.pass(60_000)
+    await leader.done('remove', '4')
+    expect([leader.proposed, leader.buried]).toEqual([['remove 4'], ['4']])
+  })
+
   it('replaces a dead voter, and gives a reason for both events', async () => {
     const leader = new Leader('1 2 3:dead | 4')
     await leader.clock.pass(60_000)
     await leader.done('promote', '4')
     const feed = leader.events.open()
-    await leader.done('remove', '3')
-    expect(leader.proposed).toEqual(['promote 4', 'remove 3'])
-    expect(leader.buried, 'what gossip is told').toEqual(['3'])
+    await leader.done('demote', '3')
+    expect(leader.proposed).toEqual(['promote 4', 'demote 3'])
+    expect(leader.buried, 'what gossip is told').toEqual([])
     expect(await feed.take()).toContainEqual({
-      kind: 'removed',
+      kind: 'demoted',
       time: 7,
       node: '3',
       reason: 'autopilot: the voter has been dead for 60 s',
@@ -187,7 +195,7 @@ describe("autopilot's driver", () => {
       at.push(leader.clock.monotonic())
     }
     expect(at.at(-1)).toBeGreaterThan(2800)
-    expect(leader.driver.counters).toEqual({ promotions: 0, removals: 0, refusals: 4 })
+    expect(leader.driver.counters).toEqual({ promotions: 0, demotions: 0, removals: 0, refusals: 4 })
     // An operator's change does not get autopilot's reason.
     await leader.refused('change-refused')
     const feed = leader.events.open()
@@ -256,8 +264,16 @@ describe("autopilot's driver", () => {
       const { raft: status } = observationOf(clusterOf(voters), 0)
       return { ...status, configuration: { ...status.configuration, ...more } }
     }
-    expect([null, raft('1'), raft('1 2 3'), raft('1 2', { votersOutgoing: ['1'] })].flatMap(voterWarnings)).toEqual([])
-    expect(voterWarnings(raft('1 2 3 4'))).toEqual([
+    expect(
+      [null, raft('1'), raft('1 2 3'), raft('1 2', { votersOutgoing: ['1'] })].flatMap((each) =>
+        voterWarnings(each, () => true),
+      ),
+    ).toEqual([])
+    expect(
+      voterWarnings(raft('1 2 3 4 | 5:dead'), () => true),
+      'a learner will make it odd',
+    ).toEqual([])
+    expect(voterWarnings(raft('1 2 3 4 | 5'), () => false)).toEqual([
       '4 voters: an even number of voters tolerates no more failures than one less; add or remove a node',
     ])
   })

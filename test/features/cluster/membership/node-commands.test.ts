@@ -17,6 +17,8 @@ type World = {
   gossip?: Readonly<Record<string, MemberStatus>>
   answer?: CommandResult
   leaving?: readonly string[]
+  /** What the log says of members that are down. */
+  down?: Readonly<Record<string, { since: number }>>
   /** Nodes in the directory in addition to the Raft members. */
   listed?: readonly string[]
   changes?: readonly ('done' | OperatingError)[]
@@ -57,6 +59,8 @@ function makeCommands(world: World) {
       did.push(command)
       return world.answer ?? { kind: 'done', revision: 1 }
     },
+    outages: { down: new Map(Object.entries(world.down ?? {})), removals: new Map() } as never,
+    mayVote: () => true,
     changeConfiguration: async (change: ConfigurationChange) => {
       did.push(change)
       const outcome = changes.shift()
@@ -130,7 +134,13 @@ describe('the removal of a node', () => {
   it('removes it from the configuration, then from gossip', async () => {
     const { commands, did } = makeCommands({ gossip: { n2: 'alive', n3: 'dead' } })
     await commands.remove('n3', { ...limits, force: false })
-    expect(did).toEqual([{ kind: 'remove', node: 'n3' }, 'gossip removes n3'])
+    expect(did).toEqual([{ kind: 'remove', node: 'n3', cause: 'requested' }, 'gossip removes n3'])
+  })
+
+  it('needs no force if gossip has forgotten a learner that the log lists as down', async () => {
+    const { commands, did } = makeCommands({ learners: ['n4'], down: { n4: { since: 1 } } })
+    await commands.remove('n4', { ...limits, force: false })
+    expect(did).toContain('gossip removes n4')
   })
 
   it('affects only gossip if the node is not in the Raft configuration', async () => {
@@ -143,7 +153,7 @@ describe('the removal of a node', () => {
     const gossip = { n2: 'alive', n3: 'alive', n4: 'dead' } as const
     const { commands, did } = makeCommands({ gossip, joined: ['n4'] })
     await commands.remove('n4', { ...limits, force: false })
-    expect(did).toEqual([{ kind: 'remove', node: 'n4' }, 'gossip removes n4'])
+    expect(did).toEqual([{ kind: 'remove', node: 'n4', cause: 'requested' }, 'gossip removes n4'])
     const untold = new OperatingError('no-leader', 'an election is under way')
     const blind = makeCommands({ gossip, joined: untold })
     await expect(blind.commands.remove('n4', { ...limits, force: false })).rejects.toBe(untold)
@@ -196,13 +206,13 @@ describe('the removal of a node', () => {
   it('from Raft directly works on live and dead nodes, but not on one that the quorum needs', async () => {
     const { commands, did } = makeCommands({ gossip: { n2: 'alive', n3: 'alive' } })
     await commands.removeMember('n2' as NodeId, 1000)
-    expect(did).toEqual([{ kind: 'remove', node: 'n2' }, 'gossip removes n2'])
+    expect(did).toEqual([{ kind: 'remove', node: 'n2', cause: 'requested' }, 'gossip removes n2'])
     const needed = makeCommands({ gossip: { n2: 'alive', n3: 'dead' } })
     await expect(needed.commands.removeMember('n2' as NodeId, 1000)).rejects.toMatchObject({ code: 'change-refused' })
     const refusal = new OperatingError('change-refused', 'it is not a member')
     const stranger = makeCommands({ changes: [refusal] })
     await expect(stranger.commands.removeMember('n9' as NodeId, 1000)).rejects.toBe(refusal)
-    expect([needed.did, stranger.did]).toEqual([[], [{ kind: 'remove', node: 'n9' }]])
+    expect([needed.did, stranger.did]).toEqual([[], [{ kind: 'remove', node: 'n9', cause: 'requested' }]])
   })
 
   it.each<[string, World, string, string]>([
@@ -286,7 +296,7 @@ describe('this node', () => {
   it('removes itself from the configuration if it is a member', async () => {
     const inIt = makeCommands({})
     await inIt.commands.leaveConfiguration(1000)
-    expect(inIt.did).toEqual([{ kind: 'remove', node: 'n1' }])
+    expect(inIt.did).toEqual([{ kind: 'remove', node: 'n1', cause: 'left' }])
     const outOfIt = makeCommands({ voters: ['n2', 'n3'] })
     await outOfIt.commands.leaveConfiguration(1000)
     expect(outOfIt.did).toEqual([])

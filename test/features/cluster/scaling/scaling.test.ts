@@ -39,6 +39,7 @@ function makePod(node: string, given: object = {}) {
     isAlive: (other) => !world.dead.includes(other),
     isRemoving: () => world.isRemoving,
     rpc: { handle },
+    mayVote: () => true,
     changeMembers: async (change) => did.push(`${change.kind} ${change.node}`),
     removeMember: async (other) => {
       did.push(`remove ${other}`)
