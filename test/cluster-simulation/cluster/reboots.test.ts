@@ -48,7 +48,8 @@ function play(seed) {
     const add = async (voter) => {
       const machine = cluster.addMachine({})
       machine.config.node.voter = voter
-      await cluster.join(machine)
+      // The creation of the token has an unknown outcome if the leader changes.
+      await cluster.waitFor('a join', () => cluster.join(machine).catch(() => null), 120_000)
       await cluster.waitFor(`${machine.id} to be ready`, () => cluster.isReady(machine))
     }
     while (cluster.machines.length < size) await add(random.below(3) > 0)
@@ -64,7 +65,6 @@ function play(seed) {
       away.delete(machine)
     }
 
-    const outages = []
     const seen = new Set()
     onEveryRun(cluster, ({ consensus }, machine) =>
       consensus.onStatus(() => {
@@ -76,20 +76,17 @@ function play(seed) {
         if (now.learnersNext === undefined || seen.has(demotion)) return
         seen.add(demotion)
         if (random.below(2) === 0)
-          time.after(0, () => outages.push(outage(machine, 'cutPower', random.between(1, 20_000))))
+          time.after(0, () => void outage(machine, 'cutPower', random.between(1, 20_000)))
       }),
     )
 
     /** A dead machine takes its disk with it, so it dies only while the others can do without it. */
     async function replace(machine) {
-      await Promise.all(outages)
-      await cluster.start()
-      await cluster.waitFor('a leader', configuration)
+      await cluster.waitFor('a leader, and every machine', () => away.size === 0 && configuration(), 120_000)
       if (configuration().voters.length < 3) return
       hasReplaced = true
       machine.cutPower()
       cluster.machines.splice(cluster.machines.indexOf(machine), 1)
-      await cluster.waitFor('a leader', configuration)
       await add(true)
     }
 
@@ -99,7 +96,7 @@ function play(seed) {
     for (let events = random.between(4, 8); events > 0; events -= 1) {
       const machine = random.pick(cluster.machines)
       const kind = random.pick(['terminate', 'kill', 'cutPower', 'freeze', 'freeze', 'replace'])
-      if (kind !== 'replace') outages.push(outage(machine, kind, random.pick([3000, 14_000, 25_000, 45_000])))
+      if (kind !== 'replace') void outage(machine, kind, random.pick([3000, 14_000, 25_000, 45_000]))
       else if (!hasReplaced) await replace(machine)
       await time.sleep(random.between(1000, 25_000))
     }
