@@ -1,12 +1,13 @@
 /** Asks the node what a whole run would strand. One question covers all changes, because one may repair another. */
 import type { z } from 'zod'
 import { changePreview } from '../../features/consequences/operations.ts'
+import { serverApply } from '../../features/servers/management/operations.ts'
 import { managedKey, type ManagedKind } from '../../model/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import type { Declaration } from './declarations.ts'
 import type { Client } from './requests.ts'
-import type { Survey } from './survey.ts'
+import { serverInput, type Survey } from './survey.ts'
 
 export type Forecast = Result<typeof changePreview.output>
 
@@ -36,6 +37,30 @@ export function forecastRun(
     groups: versionsOf('group', survey.groups),
     ...(Object.keys(after).length > 0 && { settings: after }),
   })
+}
+
+/**
+ * The restrictions that the new tools of an API would escape. Without a forecast, each server is judged alone, as by
+ * `server update`.
+ */
+export async function liftedRulesOf(
+  client: Client,
+  forecast: Forecast | null,
+  { changes }: Survey,
+  declared: readonly Declaration[],
+): Promise<string[]> {
+  if (forecast !== null) return forecast.consequences.flatMap(({ liftsRule, text }) => (liftsRule ? text : []))
+  const changed = new Set(
+    changes.flatMap(({ kind, name, action }) => (kind === 'server' && action === 'change' ? name : [])),
+  )
+  const lifted: string[] = []
+  for (const declaration of declared.filter(
+    ({ kind, name, value }) => kind === 'server' && changed.has(name) && value['api'],
+  )) {
+    const { liftedRules = [] } = await client.call(serverApply, { ...serverInput(declaration), dryRun: true })
+    lifted.push(...liftedRules)
+  }
+  return lifted
 }
 
 /** The workflows whose schedules or webhooks cannot run as their principals any more. */

@@ -28,7 +28,7 @@ import { conflictsWithIssuer, orderSteps, type Step } from './steps.ts'
 import { Survey, type Schedule } from './survey.ts'
 import { keyNameOf } from '../../model/principal.ts'
 import type { Operation } from '../../operations/operation.ts'
-import { brokenTriggers, forecastRun, type Forecast } from './forecast.ts'
+import { brokenTriggers, forecastRun, liftedRulesOf, type Forecast } from './forecast.ts'
 import { sourceWarnings } from './source-warnings.ts'
 import { unmanagedObjects } from './unmanaged.ts'
 
@@ -37,6 +37,8 @@ export type Plan = Intent & {
   readonly declared: readonly Declaration[]
   readonly changes: readonly Change[]
   readonly consequences: Forecast['consequences']
+  /** The warnings that a run asks about: restrictions that the new tools of an API would escape. */
+  readonly liftedRules: readonly string[]
   /** What was made by hand. Only a run that compares looks for it. */
   readonly unmanaged: readonly ManagedObject[]
   readonly schedules: readonly Schedule[]
@@ -136,6 +138,8 @@ export async function makePlan(
       'the plan cannot say what the removals strand; that needs an upgraded node, and the right to change.preview',
     )
   for (const { text } of [...(forecast?.consequences ?? []), ...(forecast?.broken ?? [])]) findings.warn(text)
+  const liftedRules = await liftedRulesOf(client, forecast, survey, declared)
+  if (forecast === null) for (const text of liftedRules) findings.warn(text)
 
   const mayChangeSettings = may(settingsUpdate)
   return {
@@ -147,6 +151,7 @@ export async function makePlan(
     schedules: survey.schedules,
     source,
     consequences: forecast?.consequences ?? [],
+    liftedRules,
     unmanaged: intent.onlyCompares ? await unmanagedObjects(client, [...declared, ...claims], may) : [],
     pruned,
     kept,

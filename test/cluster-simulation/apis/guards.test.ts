@@ -63,6 +63,17 @@ it('names a deny list that a new, changed or removed document would lift', () =>
     expect(await liftedBy(cluster, { api: { digest: null } })).toEqual(['deny restricts removeOrder, not delete'])
   }))
 
+it('tells apply of a lifted rule also if its role may not preview changes', () =>
+  withApi({}, async ({ cluster }) => {
+    const operations = ['auth.*', 'managed.*', 'server.*', 'settings.show', 'group.*', 'workflow.*', 'policy.list']
+    await cluster.admin('PUT /settings/auth.roles', { deployer: { tools: ['*'], operations } })
+    const { key } = await cluster.admin('POST /keys', { name: 'ci', roles: ['deployer'] })
+    const filesWith = (api) => ({ mcpServers: { t: { url: 'http://api.test/v1', api, deny: ['delete'] } } })
+    await apply(cluster, filesWith(true), { key })
+    const { plan } = await apply(cluster, filesWith(await upload(cluster)), { key, onlyCompares: true })
+    expect([plan.consequences, plan.liftedRules]).toEqual([[], [expect.stringContaining('restrict')]])
+  }))
+
 it('names the roles, groups and policies that would be lifted, and no others', () =>
   withApi({}, async ({ cluster }) => {
     await cluster.admin('PUT /settings/auth.roles', { reader: { tools: ['s__get*'] }, exact: { tools: ['s__get'] } })

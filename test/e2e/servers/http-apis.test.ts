@@ -210,6 +210,22 @@ it('needs consent for a document, or a rollback, that would lift a deny list', a
   await expect(cli('server', 'rollback', 'narrow', '2')).rejects.toThrow('add --yes')
 })
 
+it('needs consent for an apply that would lift a deny list, but not for one that corrects the list too', async () => {
+  const apply = (entry, ...flags) => {
+    writeFileSync(`${cluster.dir}/guarded.json`, JSON.stringify({ mcpServers: { guarded: { ...common, ...entry } } }))
+    return cli('apply', `${cluster.dir}/guarded.json`, ...flags)
+  }
+  writeFileSync(`${cluster.dir}/guarded-api.json`, JSON.stringify(documentWith('list', 'more')))
+  const [plain, api] = [{ api: true, deny: ['get'] }, { openapi: 'guarded-api.json' }]
+  await apply(plain)
+  await expect(apply({ ...plain, api })).rejects.toThrow(/deny restricts get.*nothing was changed.*add --yes/s)
+  expect((await admin('GET /servers/guarded')).body.version).toBe(1)
+  await apply({ api, deny: ['list', 'more'] })
+  await expect(apply({ api: true, deny: ['list', 'more'] })).rejects.toThrow('add --yes')
+  await apply({ api: true, deny: ['list', 'more'] }, '--yes')
+  await offers('guarded', 'delete get patch post put')
+})
+
 it('refuses too many tools with advice, and follows a change of allow', async () => {
   const large = documentWith('userA', 'userB', 'repoA')
   for (const { get = {} } of Object.values(large.paths))

@@ -33,7 +33,7 @@ export function addApply(program: Command, context: CommandContext): void {
       'with --check or --dry-run, also exit with 1 on warnings; with --check, also on objects that no files declare',
     )
     .option('--prune', 'also remove what apply has created from these files and they no longer declare')
-    .option('--yes', 'prune without asking')
+    .option('--yes', "do not ask before pruning, or if an API's new tools escape a deny list, a role or a policy")
     .option('--owner <name>', "name of this set of files (default: the first argument's base name)")
     .option(
       '--take-over',
@@ -101,6 +101,7 @@ async function apply(
   let isApplied = false
   try {
     if (onlyCompares) return { ...plan, warnings }
+    await confirmLiftedRules(invocation, plan)
     await confirmPruning(invocation, plan)
     await new Execution(plan, {
       client,
@@ -128,6 +129,15 @@ async function apply(
         warnings,
       })
   }
+}
+
+/** The warnings have been printed with the plan. */
+async function confirmLiftedRules({ terminal, options }: Invocation<Options>, { liftedRules }: Plan): Promise<void> {
+  if (liftedRules.length === 0 || options.yes) return
+  const problem = "an API's new tools would escape a restriction"
+  if (await askYesOrNo(terminal, `As the warnings say, ${problem}. Apply anyway? [y/N] `)) return
+  const advice = canAsk(terminal) ? '' : '; correct the rules that the warnings name, or add --yes to apply anyway'
+  throw new OperatingError('change-refused', `nothing was changed, because ${problem}${advice}`)
 }
 
 async function confirmPruning({ terminal, options }: Invocation<Options>, { pruned }: Plan): Promise<void> {
