@@ -240,6 +240,10 @@ export const levelOf = {
 
   /** Autopilot makes a dead voter a learner. The cluster records since when a member is down, and why one was removed. */
   demotion: 10,
+  /** A node answers whether its file has changed a server's entry since the last reload. */
+  changedEntries: 10,
+  /** A stored OAuth login records the granted scope, and that the server refuses its tokens. */
+  loginFindings: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -28,6 +28,7 @@ import {
 } from '../../features/servers/management/data-warnings.ts'
 import { volumesState } from '../../features/servers/volumes/state.ts'
 import { userVolumesState } from '../../features/servers/volumes/users/state.ts'
+import { serveChangedEntries } from '../../features/servers/management/changed-entries.ts'
 import type { StoredVolumes } from '../../features/servers/management/volume-warnings.ts'
 import { ignoreRefusal } from '../../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -272,6 +273,7 @@ function serveOperations(
   handleServerChanges(operations, {
     changes: new RegistryChanges(registry, views.replicas, { authority: parts.trust, foresee }),
     affected,
+    changedEntries: serveChangedEntries({ node: parts.node, rpc: peers.rpc, registry, reloader }),
     queries,
     views,
     seesAllTools: (request) => parts.access.allows(request, 'read'),

@@ -205,7 +205,7 @@ function ServerActions({ server }: { server: ServerDetail }): VNode {
             input={() => ({ name })}
             label="Restart"
             subject={name}
-            done="Restart requested"
+            done={({ warnings = [] }) => ['Restart requested', ...warnings].join('; ')}
           >
             Every replica restarts. A stdio server loses the state in its memory.
           </ActionButton>

@@ -47,6 +47,20 @@ export class Reloader {
     return this.#problem === null ? servers : `${this.#problem}; also, ${servers}`
   }
 
+  /** Compares a server's entry in the file with the one in force, and applies nothing. */
+  compareEntry(server: string): EntryComparison {
+    const { source } = this.#options
+    if (source === undefined) return 'same'
+    try {
+      return sameValue(source.load().config.mcpServers[server], this.#running?.config.mcpServers[server])
+        ? 'same'
+        : 'changed'
+    } catch (error) {
+      if (error instanceof OperatingError) return 'unreadable'
+      throw error
+    }
+  }
+
   /** The file's servers whose replacement has failed. */
   setFailedServers(names: readonly string[]): void {
     this.#failedServers = names
@@ -139,6 +153,8 @@ export class Reloader {
 
 /** `load` reads the file with the flags and environment that produced `loaded`. */
 export type ConfigSource = { readonly file: string; readonly loaded: LoadedConfig; load(): LoadedConfig }
+
+export type EntryComparison = 'same' | 'changed' | 'unreadable'
 
 export type ReloaderOptions = {
   readonly node: string

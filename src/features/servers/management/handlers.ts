@@ -51,7 +51,17 @@ export function handleServers(
 /** Handles the operations that change the registry. */
 export function handleServerChanges(
   operations: OperationRegistry,
-  { changes, queries, views, affected, hasAuthentication, seesAllTools, userSearch, clock }: ChangeParts,
+  {
+    changes,
+    queries,
+    views,
+    affected,
+    hasAuthentication,
+    seesAllTools,
+    userSearch,
+    changedEntries,
+    clock,
+  }: ChangeParts,
 ): void {
   const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
     const deadline = clock.monotonic() + limitMs
@@ -89,7 +99,8 @@ export function handleServerChanges(
     }
     const changed = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
-    return { ...changed, ...(await show(queries, name, changed.warnings)) }
+    const stale = patch.disabled === false ? await changedEntries(name) : []
+    return { ...changed, ...(await show(queries, name, [...changed.warnings, ...stale])) }
   })
   operations.register(serverAllow, async ({ name, hosts, ...paths }, context) => {
     const changed = await changes.allow(name, { allowHosts: hosts, ...paths }, context)
@@ -130,6 +141,8 @@ export function handleServerChanges(
     const atRisk = resolving.resolving ? (before?.warnings ?? []).filter((each) => each.startsWith(besideCode)) : []
     if (atRisk.length > 0)
       resolving.warnings = atRisk.map((each) => `a restart moves it to a newer package if there is one, and ${each}`)
+    const stale = await changedEntries(name)
+    if (stale.length > 0) resolving.warnings = [...stale, ...(resolving.warnings ?? [])]
     return { name, restarting: true, ...(rolling && { rolloutId }), ...resolving }
   })
 }
@@ -144,6 +157,8 @@ type ChangeParts = {
   readonly seesAllTools: (request: RequestContext) => boolean
   /** Undefined for a caller who may not see the usage of others. */
   readonly userSearch: (server: string, context: OperationContext) => FindUsers | undefined
+  /** Warns of the nodes whose file has another entry than the one in force. */
+  readonly changedEntries: (server: string) => Promise<string[]>
   readonly clock: Clock
 }
 
