@@ -1,7 +1,7 @@
 /** Two nodes obtain tokens from a real issuer that rotates refresh tokens and revokes a login that reuses one. */
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
-import { afterAll, beforeAll, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { clientSecret, consent, startHosted } from '../hosted-server.ts'
@@ -157,4 +157,25 @@ it('writes no token or secret to a log, the data directory or the metrics', asyn
   expect(written).toContain('oauth-refresh-failed')
   expect(metrics).toContain('quorate_oauth_refreshes_total{')
   expect(hosted.secrets.filter((secret) => written.includes(secret) || metrics.includes(secret))).toEqual([])
+})
+
+it('does not call a login active while the server refuses its new tokens', async () => {
+  const loginWhen = (node, status) =>
+    waitFor(`the status ${status}`, async () => {
+      await whoami(node, 'picky')
+      const { body } = await api(n2, 'GET /servers/picky/login')
+      return body.status === status && body
+    })
+  await add('picky')
+  await failure('picky')
+  await login('picky')
+  await waitFor('a call', async () => (await whoami(n1, 'picky')).includes('account-1'))
+  const rejectsAll = vi.spyOn(hosted.rejected, 'has').mockReturnValue(true)
+  onTestFinished(() => rejectsAll.mockRestore())
+  expect(await loginWhen(n1, 'login-required')).toMatchObject({
+    refreshable: true,
+    reason: expect.stringContaining('HTTP status 401'),
+  })
+  rejectsAll.mockRestore()
+  expect((await loginWhen(n2, 'active')).reason).toBeNull()
 })

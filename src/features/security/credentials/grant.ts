@@ -1,6 +1,7 @@
 /** A server's tokens, and how they are bound to its definition. */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { withCredentialValues } from '../../../model/credential-references.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { OAuthSettings } from '../../../model/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { TlsSettings } from '../../../model/server-tls.ts'
@@ -42,6 +43,10 @@ export type Grant = {
   readonly expiresAt: number | null
   /** Why the issuer ended this login. Such a grant has no refresh token and counts as expired. */
   readonly refusal?: string
+  /** The scope that the issuer has granted. Without it, that is the scope which the client has asked for. */
+  readonly scope?: string | undefined
+  /** The server refuses even a new token. The login is kept, because the fault may be the server's. */
+  readonly isRejected?: boolean | undefined
 }
 
 export function targetOf(server: ConfiguredServer, isRegistered: boolean): Target | undefined {
@@ -86,6 +91,11 @@ export function accountOfGrant(key: string): string {
 export function isUsable(grant: Grant, stored: { readonly isRevoked?: boolean } | undefined, now: number): boolean {
   if (stored?.isRevoked === true) return false
   return grant.refreshToken !== undefined || (grant.refusal === undefined && now < (grant.expiresAt ?? Infinity))
+}
+
+/** The grant without the fields that the cluster cannot store yet. */
+export function grantAt(featureLevel: number, grant: Grant): Grant {
+  return featureLevel >= levelOf.loginFindings ? grant : { ...grant, scope: undefined, isRejected: undefined }
 }
 
 export function sealGrant(sealer: Sealer, key: string, grant: Grant): Promise<string> {

@@ -72,13 +72,21 @@ export async function renew(http: OAuthHttp, previous: Grant | undefined, now: n
     const client = { ...(await discover(http)), id: clientId ?? '' }
     return requestTokens(http, client, { type: 'client_credentials', scope: client.scope, audience }, now)
   }
-  const next = await requestTokens(
-    http,
-    previous.client,
-    { type: 'refresh_token', refresh_token: previous.refreshToken },
-    now,
-  )
-  return { ...next, refreshToken: next.refreshToken ?? previous.refreshToken }
+  const { client, refreshToken } = previous
+  const refresh = (scope?: string): Promise<Grant> =>
+    requestTokens(http, client, { type: 'refresh_token', refresh_token: refreshToken, scope }, now)
+  // Without the scope, some issuers give a token that the server refuses. Others refuse the parameter.
+  const scope = previous.scope ?? client.scope
+  const next = await (scope
+    ? refresh(scope).catch((error: unknown) => (mayBeAboutScope(error) ? refresh() : Promise.reject(error)))
+    : refresh())
+  return { ...next, refreshToken: next.refreshToken ?? refreshToken, scope: previous.scope ?? next.scope }
+}
+
+/** A refresh token that the issuer has called invalid is not sent again. */
+function mayBeAboutScope(error: unknown): boolean {
+  const { isRefusal, oauthError } = (error instanceof OperatingError && error.details) || {}
+  return isRefusal === true && oauthError !== 'invalid_grant' && oauthError !== 'invalid_client'
 }
 
 export async function revoke(http: OAuthHttp, { client, accessToken, refreshToken }: Grant): Promise<boolean> {
@@ -97,6 +105,7 @@ const registration = z.object({
 const tokens = z.object({
   access_token: z.string().regex(/^[\x21-\x7E]+$/),
   refresh_token: optionalText,
+  scope: optionalText,
   expires_in: z.coerce.number().positive().max(1e10).optional().catch(undefined),
 })
 
@@ -161,11 +170,13 @@ export async function requestTokens(
     access_token: accessToken,
     refresh_token: refreshToken,
     expires_in: seconds,
+    scope,
   } = await readResponse(response, tokens, { action: 'token request', secrets })
   return {
     client,
     accessToken,
     refreshToken,
+    scope,
     issuedAt: now,
     expiresAt: seconds === undefined ? null : Math.floor(now + seconds * 1000),
   }

@@ -5,7 +5,7 @@ import type { View } from '../../../operations/operation.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import type { Challenges } from './challenges.ts'
-import { forAccount, grantPrefix, isUsable, openGrant, sealGrant, targetOf, type Target } from './grant.ts'
+import { forAccount, grantAt, grantPrefix, isUsable, openGrant, sealGrant, targetOf, type Target } from './grant.ts'
 import type { PendingLogin } from './issuer.ts'
 import type { OAuthHttp } from './oauth-http.ts'
 import type { serverCredentials, serverLogin, serverLogout } from './operations.ts'
@@ -25,11 +25,11 @@ export class Logins {
     const { name, key, oauth, account } = this.#target(subject)
     const stored = state.tables.grants.get(key)
     const tokens = openGrant(sealer, key, stored?.sealed)
-    const { client, refreshToken, refusal, expiresAt = null } = tokens ?? {}
+    const { client, refreshToken, refusal, isRejected, expiresAt = null } = tokens ?? {}
     const { grant = 'authorization_code' } = oauth
     const refreshable = grant === 'client_credentials' || (refreshToken !== undefined && !stored?.isRevoked)
     const isActive = refreshable || (tokens !== undefined && isUsable(tokens, stored, clock.now()))
-    const status = client === undefined ? 'none' : isActive ? 'active' : 'login-required'
+    const status = client === undefined ? 'none' : isActive && !isRejected ? 'active' : 'login-required'
     return {
       name,
       status,
@@ -39,7 +39,7 @@ export class Logins {
       scope: client?.scope ?? null,
       expiresAt,
       refreshable,
-      reason: refusal ?? null,
+      reason: refusal ?? (isRejected ? rejection : null),
       redirectUri: oauth.redirectUri ?? null,
     }
   }
@@ -69,7 +69,10 @@ export class Logins {
     const target = this.#target(subject)
     const { finishLogin } = await import('./issuer.ts')
     const grant = await finishLogin(httpOf(target), this.#openTicket(target, ticket), new URL(callbackUrl), clock.now())
-    await state.propose('login', { key: target.key, sealed: await sealGrant(sealer, target.key, grant) })
+    await state.propose('login', {
+      key: target.key,
+      sealed: await sealGrant(sealer, target.key, grantAt(state.featureLevel, grant)),
+    })
     await this.#reconnect(subject, true)
     return this.status(subject)
   }
@@ -144,4 +147,6 @@ type LoginPorts = Pick<TokenPorts, 'state' | 'sealer' | 'clock'> & {
   readonly httpOf: (target: Target) => OAuthHttp
 }
 
+const rejection =
+  'the server has refused the newest token with HTTP status 401; check oauth.scopes and oauth.resource, and log in again'
 const ticketLifeMs = 600_000

@@ -25,7 +25,10 @@ export const serverCredentials = defineOperation({
     scope: z.string().nullable().describe('The requested scopes.'),
     expiresAt: timestamp.nullable().describe('When the current access token expires.'),
     refreshable: z.boolean(),
-    reason: z.string().nullish().describe('What the issuer said when it ended the login.'),
+    reason: z
+      .string()
+      .nullish()
+      .describe('Why a login is required: what the issuer said, or that the server refuses its tokens.'),
     redirectUri: z.string().nullish().describe('The configured redirect URI for the CLI.'),
   }),
   permission: 'read',

@@ -1,12 +1,13 @@
 import { randomUUID } from 'node:crypto'
 import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { renewalLeaseMs } from '../../../state/machine/lease.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { openGrant, sealGrant, type Grant, type Target } from './grant.ts'
+import { grantAt, openGrant, sealGrant, type Grant, type Target } from './grant.ts'
 import type { TokenRefreshClaim, credentialsState, StoredGrant } from './state.ts'
 
 /**
@@ -27,6 +28,9 @@ export class ServerTokens implements TokenSource {
   #rejected: string | undefined
   /** The access token whose refresh the issuer refused at the last attempt. */
   #refused: string | undefined
+  /** The first token that the server has rejected since it last accepted one. */
+  #firstRejected: string | undefined
+  #isRecording = false
   #secrets: readonly string[] = []
 
   constructor(target: Target, ports: TokenPorts) {
@@ -53,6 +57,19 @@ export class ServerTokens implements TokenSource {
     if (!this.#canRefresh || now - this.#replacedAt < retryMs) return this.#refreshing
     this.#replacedAt = now
     return this.#refreshOnce()
+  }
+
+  /** One 401 may only mean that the token has expired. The login counts as rejected if no other token does better. */
+  answered(token: string, isAccepted: boolean): void {
+    const grant = this.#grant
+    if (grant?.accessToken !== token || this.#usesClientCredentials) return
+    this.#firstRejected = isAccepted ? undefined : (this.#firstRejected ?? token)
+    const wasRejected = grant.isRejected === true
+    const isRejected = !isAccepted && (wasRejected || this.#firstRejected !== token || !this.#canRefresh)
+    if (isRejected === wasRejected || this.#isRecording) return
+    if (this.#ports.state.featureLevel < levelOf.loginFindings) return
+    this.#isRecording = true
+    void this.#record(token, isRejected).finally(() => (this.#isRecording = false))
   }
 
   challenged(header: string): void {
@@ -109,7 +126,7 @@ export class ServerTokens implements TokenSource {
     const lease = await this.#acquire(claim)
     if (lease === 'stale') return
     try {
-      const grant = await renew(previous)
+      const grant = grantAt(state.featureLevel, { ...(await renew(previous)), isRejected: previous?.isRejected })
       this.#cached = { version: claim.version, grant }
       report('refreshed')
       if (lease === 'granted') this.#saving = track(this.#save(claim, grant))
@@ -119,6 +136,24 @@ export class ServerTokens implements TokenSource {
       if (lease === 'granted') await state.propose('settle', { ...claim, ...sealed })
       throw error
     }
+  }
+
+  /**
+   * Stores whether the server rejects the login. This takes the lease and delays this node's refreshes, because a write
+   * during a refresh would make the cluster discard the new refresh token.
+   */
+  async #record(token: string, isRejected: boolean): Promise<void> {
+    const { state, sealer, track } = this.#ports
+    while (this.#refreshing !== null) await this.#refreshing.catch(() => {})
+    const write = async (): Promise<void> => {
+      const grant = this.#grant
+      if (grant?.accessToken !== token) return
+      const claim = { key: this.#target.key, version: this.#cached.version, holder: this.#holder }
+      const sealed = await sealGrant(sealer, claim.key, { ...grant, isRejected })
+      if ((await this.#acquire(claim)) === 'granted') await state.propose('settle', { ...claim, sealed })
+    }
+    // After a failure, the next response tries again.
+    await (this.#saving = track(Promise.resolve(this.#saving).then(write)).catch(() => {}))
   }
 
   /**

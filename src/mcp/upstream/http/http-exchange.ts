@@ -185,6 +185,9 @@ export class HttpExchange {
           this.#challenge =
             status === 401 || status === 403 ? responseHeaders['www-authenticate']?.toString() : undefined
           if (this.#challenge !== undefined) this.#request.tokens?.challenged?.(this.#challenge)
+          const isAccepted = status >= 200 && status < 300
+          if (this.#token !== null && (isAccepted || status === 401))
+            this.#request.tokens?.answered?.(this.#token, isAccepted)
           hasMoved = status === 401 && this.#retriesWithNewToken(responseHeaders)
           if (hasMoved) return controller.abort(new Error('unauthorized'))
           const location = redirects < redirectsMax ? firstValue(responseHeaders['location']) : undefined

@@ -222,3 +222,31 @@ it.each([
   const [body] = issuer.requests.find(({ url }) => url === '/register').form.keys()
   expect(JSON.parse(body).application_type).toBe(type)
 })
+
+it.each([
+  [undefined, 'read offline_access'],
+  ['read', 'read'],
+])('refreshes with the granted scope if the issuer names %s', async (scope, sent) => {
+  const { issuer, begin } = await setUp()
+  const { http, finish } = await begin()
+  issuer.routes['/token'].scope = scope
+  const grant = await finish()
+  delete issuer.routes['/token'].scope
+  await renew(http, await renew(http, grant, 0), 0)
+  expect(issuer.requests.slice(-2).map(({ form }) => form.get('scope'))).toEqual([sent, sent])
+})
+
+it.each([
+  ['invalid_scope', ['read offline_access', null]],
+  ['invalid_request', ['read offline_access', null]],
+  ['invalid_grant', ['read offline_access']],
+  ['temporarily_unavailable', ['read offline_access']],
+])('after %s, has sent a refresh with the scopes %j', async (error, scopes) => {
+  const { issuer, begin } = await setUp()
+  const { http, finish } = await begin()
+  const grant = await finish()
+  issuer.routes['/token'] = { status: 400, error }
+  issuer.requests.length = 0
+  await expect(renew(http, grant, 0)).rejects.toThrow(error)
+  expect(issuer.requests.map(({ form }) => form.get('scope'))).toEqual(scopes)
+})

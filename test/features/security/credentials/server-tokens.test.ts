@@ -3,6 +3,7 @@ import { openGrant, sealGrant } from '../../../../src/features/security/credenti
 import { ServerTokens } from '../../../../src/features/security/credentials/server-tokens.ts'
 import { renewalLeaseMs } from '../../../../src/state/machine/lease.ts'
 import { credentialsState } from '../../../../src/features/security/credentials/state.ts'
+import { levelOf } from '../../../../src/model/feature-level.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -23,6 +24,7 @@ async function setUp(oauth = {}) {
     expiresAt: now() + lifeMs,
   })
   memory.apply('login', { key, sealed: await sealGrant(memory.sealer, key, grant(0)) })
+  memory.raiseLevel(levelOf.loginFindings)
   const stop = new AbortController()
   onTestFinished(() => stop.abort())
   const propose = (...command) =>
@@ -140,4 +142,25 @@ it.each([
   expect(world.reports).toEqual(reports)
   const { refusal } = openGrant(memory.sealer, key, memory.tables.grants.get(key).sealed)
   expect(refusal).toBe(reports.includes('login-required') ? 'no such token' : undefined)
+})
+
+it('records that the server rejects a renewed token too, until it accepts one on any node', async () => {
+  const { world, memory, nodes } = await setUp()
+  const stored = () => openGrant(memory.sealer, key, memory.tables.grants.get(key).sealed)
+  const becomes = async (fields) => {
+    await expect.poll(stored, patiently).toMatchObject(fields)
+  }
+  nodes[0].answered('access-0', false)
+  expect(await nodes[0].replace('access-0')).toBe('access-1')
+  await becomes({ accessToken: 'access-1' })
+  expect(stored().isRejected).toBeUndefined()
+
+  // The refresh that the same response forces must not be lost to the record.
+  world.now += 10_000
+  nodes[0].answered('access-1', false)
+  expect(await nodes[0].replace('access-1')).toBe('access-2')
+  await becomes({ refreshToken: 'refresh-2', isRejected: true })
+  nodes[1].answered('access-2', true)
+  await becomes({ refreshToken: 'refresh-2', isRejected: false })
+  expect(world.used).toEqual(['refresh-0', 'refresh-1'])
 })
