@@ -2,13 +2,14 @@
  * Validates a value against a user's JSON Schema and fills in its defaults. Validation is charged like an expression,
  * because a few `$ref`s can multiply its work without bound.
  */
-import { Ajv, type ErrorObject, type Options } from 'ajv'
+import { Ajv, MissingRefError, type ErrorObject, type Options, type ValidateFunction } from 'ajv'
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { RE2JS } from 're2js'
 import { isObject } from '../std/is-object.ts'
 import { jsonIdentity } from '../std/json-identity.ts'
 import { hasExactNumber, restoreExactNumbers } from '../std/exact-json.ts'
 import { CostBudget, costMax, ValueError } from './budget.ts'
+import { schemaFaults, type SchemaFault } from './json-schema-faults.ts'
 import { compileRegExp, matches } from './regexp.ts'
 import { keysOf } from './value.ts'
 
@@ -21,16 +22,29 @@ const validationCostMax = 2 * costMax
 const errorsShownMax = 10
 const costKeyword = 'x-quorate-cost'
 
+/** Says where a schema is invalid. */
+export class SchemaError extends ValueError {
+  readonly faults: readonly SchemaFault[]
+
+  constructor(faults: readonly SchemaFault[]) {
+    super(faults.map(({ path, message }) => `${path.join('.')}: ${message}`).join('; '))
+    this.faults = faults
+  }
+}
+
 /** `name` is what messages call the value. Throws if the schema is invalid. */
 export function compileSchema(schema: Readonly<Record<string, unknown>>, name: string): SchemaCheck {
   let budget = new CostBudget()
   const ajv = createAjv(schema, () => budget)
   const unknown = Object.keys(schema).find((key) => !(key in ajv.RULES.keywords) && !key.startsWith('x-'))
-  if (unknown !== undefined) throw new ValueError(`unknown keyword "${unknown}"; list the ${name} under "properties"`)
+  if (unknown !== undefined)
+    throw new SchemaError([
+      { path: [unknown], message: `unknown keyword "${unknown}"; list the ${name} under "properties"` },
+    ])
   const text = JSON.stringify(schema)
   const hasReferences = /"\$(?:dynamicR|recursiveR|r)ef"/.test(text)
   const metered = mapSchemas(schema, (each) => ({ ...each, [costKeyword]: costOf(each, hasReferences) }))
-  const validate = ajv.compile({ ...(metered as object), $async: false })
+  const validate = compileWith(ajv, { ...(metered as object), $async: false })
   const hasDefaults = text.includes('"default"')
   return (value) => {
     // The validator knows only doubles.
@@ -47,6 +61,20 @@ export function compileSchema(schema: Readonly<Record<string, unknown>>, name: s
     const errors = (validate.errors ?? []).slice(0, errorsShownMax)
     validate.errors = null
     throw new ValueError(errors.map((error) => describe(name, error)).join('; '))
+  }
+}
+
+function compileWith(ajv: Ajv, schema: object): ValidateFunction {
+  try {
+    return ajv.compile(schema)
+  } catch (error) {
+    const typesOf = (keyword: string): readonly string[] => {
+      const definition = ajv.getKeyword(keyword)
+      return typeof definition === 'object' ? (definition.schemaType ?? []) : []
+    }
+    const missingReference = error instanceof MissingRefError ? error.missingRef : undefined
+    const faults = schemaFaults(schema, { typesOf, missingReference })
+    throw faults.length > 0 ? new SchemaError(faults.slice(0, errorsShownMax)) : error
   }
 }
 

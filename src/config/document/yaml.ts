@@ -1,8 +1,8 @@
 /** Reads YAML, rejecting the mistakes that are valid YAML but lose data. */
 import { closest } from 'fastest-levenshtein'
 import { isAlias, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, parseDocument, visit } from 'yaml'
-import type { Alias, Node, Scalar, YAMLError, YAMLMap } from 'yaml'
-import { describePasted, pastedHint } from './pasted.ts'
+import type { Alias, Document, Node, Scalar, YAMLError, YAMLMap } from 'yaml'
+import { describePasted, pastedHint, withoutPasted } from './pasted.ts'
 import {
   checkTokens,
   depthMax,
@@ -32,17 +32,15 @@ class YamlReader {
   }
 
   read(): TreeNode {
-    const document = parseDocument(this.#text, {
-      lineCounter: this.#lines,
-      prettyErrors: false,
-      uniqueKeys: false,
-      merge: false,
-    })
+    const document = parse(this.#text, this.#lines)
     // Later errors mostly follow from the first.
     const [error] = document.errors
     if (error !== undefined) {
       const { line } = this.#lines.linePos(error.pos[0])
-      const nearby = this.#text.split('\n').slice(Math.max(0, line - 2), line + 1)
+      const lines = this.#text.split('\n')
+      const cause = pastedCause(lines, line)
+      if (cause !== undefined) return this.#builder.reject(cause.line, [], `invalid YAML: found ${cause.pasted}`)
+      const nearby = lines.slice(Math.max(0, line - 2), line + 1)
       return this.#builder.reject(line, [], `invalid YAML: ${describeError(error)}${pastedHint(nearby.join('\n'))}`)
     }
     for (const warning of document.warnings)
@@ -149,6 +147,30 @@ class YamlReader {
   #lineOf(node: unknown): number {
     return Math.max(1, this.#lines.linePos(isNode(node) ? (node.range?.[0] ?? 0) : 0).line)
   }
+}
+
+function parse(text: string, lineCounter: LineCounter): Document.Parsed {
+  return parseDocument(text, { lineCounter, prettyErrors: false, uniqueKeys: false, merge: false })
+}
+
+/** Each suspect costs another pass over the document. */
+const suspectsMax = 3
+
+/**
+ * The parser may fail many lines after a look-alike character, because it first reads on as if in a string. The same
+ * character is fine within a real string, so a line is blamed only if the parser gets further once it is corrected.
+ */
+function pastedCause(lines: readonly string[], errorLine: number): { line: number; pasted: string } | undefined {
+  const suspects = lines.slice(0, errorLine + 1).flatMap((text, index) => {
+    const pasted = /^ *#/.test(text) ? undefined : describePasted(text)
+    return pasted === undefined ? [] : [{ line: index + 1, pasted }]
+  })
+  return suspects.slice(-suspectsMax).find(({ line }) => {
+    const counter = new LineCounter()
+    const corrected = lines.map((text, index) => (index === line - 1 ? withoutPasted(text) : text))
+    const [next] = parse(corrected.join('\n'), counter).errors
+    return next === undefined || counter.linePos(next.pos[0]).line > errorLine
+  })
 }
 
 const tagHint = 'quote a string that starts with "!"'

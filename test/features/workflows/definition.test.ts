@@ -137,7 +137,17 @@ describe('definitions', () => {
     ['finally: { first: { tool: t } }', /already used/],
     ['schedule: every day', /line 4: schedule: invalid schedule/],
     ['schedule: { cron: "* * * * *", timezone: Mars }', /invalid schedule/],
-    ['inputs: { type: nope }', /line 4: inputs: invalid JSON Schema/],
+    ['inputs:\n  type: object\u00A0', /line 5: inputs.type: .*found a no-break space/],
+    ['inputs: { type: nope }', /line 4: inputs.type: invalid JSON Schema/],
+    [
+      'inputs:\n  properties:\n    n:\n      type: Integer',
+      /line 7: inputs.properties.n.type: .*"Integer"; the types are string, number, integer/,
+    ],
+    ['inputs:\n  properties:\n    n: { type: [string, null] }', /line 6: .*put "null" in quotes/],
+    ['inputs:\n  properties:\n    n: { required: true }', /line 6: inputs.properties.n.required: .*expected a list/],
+    ['inputs:\n  properties:\n    n: { items: { minimum: "1" } }', /line 6: .*n.items.minimum: .*expected a number/],
+    ['inputs:\n  properties:\n    n: { pattern: "(" }', /line 6: inputs.properties.n.pattern: /],
+    ['inputs:\n  properties:\n    n: { $ref: "#/$defs/x" }', /line 6: .*no such schema/],
     ['inputs: { year: { type: integer } }', /under "properties"/],
   ])('refuses %j', (rest, message) => {
     expect(() => parseWorkflow(`name: w\nsteps:\n  first: { tool: t }\n${rest}\n`)).toThrow(message)

@@ -1,14 +1,13 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
 import { ValueError } from '../../../expressions/budget.ts'
-import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
-import { describeError } from '../../../model/operating-error.ts'
+import type { SchemaCheck } from '../../../expressions/json-schema.ts'
 import { amount } from '../../../config/keys.ts'
 import { unreachable } from '../../../std/assert.ts'
 import { compileFiles } from '../files/core/compile.ts'
 import { limits } from '../limits.ts'
 import { lineageOf, pathIn, type PartName } from '../state/task-key.ts'
 import { noteNeed, variableLevels, type LevelNeeds, type Variable } from './level-needs.ts'
-import { DefinitionError, suggest, type Path, type Report } from './problems.ts'
+import { compileSchemaAt, DefinitionError, suggest, type Path, type Report } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'
 import { checkItemName, checkOptions, kindKeysOf } from './step-options.ts'
 import type { Action, Common, InputAction, ModelAction, Once, PagesAction, Step, ToolAction } from './step.ts'
@@ -112,12 +111,7 @@ export function compileStep(
 
   function schemaCheck(kind: InputAction['kind'] | 'model', noun: string): SchemaCheck | null {
     const schema = source[kind]?.schema
-    try {
-      if (schema !== undefined) return compileSchema(schema, noun)
-    } catch (error) {
-      reportHere([kind, 'schema'], `invalid JSON Schema: ${describeError(error)}`)
-    }
-    return null
+    return schema === undefined ? null : compileSchemaAt([kind, 'schema'], schema, noun, reportHere)
   }
 
   function inputAction(kind: InputAction['kind']): InputAction {

@@ -1,7 +1,7 @@
 /** Checks a definition and turns it into steps with compiled expressions and dependencies. */
 import { ValueError } from '../../../expressions/budget.ts'
 import type { SyntaxLevel } from '../../../expressions/functions/definition.ts'
-import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
+import type { SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { unreachable } from '../../../std/assert.ts'
 import { limits } from '../limits.ts'
@@ -10,7 +10,7 @@ import { compileStep, templateCompiler, type StepContext } from './compile-step.
 import { findCycle, withRequirements, type Edges, type Requirements } from './graph.ts'
 import { needsOfKeys } from './key-levels.ts'
 import { noteNeed, type LevelNeeds } from './level-needs.ts'
-import { DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
+import { compileSchemaAt, DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
 import { hasOpenStep, nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
 import { signalsIssuedBy } from './signal-target.ts'
@@ -225,7 +225,7 @@ function compileTriggers(definition: Definition, report: Report): SchemaCheck {
     }
   }
   const { inputs, expose } = definition
-  const check = inputs && attempt(['inputs'], 'invalid JSON Schema', () => compileSchema(inputs, 'inputs'))
+  const check = inputs && compileSchemaAt(['inputs'], inputs, 'inputs', report)
   if (typeof expose === 'object' && expose.waitMs > limits.exposedWaitMs)
     report(['expose', 'waitMs'], `expected at most ${limits.exposedWaitMs} ms (12h)`)
   if (expose && (inputs?.type ?? 'object') !== 'object')

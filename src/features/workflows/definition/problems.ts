@@ -1,6 +1,10 @@
 /** What is wrong with a definition, and where. */
 import { closest, distance } from 'fastest-levenshtein'
 import type { z } from 'zod'
+import { pastedHint } from '../../../config/document/pasted.ts'
+import { valueAt } from '../../../config/values.ts'
+import { compileSchema, SchemaError, type SchemaCheck } from '../../../expressions/json-schema.ts'
+import { describeError } from '../../../model/operating-error.ts'
 import { definitionSchema } from './schema.ts'
 
 export type Path = readonly (string | number)[]
@@ -13,6 +17,26 @@ export class DefinitionError extends Error {
   constructor(problems: readonly Problem[]) {
     super(problems.map(({ path, message }) => `${path.join('.')}: ${message}`).join('; '))
     this.problems = problems
+  }
+}
+
+/** Null if the user's JSON Schema at `path` is invalid. Each fault is reported at its own place. */
+export function compileSchemaAt(
+  path: Path,
+  schema: Readonly<Record<string, unknown>>,
+  noun: string,
+  report: Report,
+): SchemaCheck | null {
+  try {
+    return compileSchema(schema, noun)
+  } catch (error) {
+    const faults = error instanceof SchemaError ? error.faults : [{ path: [], message: describeError(error) }]
+    for (const fault of faults) {
+      const value = valueAt(schema, fault.path)
+      const hint = typeof value === 'string' ? pastedHint(value) : ''
+      report([...path, ...fault.path], `invalid JSON Schema: ${fault.message}${hint}`)
+    }
+    return null
   }
 }
 
