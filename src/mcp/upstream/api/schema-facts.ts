@@ -5,25 +5,49 @@ import { isObject } from '../../../std/is-object.ts'
 export type Definitions = (name: string) => string | undefined
 
 /** References may form cycles, and alternatives multiply. Beyond this many schemas, the rest count as open. */
-const visitsMax = 500
+const visitsMax = 5000
 
 /** The JSON types that the schema allows, or null if it does not say. One with `properties` means an object. */
 export function allowedTypes(root: unknown, definitions: Definitions): readonly string[] | null {
   let visits = 0
+  /** A subtype refers back to the schema that lists it as an alternative. */
+  const entered = new Set<unknown>()
   function typesOf(schema: unknown): readonly string[] | null {
     visits += 1
-    if (!isObject(schema) || visits > visitsMax) return null
+    if (!isObject(schema) || visits > visitsMax || entered.has(schema['$ref'])) return null
     if (schema['type'] !== undefined) return [schema['type']].flat().map(String)
-    const alternatives = alternativesOf(schema).map(typesOf)
-    if (alternatives.length > 0 && alternatives.every((types) => types !== null))
-      return [...new Set(alternatives.flat())]
+    if (schema['$ref'] !== undefined) entered.add(schema['$ref'])
+    const types = typesOfComposite(schema)
+    entered.delete(schema['$ref'])
+    return types
+  }
+  function typesOfComposite(schema: Schema): readonly string[] | null {
+    const alternatives = alternativesOf(schema)
+    const stated = alternatives.map(typesOf)
+    if (stated.length > 0 && !stated.includes(null)) return unionOf(stated)
     for (const part of partsOf(schema, definitions)) {
       const types = typesOf(part)
       if (types !== null) return types
     }
-    return schema['properties'] === undefined ? null : ['object']
+    if (schema['properties'] !== undefined) return ['object']
+    return unionOf(stated.map((types, at) => types ?? impliedTypes(alternatives[at], definitions)))
   }
   return typesOf(root)
+}
+
+function unionOf(lists: readonly (readonly string[] | null)[]): string[] | null {
+  return lists.length > 0 && lists.every((types) => types !== null) ? [...new Set(lists.flat())] : null
+}
+
+const objectKeywords = ['required', 'additionalProperties', 'patternProperties', 'minProperties', 'maxProperties']
+
+/** An alternative often leaves out the type that its keywords are for, as in `oneOf: [{required: [id]}, ...]`. */
+function impliedTypes(alternative: unknown, definitions: Definitions): string[] | null {
+  const schemas = isObject(alternative) ? [alternative, ...partsOf(alternative, definitions)].filter(isObject) : []
+  if (schemas.some((schema) => objectKeywords.some((keyword) => keyword in schema))) return ['object']
+  if (schemas.some((schema) => 'items' in schema)) return ['array']
+  const isNull = (schema: Schema): boolean => schema['const'] === null || JSON.stringify(schema['enum']) === '[null]'
+  return schemas.some(isNull) ? ['null'] : null
 }
 
 /** Whether the schema, or one of its parts or alternatives, sets one of these minimums above zero. */
