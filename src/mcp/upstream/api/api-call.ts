@@ -9,6 +9,7 @@ import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 import { textAt } from '../../protocol/modern.ts'
 import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
+import { ListingFilter } from '../listings/listing-filter.ts'
 import { ApiResponse } from './api-response.ts'
 import type { ApiServer } from './api-server.ts'
 import { refuseUnfollowable } from './next-page.ts'
@@ -164,6 +165,8 @@ export class ApiCall {
         response: this.#response,
         upload: this.#upload,
         argumentsFor: (next) => tool.argumentsFor(next, this.#given),
+        hiddenOperationAt: (path) =>
+          tool.othersAt?.(path).find((name) => !new ListingFilter(options.latest()).allows('tools', name)),
         now: options.clock.now(),
       }),
     )

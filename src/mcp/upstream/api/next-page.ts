@@ -4,6 +4,7 @@ import { isSecretName, redacted } from '../../../model/secrets.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { BaseUrl } from './base-url.ts'
 import { percentDecoded } from './paths.ts'
+import type { BodyLink } from './response-body.ts'
 import { ArgumentError, type Arguments, type Target } from './tool.ts'
 import { joinPairs } from './values.ts'
 
@@ -13,9 +14,11 @@ export type Page = {
   readonly requested: string
   readonly secrets: KnownSecrets
   readonly argumentsFor: (next: Target) => Arguments
+  /** The operation that a GET of this path would call, if the entry's `allow` or `deny` hides it. */
+  readonly hiddenOperationAt: (path: string) => string | undefined
 }
 
-type Links = { readonly header: string | string[] | undefined; readonly inBody: readonly string[] | undefined }
+type Links = { readonly header: string | string[] | undefined; readonly inBody: readonly BodyLink[] | undefined }
 
 /**
  * Null on the last page. A link that cannot be followed gives arguments that every tool refuses. So this page stays
@@ -51,20 +54,42 @@ function nextLink(header: string): string | null | undefined {
   }
 }
 
-/** Under such a key there may also be a cursor, or a link to the next item. A next page has the request's own path. */
-function targetInBody(links: readonly string[], page: Page): Target | null {
+/**
+ * Under such a key there may also be a cursor, or a link to the next item. A next page has the request's own path,
+ * unless OData names it. Any other link with a new query may be a page too, so it must not pass for the end.
+ */
+function targetInBody(links: readonly BodyLink[], page: Page): Target | null {
   if (links.length === 0) return null
   const from = new URL(page.base.origin + page.requested)
   const pathOf = ({ pathname }: URL): string => (percentDecoded(pathname) ?? pathname).replace(/\/$/, '')
-  const link = links.find(
-    (each) => URL.canParse(each, from.href) && /[/?]/.test(each) && pathOf(new URL(each, from)) === pathOf(from),
-  )
-  if (link === undefined) return null
   const queryOf = (url: URL): string => {
     const pairs = [...url.searchParams].filter(([name]) => !page.base.setsParameter(name))
-    return JSON.stringify(pairs.map((pair) => JSON.stringify(pair)).toSorted())
+    return pairs
+      .map((pair) => JSON.stringify(pair))
+      .toSorted()
+      .join()
   }
-  return queryOf(new URL(link, from)) === queryOf(from) ? null : targetOf(link, page)
+  const urls = links
+    .filter(({ text }) => URL.canParse(text, from.href) && /[/?]/.test(text))
+    .map((link) => ({ ...link, url: new URL(link.text, from) }))
+  const own = urls.find(({ url }) => pathOf(url) === pathOf(from))
+  if (own !== undefined) return queryOf(own.url) === queryOf(from) ? null : targetOf(own.text, page)
+
+  const others = urls.filter(({ text }) => looksLikeUrl.test(text))
+  const ofOData = others.find(({ isOData }) => isOData)
+  if (ofOData !== undefined) return allowedTarget(targetOf(ofOData.text, page), page)
+  if (others.some(({ url }) => queryOf(url) !== '' && queryOf(url) !== queryOf(from)))
+    throw new ArgumentError("it has another path than the request; build the next arguments from the response's body")
+  return null
+}
+
+/** It is absolute, has a parameter, or is a path without the signs of base64. A cursor may have a slash too. */
+const looksLikeUrl = /^(?:https?:\/\/|[^\s?{}"]*\?[^\s=]+=|\/[^\s+=]*$)/i
+
+function allowedTarget(target: Target, { hiddenOperationAt }: Page): Target {
+  const hidden = hiddenOperationAt(target.path)
+  if (hidden === undefined) return target
+  throw new ArgumentError(`it leads to the operation ${hidden}, which the server's allow or deny list hides`)
 }
 
 function targetOf(link: string, { base, requested, secrets }: Page): Target {

@@ -14,7 +14,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import type { StepFiles } from '../../calls/step-files.ts'
 import { refuseMethodOverride } from './base-url.ts'
 import { FileArguments } from './file-arguments.ts'
-import { encodePath, pathProblem, withSlashesDecoded } from './paths.ts'
+import { encodePath, pathProblem, percentDecoded, withSlashesDecoded } from './paths.ts'
 import { checkFields, headerValue, type RequestRules } from './request-rules.ts'
 import { placeholder, Routes } from './routes.ts'
 import { allowedTypes, hasMinimum, type Definitions } from './schema-facts.ts'
@@ -103,6 +103,14 @@ class OperationTool implements ApiTool {
     if (declared !== null) return declared
     if (this.method !== 'GET') throw new ArgumentError("it does not fit the operation's parameters")
     return { ...given, nextPage: this.#signed(next, this.#targetOf(given)) }
+  }
+
+  /** OData takes `folders('inbox')` for `folders/inbox`. */
+  othersAt(path: string): string[] {
+    const decoded = withSlashesDecoded(percentDecoded(path) ?? path)
+    return [decoded, decoded.replaceAll(/\('?([^()/']*)'?\)/g, '/$1')]
+      .flatMap((each) => this.#context.routes.operationAt(this.method, each) ?? [])
+      .filter((name) => name !== this.#operation.name)
   }
 
   /** The arguments that can carry the body. */

@@ -12,8 +12,11 @@ export type BodyFacts = {
   readonly mayBeCut: boolean
 }
 
-/** `links` may lead to the next page, and are not masked. */
-export type ReadBody = BodyValue & { readonly links?: readonly string[] }
+/** A text that may lead to the next page. OData's keys hold nothing else, while others may link to the next item. */
+export type BodyLink = { readonly text: string; readonly isOData: boolean }
+
+/** `links` are not masked. */
+export type ReadBody = BodyValue & { readonly links?: readonly BodyLink[] }
 
 /** Why a successful response gives no result. `clause` continues "its body". */
 export type BodyProblem = { readonly problem: 'cut' | 'too-large' | 'unusable'; readonly clause: string }
@@ -62,10 +65,11 @@ const linkPlaces = [
   ['next_page'],
 ]
 
-function linksIn(body: unknown): string[] {
-  return linkPlaces
-    .map((keys) => keys.reduce((value, key) => (isObject(value) ? value[key] : undefined), body))
-    .filter((value) => typeof value === 'string')
+function linksIn(body: unknown): BodyLink[] {
+  return linkPlaces.flatMap((keys) => {
+    const text = keys.reduce((value, key) => (isObject(value) ? value[key] : undefined), body)
+    return typeof text === 'string' ? { text, isOData: keys.some((key) => key.endsWith('nextLink')) } : []
+  })
 }
 
 /** Outside its strings, JSON has no others. Python adds NaN and Infinity. */

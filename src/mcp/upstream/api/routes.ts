@@ -37,6 +37,14 @@ export class Routes {
       route.segments.every((matches, at) => matches(segments[at] ?? ''))
     return this.#routes.get(`${method} ${segments.length}`)?.find(isRival)?.name
   }
+
+  /** The most specific operation that matches the decoded path. */
+  operationAt(method: string, decoded: string): string | undefined {
+    const segments = segmentsOf(decoded)
+    const routes = this.#routes.get(`${method} ${segments.length}`) ?? []
+    const matching = routes.filter((route) => route.segments.every((matches, at) => matches(segments[at] ?? '')))
+    return matching.toSorted((a, b) => b.literals - a.literals)[0]?.name
+  }
 }
 
 /** Many routers ignore case and a final slash. */

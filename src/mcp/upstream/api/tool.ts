@@ -38,6 +38,8 @@ export type ApiTool = {
   request(given: Arguments, bodyText: string | undefined, files: StepFiles | undefined): ApiRequest
   /** The arguments that request the target of a next link. Throws ArgumentError if there are none. */
   argumentsFor(next: Target, given: Arguments): Arguments
+  /** The document's other operations that a request with this tool's method and this path may call. */
+  othersAt?(path: string): string[]
 }
 
 export type ApiTools = ReadonlyMap<string, ApiTool>

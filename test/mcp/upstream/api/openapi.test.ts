@@ -133,6 +133,23 @@ it('pages by declared parameters, or else by a link that is bound to the argumen
   expect(api.requests.map(({ url }) => url)).toEqual(['/r/a', '/r/a?page=2', '/ids/7?after=x%3D'])
 })
 
+it.each([{ deny: ['secrets'] }, { allow: ['op'] }])(
+  "follows a body's link to another path, unless %j hides the operation of that path",
+  async (filter) => {
+    const document = single({}, '/folders/{id}/messages')
+    document.paths['/folders/{id}/secrets'] = { get: { operationId: 'secrets' } }
+    const link = open(document, filter)
+    async function nextOf(path) {
+      api.answer(reply(200, { '@odata.nextLink': `${api.url}${path}?$skip=10` }))
+      return (await link.call('op', { id: 'inbox' })).output.next
+    }
+    for (const path of ['/folders/inbox/secrets', "/folders('inbox')/Secrets", '/folders(%27a%27)/secret%73'])
+      expect(await nextOf(path)).toEqual({ unfollowable: expect.stringContaining('operation secrets') })
+    await link.call('op', await nextOf("/folders('inbox')/messages"))
+    expect(decodeURIComponent(api.requests.at(-1).url)).toBe("/folders('inbox')/messages?$skip=10")
+  },
+)
+
 const warningsOf = (document, entry = {}) =>
   skippedOperations(parseServerEntry('s', { url: api.url, ...entry }).server, tableOf(document))
 const elsewhere = { $ref: 'other.yaml' }
@@ -184,14 +201,21 @@ it.each([
   [{ allOf: [{ description: 'd' }, pet] }, 'object', 'tool-error'],
   [{ allOf: [pet], nullable: true }, ['object', 'null'], 'tool-error'],
   [{ oneOf: [pet, { type: 'array' }] }, ['object', 'array'], 'tool-error'],
+  [{ oneOf: [{ required: ['id'] }, { required: ['name'] }] }, 'object', 'tool-error'],
+  [{ anyOf: [pet, { additionalProperties: true }, { enum: [null] }] }, ['object', 'null'], 'tool-error'],
+  [{ oneOf: [pet, { items: pet }] }, ['object', 'array'], 'tool-error'],
+  [{ oneOf: Array.from({ length: 300 }, () => pet) }, 'object', 'tool-error'],
+  [{ $ref: '#/components/schemas/Animal' }, 'object', 'tool-error'],
   [{ anyOf: [pet, { type: 'string' }] }, ['object', 'string'], 'result'],
   [{ anyOf: [pet, {}] }, undefined, 'result'],
   [{ $ref: '#/components/schemas/Loop' }, undefined, 'result'],
 ])('gives the body %j the type %j, so that JSON text is a %s', async (schema, type, kind) => {
   const loop = { $ref: '#/components/schemas/Loop' }
+  const [animal, cat] = ['Animal', 'Cat'].map((name) => ({ $ref: `#/components/schemas/${name}` }))
+  const family = { Animal: { oneOf: [cat, pet] }, Cat: { allOf: [animal, { type: 'object' }] } }
   const link = open({
     ...single({ requestBody: { content: { 'application/json': { schema } } } }, '/a', 'post'),
-    components: { schemas: { Pet: { properties: { name: {} } }, Loop: { oneOf: [loop, loop] } } },
+    components: { schemas: { ...family, Pet: { properties: { name: {} } }, Loop: { oneOf: [loop, loop] } } },
   })
   expect((await link.list()).tools[0].inputSchema.properties.body.type).toEqual(type)
   expect((await link.call('op', { body: '{"name":"a"}' })).kind).toBe(kind)

@@ -104,6 +104,25 @@ describe('the next page', () => {
     expect(await nextOf({ next })).toBeNull()
   })
 
+  it.each(['@odata.nextLink', 'nextLink'])('may have another path below the base URL under %s', async (key) => {
+    for (const start of [`${api.url}/v1/`, '/v1/', '../'])
+      expect(await nextOf({ [key]: `${start}folders('inbox')/items?$skip=10` })).toEqual({
+        path: "/folders('inbox')/items",
+        query: { $skip: '10' },
+      })
+    expect(await nextOf({ [key]: `${api.url}/v2/items?$skip=10` })).toEqual({
+      unfollowable: expect.stringContaining('outside'),
+    })
+    for (const cursor of ['abc', 'a/b', '/a+b/c==']) expect(await nextOf({ [key]: cursor })).toBeNull()
+  })
+
+  it('cannot be followed to another path under other keys, but does not pass for the end', async () => {
+    for (const body of [{ next: `${api.url}/v1/all?page=3` }, { links: { next: '/v1/all?page=3' } }])
+      expect(await nextOf(body)).toEqual({ unfollowable: expect.stringContaining('another path') })
+    for (const next of ['/v1/items/8?q=a&page=2', 'What next? Nothing.', '{"after":"a?b=c"}'])
+      expect(await nextOf({ next })).toBeNull()
+  })
+
   it('never repeats a write, and never leaves the origin', async () => {
     expect(await nextOf({ next: to }, {}, 'post')).toBeNull()
     expect(await nextOf({ next: to.replace('http', 'https') })).toEqual({
