@@ -121,6 +121,52 @@ it('refuses the new schemes below feature level 8', () =>
       expect((await send('ana', 'PUT /workflows/w', { webhook, steps: { a: note('a') } })).text).toContain('level 8')
   }))
 
+const multipartOf = (...parts: [name: string, bytes: string, type?: string][]) =>
+  parts
+    .map(([name, bytes, type]) => {
+      const head = [`Content-Disposition: form-data; name="${name}"`, ...(type ? [`Content-Type: ${type}`] : [])]
+      return `--b\r\n${head.join('\r\n')}\r\n\r\n${bytes}\r\n`
+    })
+    .join('') + '--b--\r\n'
+const sendingBytes = (post) => (body: string) =>
+  post(Buffer.from(body, 'latin1'), {
+    authorization: `Bearer ${secret}`,
+    'content-type': body.startsWith('--b') ? 'multipart/form-data; boundary=b' : form['content-type'],
+  })
+
+it('decodes each part of a multipart form in its own charset', () =>
+  withWebhook({ verify: 'token' }, async ({ post, inputs }) => {
+    const body = multipartOf(
+      ['latin', 'M\xFCller', 'text/plain; charset=iso-8859-1'],
+      ['unlabelled', 'M\xC3\xBCller'],
+      ['mislabelled', 'M\xC3\xBCller', 'text/plain; charset=ISO-8859-1'],
+      ['wide', 'B\0o\0', 'text/plain; charset=utf-16le'],
+      ['japanese', '\x93\xFA\x96\x7B', 'text/plain; Charset="Shift_JIS"'],
+    )
+    expect((await sendingBytes(post)(body)).status).toBe(202)
+    expect(await inputs()).toEqual([
+      { latin: 'Müller', unlabelled: 'Müller', mislabelled: 'Müller', wide: 'Bo', japanese: '日本' },
+    ])
+  }))
+
+it('refuses a field that cannot be decoded only if an expression reads it', () => {
+  const webhook = { verify: 'token', inputs: { order: '${{ body.order }}', note: '${{ body.?note.orValue("") }}' } }
+  return withWebhook(webhook, async ({ post, inputs }) => {
+    const send = sendingBytes(post)
+    const accepted = [
+      'name=M%FCller&order=1',
+      'order=2&payload=%C3&gr%F6%DFe=5',
+      'order=3&name=M%FCller&_charset_=none',
+      multipartOf(['name', 'M\xFCller'], ['order', '4']),
+    ]
+    for (const body of accepted) expect((await send(body)).status).toBe(202)
+    for (const body of ['order=%FC', 'order=5&note=%FC', 'order=6&note=%FC&note=a'])
+      expect(await send(body)).toMatchObject({ status: 400, text: expect.stringContaining('_charset_') })
+    expect((await send('name=M%FCller')).text).toMatch(/no such key: order/i)
+    expect(await inputs()).toEqual(['1', '2', '3', '4'].map((order) => ({ order, note: '' })))
+  })
+})
+
 it('decodes a form in the charset that it names, and refuses bytes that fit none', () =>
   withWebhook({ verify: 'token' }, async ({ post, inputs }) => {
     const send = (body, type = '') =>

@@ -1,12 +1,14 @@
-/** Decodes the text of a form. No byte is replaced in silence. All of it throws ValueError. */
+/** Decodes the text of a form. No byte is replaced in silence, and no charset is guessed. */
 import { isUtf8 } from 'node:buffer'
 import { ValueError } from '../../../expressions/budget.ts'
 
+/** The value of a field that cannot be decoded is a ValueError, for the expression that reads it. */
 export type Fields = [name: string, value: unknown][]
 
-/** Text is still bytes. Any other name or value stays as it is. */
-type RawFields = readonly (readonly [name: Buffer | string, value: unknown])[]
+/** Text is still bytes. Any other name or value stays as it is. A part of a multipart form may have its own charset. */
+type RawFields = readonly (readonly [name: Buffer | string, value: unknown, charset?: string | undefined])[]
 
+/** Throws ValueError if there are too many. */
 export function urlEncodedFields(contentType: string, body: Buffer, fieldsMax: number): Fields {
   const text = body.toString('latin1').replace(/^(?:\xEF\xBB\xBF)?\??/, '')
   const parts = text.split('&', fieldsMax + 1)
@@ -20,38 +22,59 @@ export function urlEncodedFields(contentType: string, body: Buffer, fieldsMax: n
   return decodedFields(contentType, fields)
 }
 
+export const charsetIn = (contentType: string): string | undefined => /charset="?([\w:.-]+)/i.exec(contentType)?.[1]
+
 export function decodedFields(contentType: string, fields: RawFields): Fields {
-  const decoder = decoderFor(contentType, fields)
-  // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
-  const decode = (part: unknown): unknown =>
-    Buffer.isBuffer(part) ? decoder.decode(part, { stream: true }) + decoder.decode() : part
-  return fields.map(([name, value], index) => {
+  const field = (wanted: string): string | undefined =>
+    fields.find(([name]) => String(name) === wanted)?.[1]?.toString()
+  const fitsUtf8 = fields.every(
+    ([name, value, charset]) => charset !== undefined || (mayBeUtf8(name) && mayBeUtf8(value)),
+  )
+  // PayPal names it in `charset`, which other senders may use for data.
+  const label = charsetIn(contentType) ?? field('_charset_') ?? (fitsUtf8 ? undefined : field('charset'))
+  const ofForm = encodingFor(label, fitsUtf8)
+  const decode = textDecoder()
+  return fields.map(([name, value, charset], index) => {
+    // Text in UTF-16 is often valid UTF-8, but with NUL bytes.
+    const isPlainUtf8 = Buffer.isBuffer(value) && charset !== undefined && isUtf8(value) && !value.includes(0)
+    const encoding = charset === undefined ? ofForm : encodingFor(charset, isPlainUtf8)
     try {
-      return [String(decode(name)), decode(value)]
+      return [String(decode(name, encoding)), decode(value, encoding)]
     } catch {
-      throw new ValueError(
-        `field ${index + 1} of the form is not valid ${decoder.encoding.toUpperCase()}; name its charset in Content-Type, or in a field _charset_`,
-      )
+      const problem = encoding === null ? 'has an unknown charset' : `is not valid ${encoding.toUpperCase()}`
+      const advice = 'name its charset in Content-Type, or in a field _charset_'
+      return [String(name), new ValueError(`field ${index + 1} of the form ${problem}; ${advice}`)]
     }
   })
 }
 
-function decoderFor(contentType: string, fields: RawFields): InstanceType<typeof TextDecoder> {
-  const options = { fatal: true, ignoreBOM: true }
-  const field = (wanted: string): string | undefined =>
-    fields.find(([name]) => String(name) === wanted)?.[1]?.toString()
-  const fitsUtf8 = fields.flat().every((part) => !Buffer.isBuffer(part) || isUtf8(part))
-  // PayPal names it in `charset`, which other senders may use for data.
-  const label =
-    /charset="?([\w:.-]+)/i.exec(contentType)?.[1] ?? field('_charset_') ?? (fitsUtf8 ? undefined : field('charset'))
+const mayBeUtf8 = (part: unknown): boolean => !Buffer.isBuffer(part) || isUtf8(part)
+
+/** Null if the label is unknown. Only text that is valid UTF-8 can then be read. */
+function encodingFor(label: string | undefined, fitsUtf8: boolean): string | null {
   try {
-    const named = new TextDecoder(label, options)
+    const { encoding } = new TextDecoder(label)
     // Java's clients label UTF-8 as Latin-1, and real Latin-1 is hardly ever valid UTF-8. No form is in UTF-16.
-    if (!(fitsUtf8 && /^(?:windows-1252|utf-16)/.test(named.encoding))) return named
+    return fitsUtf8 && /^(?:windows-1252|utf-16)/.test(encoding) ? 'utf-8' : encoding
   } catch {
-    if (!fitsUtf8) throw new ValueError('the form names an unknown charset; send it in UTF-8')
+    return null
   }
-  return new TextDecoder('utf-8', options)
+}
+
+/** Returns a function that decodes bytes, and throws if they are invalid. */
+function textDecoder(): (part: unknown, encoding: string | null) => unknown {
+  const decoders = new Map<string | null, InstanceType<typeof TextDecoder>>()
+  return (part, encoding) => {
+    if (!Buffer.isBuffer(part)) return part
+    const options = { fatal: true, ignoreBOM: encoding?.startsWith('utf-16') !== true }
+    const decoder = decoders.get(encoding) ?? new TextDecoder(encoding ?? 'utf-8', options)
+    // A decoder that has failed may keep a part of a character, so it is not used again.
+    decoders.delete(encoding)
+    // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
+    const text = decoder.decode(part, { stream: true }) + decoder.decode()
+    decoders.set(encoding, decoder)
+    return text
+  }
 }
 
 const [plus, percent, space] = [0x2b, 0x25, 0x20]

@@ -66,20 +66,26 @@ function bodyOf({ scheme, request: { body, headers }, parts }: Payload): unknown
       'send JSON, or a form as application/x-www-form-urlencoded or multipart/form-data',
     )
   const form = formOf(urlEncodedFields(type, body, formFieldsMax))
-  const { payload } = form
-  return scheme.hasPayloadField && typeof payload === 'string' && isJson(payload)
-    ? new ValueReader().parse(payload)
-    : form
+  const payload = scheme.hasPayloadField ? form['payload'] : undefined
+  return typeof payload === 'string' && isJson(payload) ? new ValueReader().parse(payload) : form
 }
 
-/** A field that is repeated becomes a list. */
+/** A field that is repeated becomes a list. One that cannot be decoded fails only the expression that reads it. */
 function formOf(given: Fields): Record<string, unknown> {
   const fields = new Map<string, unknown[]>()
   for (const [name, value] of given) {
     if (!fields.has(name)) fields.set(name, [])
     fields.get(name)?.push(value)
   }
-  return Object.fromEntries(Array.from(fields, ([name, values]) => [name, values.length === 1 ? values[0] : values]))
+  const form = Object.fromEntries(Array.from(fields, ([name, all]) => [name, all.length === 1 ? all[0] : all]))
+  for (const [name, value] of given) {
+    if (!(value instanceof ValueError)) continue
+    const get = (): never => {
+      throw value
+    }
+    Object.defineProperty(form, name, { get })
+  }
+  return form
 }
 
 function reading(what: string, work: () => unknown): unknown {
