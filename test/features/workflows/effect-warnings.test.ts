@@ -55,6 +55,34 @@ it.each([
 })
 
 it.each([
+  [
+    '*/45 * * * *',
+    'one gap is 15 minutes instead of 45; choose a step that divides 60, or list the values, as in "0,45"',
+  ],
+  ['5/25 9-17 * * 1-5', 'one gap is 10 minutes instead of 25'],
+  ['0-59/45 * * * *', 'one gap is 15 minutes instead of 45'],
+  ['*/7 * * * * *', 'one gap is 4 seconds instead of 7'],
+  ['0 */5 * * *', 'one gap is 4 hours instead of 5'],
+  ['0 0 */10 * *', 'not always 10 days'],
+  ['0 0 1 */5 *', 'one gap is 2 months instead of 5'],
+  ['0 0 * * */2', 'one gap is 1 day instead of 2'],
+])('warns of the uneven step in %s', (schedule, warning) =>
+  expect(warningsOf({ schedule, steps: { a: { tool: 'read' } } })).toContain(warning),
+)
+
+it.each([
+  '*/20 */6 */1 */3 *',
+  '0,45 * * * *',
+  '5/15 * * * *',
+  '*/45 9 * * *',
+  '0 9-17/5 * * *',
+  '0 */5 * * 1',
+  '@hourly',
+])('finds no uneven step in %s', (schedule) =>
+  expect(warningsOf({ schedule, steps: { a: { tool: 'read' } } })).toBe(''),
+)
+
+it.each([
   ['0 0 1 * *', '30d', '62d'],
   ['0 0 31 * *', '90d', '122d'],
   ['* * * 1-11 *', '30d', '63d'],

@@ -71,11 +71,46 @@ export function hasOpenStep({ cron }: Schedule): boolean {
   return /(?:^|[\s,])[a-z\d]*\//i.test(cron)
 }
 
+/** Why the pattern probably does not mean what its author intends, or null. */
+export function scheduleWarning({ cron }: Schedule): string | null {
+  const fields = cron.trim().split(/\s+/)
+  return yearWarning(cron, fields) ?? unevenStepWarning(fields.length === 5 ? ['0', ...fields] : fields)
+}
+
 /**
  * AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds.
  */
-export function scheduleWarning({ cron }: Schedule): string | null {
-  const fields = cron.trim().split(/\s+/)
+function yearWarning(cron: string, fields: readonly string[]): string | null {
   if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return null
   return `the first of six fields of a schedule is seconds; if "${cron}" ends with a year, write "${fields.slice(0, 5).join(' ')}"`
+}
+
+/** The six fields. `outer` has the positions of those that choose the periods in which a field applies. */
+const cronFields = [
+  { unit: 'second', period: 'minute', first: 0, count: 60, outer: [1] },
+  { unit: 'minute', period: 'hour', first: 0, count: 60, outer: [2] },
+  { unit: 'hour', period: 'day', first: 0, count: 24, outer: [3, 5] },
+  { unit: 'day', period: 'month', first: 1, count: 31, outer: [4, 5] },
+  { unit: 'month', period: 'year', first: 1, count: 12, outer: [] },
+  { unit: 'day', period: 'week', first: 0, count: 7, outer: [3] },
+] as const
+
+/** A step is no interval: it starts again in each period, so the last gap differs unless the step divides the period. */
+function unevenStepWarning(fields: readonly string[]): string | null {
+  const hasAdjacentPeriods = (at: number): boolean => /^[*?]$|^[*\d]\/1$|^[^/]*-[^/]*$/.test(fields[at] ?? '*')
+  for (const [at, { unit, period, first, count, outer }] of cronFields.entries()) {
+    const last = first + count - 1
+    const [field, from, by] = new RegExp(`^(?:\\*|(\\d+)(?:-${last})?)/(\\d+)$`).exec(fields[at] ?? '') ?? []
+    const [start, step] = [Number(from ?? first), Number(by)]
+    if (field === undefined || step < 2 || !outer.every(hasAdjacentPeriods)) continue
+    const values = Array.from({ length: Math.floor((last - start) / step) + 1 }, (_, index) => start + index * step)
+    const restart = `the step "${field}" starts again in each ${period}`
+    const list = `list the values, as in "${values.join()}"`
+    if (period === 'month')
+      return `${restart}, so the gap at the end of a month is not always ${step} days; to accept that, ${list}`
+    if (count % step === 0) continue
+    const gap = count - (values.length - 1) * step
+    return `${restart}, so one gap is ${gap} ${unit}${gap === 1 ? '' : 's'} instead of ${step}; choose a step that divides ${count}, or ${list}`
+  }
+  return null
 }
