@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { headlineOf, partsOfMessage } from '../../src/dashboard/core/message-text.ts'
-import { plainFieldsOf, valueOf, withoutFallbacks } from '../../src/dashboard/core/schema-fields.ts'
+import { entriesOf, plainFieldsOf, valueOf, withoutFallbacks } from '../../src/dashboard/core/schema-fields.ts'
 
 it('submits no default for a prefilled control that was cleared', () => {
   const text = { type: 'string', default: 'everybody' }
@@ -16,6 +16,43 @@ it('submits no default for a prefilled control that was cleared', () => {
   expect(valueOf(fields, {})).toEqual({ cc: '', to: [], mail: { bcc: '' } })
   expect(fields.find(({ name }) => name === 'amount').isRequired).toBe(true)
 })
+
+function submittedUnchanged(schema, prefill) {
+  const fields = withoutFallbacks(plainFieldsOf(schema, prefill), prefill)
+  return { data: valueOf(fields, entriesOf(fields, prefill)), fields }
+}
+
+it.each([
+  [{ type: 'string' }, ''],
+  [{ type: 'string', pattern: '^[a-z]*$' }, ''],
+  [{ type: 'array', items: { type: 'string' } }, []],
+  [{ type: 'array', items: { enum: ['a'] } }, []],
+  [{ type: ['string', 'null'] }, null],
+  [{ anyOf: [{ type: 'integer' }, { type: 'null' }] }, null],
+  [{ properties: { cc: { type: 'string' } }, required: ['cc'] }, { cc: '' }],
+  [{ properties: { cc: { type: 'string' } } }, {}],
+  [{ type: 'number' }, 0],
+  [{ type: 'boolean' }, false],
+])('submits the unchanged prefill of %j, which is %j', (note, value) => {
+  for (const required of [[], ['note']])
+    expect(submittedUnchanged({ properties: { note }, required }, { note: value }).data).toEqual({ note: value })
+})
+
+it('lets the browser submit a required text that was prefilled as empty', () => {
+  const schema = { properties: { note: { type: 'string' } }, required: ['note'] }
+  expect(submittedUnchanged(schema, { note: '' }).fields[0].isRequired).toBe(false)
+})
+
+it.each([
+  [{ type: 'string', minLength: 1 }, ''],
+  [{ type: 'string', format: 'email' }, ''],
+  [{ type: 'string' }, null],
+  [{ type: ['string', 'null'], enum: ['a'] }, null],
+  [{ anyOf: [{ type: 'string' }, { type: 'integer' }] }, null],
+  [{ properties: { cc: { type: 'string' } }, required: ['cc'] }, {}],
+])('leaves out an empty prefill that %j would refuse', (note, value) =>
+  expect(submittedUnchanged({ properties: { note } }, { note: value }).data).toEqual({}),
+)
 
 it.each([
   ['See https://a.test/7?x=1#c.', ['https://a.test/7?x=1#c']],

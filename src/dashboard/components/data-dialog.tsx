@@ -34,7 +34,8 @@ function formOf(schema: unknown, prefill: unknown): { fields: SchemaField[]; giv
   if (fields.length > 0 || schema === undefined) return { fields, given: prefill, isSingle: false }
   const { $defs, definitions } = objectOf(schema)
   const given = { Data: prefill }
-  return { fields: plainFieldsOf({ $defs, definitions, properties: { Data: schema } }, given), given, isSingle: true }
+  const single = plainFieldsOf({ $defs, definitions, properties: { Data: schema } }, given)
+  return { fields: withoutFallbacks(single, given), given, isSingle: true }
 }
 
 export function DataDialog({ label, subject, message, schema, prefill, onSubmit, children }: DataDialogProps): VNode {

@@ -10,8 +10,9 @@ export type SchemaField = {
   readonly kind: 'text' | 'number' | 'choice' | 'group' | 'json' | 'lines' | 'choices'
   readonly type: string
   readonly isRequired: boolean
-  /** An empty control means an empty text or list, and not the default. */
-  readonly submitsEmpty?: boolean
+  readonly isNullable: boolean
+  /** What is submitted while the control is empty. Without it, the field is left out and gets its default. */
+  readonly whenEmpty?: unknown
   readonly schema: JsonObject
   readonly choices: readonly unknown[]
   readonly fields: readonly SchemaField[]
@@ -39,7 +40,9 @@ export function fieldsOf(root: unknown, schema = resolve(root, root), path: read
     const isRequired = listOf(schema.required).includes(name)
     const shape = kind === 'json' ? skeletonOf(root, own) : null
     const skeleton = shape === null ? '' : printJson(shape)
-    return { name, id: JSON.stringify([...path, name]), kind, type, isRequired, schema: own, choices, fields, skeleton }
+    const id = JSON.stringify([...path, name])
+    const isNullable = allowsNull(declared) || allowsNull(own)
+    return { name, id, kind, type, isRequired, isNullable, schema: own, choices, fields, skeleton }
   })
 }
 
@@ -65,6 +68,8 @@ export function plainFieldsOf(
 }
 
 /**
+ * A form submits what it shows. So a prefill that looks like an empty control is submitted too, if the schema allows it.
+ *
  * Someone who clears a prefilled control wants no value there, but a value that is left out gets its default. So a text
  * or a list is then submitted as empty, and any other control must be filled. A choice names its default as an option.
  */
@@ -74,14 +79,39 @@ export function withoutFallbacks(fields: readonly SchemaField[], prefill: unknow
     const given = memberOf(prefill, name)
     const { default: fallback, ...schema } = field.schema
     const hasDefault = (fallback ?? null) !== null
-    if (given === undefined || given === null) return field
-    if (kind === 'group')
-      return { ...field, isRequired: field.isRequired || hasDefault, fields: withoutFallbacks(field.fields, given) }
-    if (!hasDefault || kind === 'choice' || kind === 'choices') return field
-    return kind === 'text' || kind === 'lines'
-      ? { ...field, schema, submitsEmpty: true }
-      : { ...field, schema, isRequired: true }
+    if (given === undefined) return field
+    if (given === null)
+      return field.isNullable && !hasDefault ? { ...field, isRequired: false, whenEmpty: null } : field
+    if (kind === 'group') return prefilledGroup({ ...field, isRequired: field.isRequired || hasDefault }, given)
+    if (kind === 'choice' || kind === 'choices') return field
+    if (kind !== 'text' && kind !== 'lines') return hasDefault ? { ...field, schema, isRequired: true } : field
+    const whenEmpty = kind === 'text' ? '' : []
+    if (entryOf(field, given) === '' && allowsEmpty(schema)) return { ...field, schema, isRequired: false, whenEmpty }
+    return hasDefault ? { ...field, schema, whenEmpty } : field
   })
+}
+
+function prefilledGroup(field: SchemaField, given: unknown): SchemaField {
+  const group = { ...field, fields: withoutFallbacks(field.fields, given) }
+  const isKept =
+    !isFilled(group, entriesOf(group.fields, given)) &&
+    !group.fields.some((member) => member.isRequired && !isList(member))
+  return isKept ? { ...group, whenEmpty: valueOf(group.fields, {}) } : group
+}
+
+function allowsEmpty({ minLength, minItems, format, pattern }: JsonObject): boolean {
+  if (Number(minLength) > 0 || Number(minItems) > 0 || format !== undefined) return false
+  try {
+    return new RegExp(stringOf(pattern), 'u').test('')
+  } catch {
+    return false
+  }
+}
+
+function allowsNull(declared: unknown): boolean {
+  const { type, anyOf, oneOf, enum: values } = objectOf(declared)
+  if (values !== undefined) return listOf(values).includes(null)
+  return [type, ...listOf(anyOf ?? oneOf).map((variant) => objectOf(variant).type)].flat().includes('null')
 }
 
 /** A value that its control cannot show is left out, so that nobody submits what they have not seen. */
@@ -120,15 +150,15 @@ function memberOf(value: unknown, name: string): unknown {
   return Object.hasOwn(objectOf(value), name) ? objectOf(value)[name] : undefined
 }
 
-/** Empty controls are left out, so that the server applies its defaults. */
+/** Empty controls are usually left out, so that the server applies its defaults. */
 export function valueOf(fields: readonly SchemaField[], entries: Entries): JsonObject {
   const members = fields.flatMap((field): [string, unknown][] => {
-    const { name, kind } = field
+    const { name, kind, whenEmpty } = field
+    if (whenEmpty !== undefined && !isFilled(field, entries)) return [[name, whenEmpty]]
     if (kind === 'group')
       return field.isRequired || isFilled(field, entries) ? [[name, valueOf(field.fields, entries)]] : []
     const text = entries[field.id] ?? ''
-    if (text === '' && !field.submitsEmpty)
-      return isList(field) && field.isRequired && !('default' in field.schema) ? [[name, []]] : []
+    if (text === '') return isList(field) && field.isRequired && !('default' in field.schema) ? [[name, []]] : []
     if (kind === 'lines') return [[name, text.split('\n').filter((line) => line !== '')]]
     if (kind === 'text') return [[name, text]]
     // Number inputs accept forms such as ".5" and "007", which JSON does not.
