@@ -12,7 +12,7 @@ import type { Template } from '../definition/template.ts'
 import type { WorkflowServices } from '../service/index.ts'
 import { enclosingOf, lineageOf, localNameOf, parseTaskKey, stepNameOf, taskKey } from '../state/task-key.ts'
 import type { RunSnapshot } from '../views/run.ts'
-import { readMaskedRun, rethrowAsBadRequest, type MaskedRun } from './masked-run.ts'
+import { readMaskedRun, rethrowAsBadRequest, type MaskedRun } from '../masking/masked-run.ts'
 
 type Evaluation = { readonly id: string; readonly expression: string; readonly step?: string | undefined }
 

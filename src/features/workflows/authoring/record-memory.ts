@@ -4,7 +4,7 @@ import { keyText } from '../definition/key.ts'
 import { keyOf } from '../memory/core/once.ts'
 import type { WrittenTest } from '../testing/format.ts'
 import { readingPorts } from './evaluate-in-run.ts'
-import type { MaskedRun } from './masked-run.ts'
+import type { MaskedRun } from '../masking/masked-run.ts'
 
 /** Keys are stored as hashes, so they are evaluated again. Throws ValueError. */
 export function recordedMemory(masked: MaskedRun): Pick<WrittenTest, 'memory' | 'once'> {

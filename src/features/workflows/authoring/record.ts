@@ -19,7 +19,7 @@ import { parseTaskKey } from '../state/task-key.ts'
 import { actionOf, addressOf } from '../testing/addresses.ts'
 import type { GivenResult, WrittenTest } from '../testing/format.ts'
 import { toolResultOf } from '../testing/outcomes.ts'
-import { readMaskedRun, rethrowAsBadRequest, type MaskedRun } from './masked-run.ts'
+import { readMaskedRun, rethrowAsBadRequest, type MaskedRun } from '../masking/masked-run.ts'
 import { recordedMemory } from './record-memory.ts'
 
 /** In a run that succeeded, shorter durations would only clutter the test. */

@@ -8,7 +8,7 @@ import type { ChildAction, Failure, Payload, Progress, Run, RunSpec, RunStatus, 
 import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import { ItemQueues } from './item-queues.ts'
 import type { Effect, EnginePorts } from './ports.ts'
-import { noteMasking } from './marker-sources.ts'
+import { noteMasking } from '../masking/sources.ts'
 import { ServerWaits } from './server-waits.ts'
 import type { KeyChange, OnceKey } from '../memory/state/tables.ts'
 
@@ -61,7 +61,7 @@ export class Draft {
   readonly unsharedKeys = new Map<string, OnceKey>()
   /** For the `maskedBy` of each task, the names of the steps that have it. */
   readonly maskedBy = new Map<string, Set<string>>()
-  /** For each key of `once` with a marker, the first task that has met it under this owner. */
+  /** For each key of `once` with a placeholder, the first task that has met it under this owner. */
   readonly maskedKeys = new Map<string, { readonly task: string; readonly maskedBy: readonly string[] }>()
   readonly counts = {
     running: 0,

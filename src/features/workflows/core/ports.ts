@@ -19,7 +19,7 @@ import type {
 import type { Memory, OnceKey, RememberedValues } from '../memory/state/tables.ts'
 import type { CallEffect } from '../../../model/call-effect.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
-import type { MaskedRun } from './marker-sources.ts'
+import type { MaskedRun } from '../masking/sources.ts'
 import type { KeyFacts } from '../memory/state/freeable-keys.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
@@ -151,7 +151,7 @@ type AttemptEnd =
       readonly result: Payload
       readonly ms: number
       readonly stored?: StoredFiles
-      /** Level 9. See core/masked-data.ts. */
+      /** Level 9. See masking/masked-data.ts. */
       readonly hasMaskedSetting?: true
     }
   | {

@@ -16,7 +16,7 @@ import type { RuntimeOptions } from '../driver/options.ts'
 import { boundsOf, isRunOf } from '../run-owner.ts'
 import { withheld } from '../schemas.ts'
 import { isOneOff, type RunSpec, type Task, type WorkflowTables } from '../state/records.ts'
-import type { ViewMask } from '../views/masked.ts'
+import type { ViewMask } from '../masking/masked-views.ts'
 
 type Ports = Pick<RuntimeOptions, 'state' | 'bounds' | 'answersAlike'>
 

@@ -20,7 +20,7 @@ import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus, type Task 
 import { stepNameOf } from '../state/task-key.ts'
 import { needsAttention } from '../views/attention.ts'
 import { reportOf, type ResourcesOf } from '../views/report.ts'
-import { maskedRun, maskedTask, type ViewMask } from '../views/masked.ts'
+import { maskedRun, maskedTask, type ViewMask } from '../masking/masked-views.ts'
 import {
   loadValues,
   openOrOmit,

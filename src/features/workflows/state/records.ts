@@ -146,9 +146,9 @@ export type RunSpec = {
   readonly isReversible: boolean
   readonly finallySteps: readonly string[]
   readonly parent?: { readonly run: string; readonly depth: number }
-  /** Level 9. Its inputs hold the marker of a value that one of these servers has masked. */
+  /** Level 9. Its inputs hold the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
-  /** Level 9. It has got that marker from a `finally` step, and so may write it. */
+  /** Level 9. It has got that placeholder from a `finally` step, and so may write it. */
   readonly isCleanup?: true
   /** From level 5, `holder` is whom the key is charged to once the run is deleted. */
   readonly idempotency?: { readonly key: string; readonly inputsHash: string; readonly holder?: string }

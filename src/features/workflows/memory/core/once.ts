@@ -8,7 +8,7 @@ import { knownItem } from '../../state/records.ts'
 import { localNameOf, pathIn } from '../../state/task-key.ts'
 import { withKnownItem } from '../state/known-items.ts'
 import type { OnceKey } from '../state/tables.ts'
-import { checkKnownKey, checkListedKey, storedIdOf, type ListedKey } from './masked-keys.ts'
+import { checkKnownKey, checkListedKey, storedIdOf, type ListedKey } from '../../masking/masked-keys.ts'
 
 /** Whether the task holds its key, and may start. If not, it has been skipped, or waits for the verdict on its claim. */
 export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {

@@ -6,7 +6,7 @@ import { evaluate } from '../../core/evaluate.ts'
 import { limits } from '../../limits.ts'
 import { sizeOf, type Progress } from '../../state/records.ts'
 import { failedTasksOf } from '../../state/tolerated.ts'
-import { maskingOf } from '../../core/masked-data.ts'
+import { maskingOf } from '../../masking/masked-data.ts'
 
 /** What the run stores if it succeeds. Throws ValueError. */
 export function evaluateRemembered(draft: Draft): Progress['remembered'] {

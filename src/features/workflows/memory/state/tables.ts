@@ -30,9 +30,9 @@ export type OnceKey = {
   readonly isOpen?: true | undefined
   /** A retry has started the task anew, so its record no longer shows all that was done under the key. */
   readonly isRepeated?: true | undefined
-  /** Level 9. Its text holds the marker of a value that one of these servers has masked. */
+  /** Level 9. Its text holds the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
-  /** Level 9. The hash of the first key that has matched it with the masked value in place of the marker. */
+  /** Level 9. The hash of the first key that has matched it with the masked value in place of the placeholder. */
   readonly shownAs?: string
   /** Set once the key is done. */
   readonly until?: number | undefined
@@ -52,7 +52,7 @@ export type RememberedValues = {
   readonly text: string
   /** The names whose values contain a secret input. */
   readonly secretNames?: readonly string[] | undefined
-  /** Level 9. They hold the marker of a value that one of these servers has masked. */
+  /** Level 9. They hold the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
   /** Set if the run's values were private: whose they are, or null without authentication. */
   readonly privateTo?: string | null | undefined

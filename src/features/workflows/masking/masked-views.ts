@@ -1,5 +1,5 @@
 /** Applies a mask to everything in a view that a user or a tool wrote. */
-import type { Mask } from '../core/mask.ts'
+import type { Mask } from './secret-mask.ts'
 import type { Definition } from '../definition/schema.ts'
 import { splitSecrets } from '../definition/secret-inputs.ts'
 import type { RunView, TaskView } from '../schemas.ts'

@@ -33,7 +33,7 @@ export function maskingIn(tasks: MaskedRun['tasks']): MaskedRun['maskedBy'] {
 }
 
 /** `step` is the name of the template's step, if it has one. The result may have too many servers. */
-export function markerSources(masked: MaskedRun, template: Reads, step = ''): string[] {
+export function placeholderSources(masked: MaskedRun, template: Reads, step = ''): string[] {
   const found = serversIn(masked, reachOf(masked, template, step))
   // A retry may have kept a value that another version of the workflow computed.
   return found.length === 0 && masked.run.retriedAt !== undefined ? maskingServers(masked) : found
@@ -87,7 +87,7 @@ export function reachOf(
   return { steps, variables, loops }
 }
 
-/** A tool can return its arguments. But if its server has masked the result, the markers count as that server's. */
+/** A tool can return its arguments. But if its server has masked the result, the placeholders are that server's. */
 function dataTemplatesOf({ action, forEach }: Step, isMasked: boolean): (Template | null)[] {
   // A step's `items` show its list.
   if (action.kind === 'pages') return [forEach, action.items, ...(isMasked ? [] : [action.input, action.next])]

@@ -1,19 +1,19 @@
 /**
  * The keys of `once` that hold a masked value, or held one when they were stored. Two items must not be taken for one
- * because of the marker, and an item must still be found once results show the value.
+ * because of the placeholder, and an item must still be found once results show the value.
  */
-import { ValueError } from '../../../../expressions/budget.ts'
-import { redacted } from '../../../../model/secrets.ts'
-import { stringifyExact } from '../../../../std/exact-json.ts'
-import type { KnownSecrets } from '../../../../std/log/known-secrets.ts'
-import type { Draft, TaskRef } from '../../core/draft.ts'
-import { evaluate, itemsReadBy } from '../../core/evaluate.ts'
-import { reachOf } from '../../core/marker-sources.ts'
-import { hasMarker, withTexts } from '../../core/marker.ts'
-import { maskedValueError, maskingOf } from '../../core/masked-data.ts'
-import { keyText } from '../../definition/key.ts'
-import { toolsOf, type Once } from '../../definition/step.ts'
-import type { OnceKey } from '../state/tables.ts'
+import { ValueError } from '../../../expressions/budget.ts'
+import { redacted } from '../../../model/secrets.ts'
+import { stringifyExact } from '../../../std/exact-json.ts'
+import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import type { Draft, TaskRef } from '../core/draft.ts'
+import { evaluate, itemsReadBy } from '../core/evaluate.ts'
+import { reachOf } from './sources.ts'
+import { hasPlaceholder, withTexts } from './placeholder.ts'
+import { maskedValueError, maskingOf } from './masked-data.ts'
+import { keyText } from '../definition/key.ts'
+import { toolsOf, type Once } from '../definition/step.ts'
+import type { OnceKey } from '../memory/state/tables.ts'
 
 /** A task's key, as its expression gives it now. */
 export type ListedKey = { readonly ref: TaskRef; readonly once: Once; readonly value: unknown; readonly id: string }
@@ -59,13 +59,13 @@ function maskedIds(draft: Draft, listed: ListedKey, servers?: readonly string[])
   const unmasked = draft.ports.masking?.unmaskedValues(servers) ?? []
   if (unmasked.length === 0) return []
   const { ref, once, value } = listed
-  // The expression may encode the value, or change its case, and has then done the same to the marker.
+  // The expression may encode the value, or change its case, and has then done the same to the placeholder.
   const variables = Object.fromEntries(itemsReadBy(draft, once.key, ref).map(({ name, item }) => [name, item]))
   const { inputs } = draft.spec
   if (once.key.variables.has('inputs') && typeof inputs === 'string') variables['inputs'] = draft.read(inputs)
   const recomputed = maskedSpellings(draft, variables, unmasked).flatMap((given) => {
     try {
-      return [evaluate(draft, once.key, ref, given as typeof variables)].filter(hasMarker)
+      return [evaluate(draft, once.key, ref, given as typeof variables)].filter(hasPlaceholder)
     } catch (error) {
       if (error instanceof ValueError) return []
       throw error
@@ -115,7 +115,7 @@ export function checkKnownKey(draft: Draft, listed: ListedKey, id: string, key: 
 }
 
 /**
- * Throws ValueError if another task of this run has met the same key, and its marker may stand for another value.
+ * Throws ValueError if another task of this run has met the same key, and its placeholder may stand for another value.
  * Returns the field for the key's record.
  */
 export function checkListedKey(draft: Draft, listed: ListedKey, id: string): Pick<OnceKey, 'maskedBy'> {

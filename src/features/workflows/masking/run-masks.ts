@@ -1,12 +1,12 @@
 /** Collects the secrets of a run: its secret inputs and remembered secrets, and those of its ancestors, which may pass them on. */
 import { OperatingError } from '../../../model/operating-error.ts'
-import { Mask } from '../core/mask.ts'
+import { Mask } from './secret-mask.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import { usesSignalUrl } from '../definition/compile.ts'
 import { hasSecretInputs, splitSecrets } from '../definition/secret-inputs.ts'
 import type { RunSpec } from '../state/records.ts'
-import type { RunServices } from './owned-run.ts'
-import { signalTokens } from './signal-url.ts'
+import type { RunServices } from '../driver/owned-run.ts'
+import { signalTokens } from '../driver/signal-url.ts'
 
 export class RunMasks {
   readonly #services: Pick<RunServices, 'tables' | 'blobs' | 'definitions'>

@@ -1,13 +1,13 @@
-/** Finds and replaces text in the values of a run, where the marker of a masked value may stand. */
+/** Finds and replaces text in the values of a run, where the placeholder of a masked value may stand. */
 import { redacted } from '../../../model/secrets.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
-/** An expression may have encoded the marker, or changed its case. */
-const markers = new KnownSecrets([redacted, redacted.toUpperCase()])
+/** An expression may have encoded the placeholder, or changed its case. */
+const placeholders = new KnownSecrets([redacted, redacted.toUpperCase()])
 
-export const hasMarker = (value: unknown): boolean => markers.find(stringifyExact(value)).length > 0
+export const hasPlaceholder = (value: unknown): boolean => placeholders.find(stringifyExact(value)).length > 0
 
 /** Replaces each text and each name of a field. A number that `replace` changes becomes text, as in a masked result. */
 export function withTexts(value: unknown, replace: (text: string) => string): unknown {

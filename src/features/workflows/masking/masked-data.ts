@@ -1,7 +1,7 @@
 /**
  * An API's result can have a value masked that is no secret, such as an id from the server's URL. A run that has read
- * such a result must not write the marker anywhere as if it were the data. A run that gets the marker from its parent, a
- * child or the memory inherits this rule. Cleaning up goes on regardless.
+ * such a result must not write the `[redacted]` placeholder as if it were the data. A run that gets the placeholder
+ * from its parent, a child or the memory inherits this rule. Compensations and `finally` steps are exempt.
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { maskedValueAdvice } from '../../../model/failure-phrases.ts'
@@ -11,10 +11,10 @@ import type { Step } from '../definition/step.ts'
 import type { Template } from '../definition/template.ts'
 import type { NewRun, Payload, Task } from '../state/records.ts'
 import { enclosingOf, localNameOf } from '../state/task-key.ts'
-import type { Draft, TaskRef } from './draft.ts'
+import type { Draft, TaskRef } from '../core/draft.ts'
 import { sourcesOfValue } from './item-sources.ts'
-import { markerSources, maskingIn, maskingServers, reachOf } from './marker-sources.ts'
-import { hasMarker } from './marker.ts'
+import { placeholderSources, maskingIn, maskingServers, reachOf } from './sources.ts'
+import { hasPlaceholder } from './placeholder.ts'
 
 type Masking = { readonly maskedBy?: readonly string[] }
 
@@ -36,24 +36,24 @@ export function maskedValueError(draft: Draft, what: string, servers: readonly s
 
 /** The field for a record that stores the template's value. */
 export function maskingOf(draft: Draft, template: Template, value: unknown, ref?: TaskRef): Masking {
-  if (!hasMaskedValues(draft) || !hasMarker(value)) return {}
-  return maskingBy(ref ? sourcesOfValue(draft, ref, template, value) : markerSources(draft, template))
+  if (!hasMaskedValues(draft) || !hasPlaceholder(value)) return {}
+  return maskingBy(ref ? sourcesOfValue(draft, ref, template, value) : placeholderSources(draft, template))
 }
 
-/** Throws ValueError if the task would pass the marker to a write, or a remembered one back to its server. */
+/** Throws ValueError if the task would pass the placeholder to a write, or a remembered one back to its server. */
 export function refuseMaskedRequest(draft: Draft, { action, step }: TaskRef, input: Payload): void {
   if (!hasMaskedValues(draft) || isCleanup(draft) || action.kind !== 'tool') return
   const { ports, run } = draft
   const isRead = action.model !== undefined || ports.isReadOnly?.(action.tool) === true
   const isOfRemembered = run.recalled?.maskedBy?.includes(ports.serverOf?.(action.tool) ?? '') === true
-  if ((isRead && !isOfRemembered) || !hasMarker(draft.read(input))) return
+  if ((isRead && !isOfRemembered) || !hasPlaceholder(draft.read(input))) return
   // A page or a model's call can get anything that its step has read or received.
   const at = step.isGenerated ? enclosingOf(step.name) : step.name
   const { input: written } = (draft.workflow.steps.get(at) as Step).action
   const reads = step.isGenerated ? { ...written, steps: new Set([...written.steps, localNameOf(at)]) } : written
   // With a damaged cursor, every later run would read the wrong items.
   if (isRead && !reachOf(draft, reads, at).variables.has('memory')) return
-  const sources = markerSources(draft, reads, at)
+  const sources = placeholderSources(draft, reads, at)
   if (sources.length > 0) throw maskedValueError(draft, 'the call was not sent, because its arguments', sources)
 }
 
@@ -72,5 +72,5 @@ export function maskingOfOutputs(
   const masked = { ...child, tasks, maskedBy: maskingIn(tasks) }
   if (maskingServers(masked).length === 0) return {}
   const workflow = compile()
-  return maskingBy(markerSources({ ...masked, workflow }, workflow.outputs))
+  return maskingBy(placeholderSources({ ...masked, workflow }, workflow.outputs))
 }

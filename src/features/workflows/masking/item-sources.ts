@@ -8,20 +8,20 @@ import { stringifyExact } from '../../../std/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Template } from '../definition/template.ts'
 import { lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
-import type { Draft, TaskRef } from './draft.ts'
-import { evaluate, itemsReadBy, listOf } from './evaluate.ts'
-import { markerSources, reachOf, serversIn, type MaskedRun, type Reads } from './marker-sources.ts'
-import { hasMarker, withTexts } from './marker.ts'
+import type { Draft, TaskRef } from '../core/draft.ts'
+import { evaluate, itemsReadBy, listOf } from '../core/evaluate.ts'
+import { placeholderSources, reachOf, serversIn, type MaskedRun, type Reads } from './sources.ts'
+import { hasPlaceholder, withTexts } from './placeholder.ts'
 
-/** A stored value with the markers of these servers. */
+/** A stored value with the placeholders of these servers. */
 type MaskedValue = { readonly id: string; readonly servers: readonly string[]; readonly read: () => unknown }
 
 /** What one server has returned: the JSON text of each element of a list, and all words. */
 type Contents = { readonly elements: Set<string>; readonly words: Set<string> }
 
-/** The servers that the markers in `value`, which is the template's value, can come from. */
+/** The servers that the placeholders in `value`, which is the template's value, can come from. */
 export function sourcesOfValue(draft: Draft, ref: TaskRef, template: Template, value: unknown): string[] {
-  const all = markerSources(draft, template, ref.step.name)
+  const all = placeholderSources(draft, template, ref.step.name)
   try {
     const narrowed = all.length > 1 ? sourcesByItem(draft, ref, template, value) : []
     return narrowed.length > 0 ? narrowed : all
@@ -31,21 +31,24 @@ export function sourcesOfValue(draft: Draft, ref: TaskRef, template: Template, v
   }
 }
 
-/** Evaluates the template for items without markers, which shows whose markers it uses. Empty if that does not tell. */
+/**
+ * Evaluates the template for items without placeholders, which shows whose placeholders it uses. Empty if that does
+ * not tell.
+ */
 function sourcesByItem(draft: Draft, ref: TaskRef, template: Template, value: unknown): string[] {
   const items = itemsReadBy(draft, template, ref)
   const unmarked = Object.fromEntries(
     items.map(({ name, item }) => [name, withTexts(item, (text) => text.replaceAll(redacted, '?'))]),
   )
-  if (hasMarker(unmarked)) return []
+  if (hasPlaceholder(unmarked)) return []
   const rest = items.length === 0 ? value : evaluate(draft, template, ref, unmarked)
   const variables = new Set([...template.variables].filter((name) => !Object.hasOwn(unmarked, name)))
-  const ofRest = hasMarker(rest) ? sourcesBySteps(draft, ref, { ...template, variables }, value) : []
-  const marked = stringifyExact(rest) === stringifyExact(value) ? [] : items.filter(({ item }) => hasMarker(item))
+  const ofRest = hasPlaceholder(rest) ? sourcesBySteps(draft, ref, { ...template, variables }, value) : []
+  const marked = stringifyExact(rest) === stringifyExact(value) ? [] : items.filter(({ item }) => hasPlaceholder(item))
   return [...new Set([...ofRest, ...marked.flatMap(({ loop }) => sourcesOfItem(draft, loop, value))])]
 }
 
-/** A step in a block may pass on the marker of the block's item, which is not that of the whole list. */
+/** A step in a block may pass on the placeholder of the block's item, which is not that of the whole list. */
 function sourcesBySteps(draft: Draft, ref: TaskRef, reads: Reads, value: unknown): string[] {
   const loops = lineageOf(ref.key)
     .map((key) => draft.ref(key))
@@ -53,10 +56,10 @@ function sourcesBySteps(draft: Draft, ref: TaskRef, reads: Reads, value: unknown
   const names = loops.map(({ step }) => step.name)
   const reach = reachOf(draft, reads, ref.step.name, names)
   const marked = loops.filter(
-    ({ step, path, item }) => reach.loops.has(step.name) && hasMarker(listOf(draft, path)[item ?? 0]),
+    ({ step, path, item }) => reach.loops.has(step.name) && hasPlaceholder(listOf(draft, path)[item ?? 0]),
   )
   const found = [...serversIn(draft, reach), ...marked.flatMap((loop) => sourcesOfItem(draft, loop, value))]
-  return found.length > 0 ? found : markerSources(draft, reads, ref.step.name)
+  return found.length > 0 ? found : placeholderSources(draft, reads, ref.step.name)
 }
 
 function sourcesOfItem(draft: Draft, loop: TaskRef, value: unknown): string[] {

@@ -1,9 +1,9 @@
-/** The parent and child runs in which a run looks for the server of a masked item (core/item-sources.ts). */
-import { maskingIn, type MaskedRun } from '../core/marker-sources.ts'
+/** The parent and child runs in which a run looks for the server of a masked item (item-sources.ts). */
+import { maskingIn, type MaskedRun } from './sources.ts'
 import { tasksOf, type Task, type WorkflowTables } from '../state/records.ts'
-import type { RunServices } from './owned-run.ts'
+import type { RunServices } from '../driver/owned-run.ts'
 
-/** Whether the value can hold the markers of several servers. */
+/** Whether the value can hold the placeholders of several servers. */
 export const isMixed = (record: Pick<Task, 'maskedBy'> | undefined): boolean => (record?.maskedBy?.length ?? 0) > 1
 
 /** The run, and those from which it has got mixed values, directly or not. */
