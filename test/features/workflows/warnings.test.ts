@@ -129,6 +129,15 @@ describe('warnings of a definition', () => {
     expect(readerOf(source, expression)).toEqual([])
   })
 
+  it.each(['once: inputs.name', 'once: { key: inputs.name }', 'files: { in: steps.first-step.output.rows }'])(
+    'reads %s as an expression',
+    (key) => {
+      const step = (text) => `{ tool: db__open, arguments: { to: '\${{ step.dir }}' }, ${text} }`
+      expect(warningsOf(step(key))).toEqual([])
+      expect(warningsOf(step(key.replace(/name|rows/, '$&z')))).toEqual([expect.stringContaining('has no field')])
+    },
+  )
+
   it('checks the error that retry.when reads', () => {
     expect(warningsOf(`{ tool: db__open, retry: { when: 'error.mesage == "busy"' } }`)).toEqual([
       'line 5: steps.s.retry.when: error has no field "mesage"; did you mean "message"?',

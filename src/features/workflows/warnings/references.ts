@@ -25,7 +25,7 @@ const errorSchema = objectWith(['code', 'message'])
 
 /** The places, relative to a step or to the definition, whose text is an expression even without braces. */
 const barePlace =
-  /^(?:outputs|concurrency\.key|(?:steps|finally)\.[^.]+(?:\.steps\.[^.]+)*\.(?:compensate\.)?(?:when|retry\.when|forEach|until|until\.condition|sleepMs|arguments|inputs|outputs|failWhen|pages\.\w+))$/
+  /^(?:outputs|concurrency\.key|(?:steps|finally)\.[^.]+(?:\.steps\.[^.]+)*\.(?:compensate\.)?(?:when|retry\.when|forEach|once|once\.key|files\.in|until|until\.condition|sleepMs|arguments|inputs|outputs|failWhen|pages\.\w+))$/
 /** Text that was meant to be an expression: a bare reference, or one in the braces of another template language. */
 const missedExpression =
   /^(?:inputs\.\w+|steps\.[\w-]+\.(?:output|result|text))[\w.]*$|(?:\{\{|\$\{)\s*(?:inputs\.|steps\.|item\b)/
