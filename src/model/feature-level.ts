@@ -244,6 +244,12 @@ export const levelOf = {
   changedEntries: 10,
   /** A stored OAuth login records the granted scope, and that the server refuses its tokens. */
   loginFindings: 10,
+  /** Tasks and the record of a workflow name the settings whose values were masked in a result. */
+  maskedResults: 10,
+  /** An attempt reports the wait that an HTTP API has named in an error. */
+  errorWaits: 10,
+  /** A new version of a workflow keeps a scheduled time that is due, if its schedule has the same times. */
+  dueFirings: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -1,5 +1,6 @@
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { limits } from '../../cluster-simulation/world/cluster.ts'
 
 const hour = 3_600_000
 const scheduled = (name, cron) => ({ name, schedule: { cron, overlap: 'allow' }, steps: { a: { tool: 't' } } })
@@ -34,4 +35,25 @@ it('does not repeat a firing that a wrong clock brought forward', async () => {
   cluster.setClocksAhead(0)
   for (let quarter = 0; quarter < 8; quarter++) await cluster.skip(hour / 4)
   expect(firingsOf(cluster, 'hourly')).toEqual([midnight + hour / 2, midnight + 1.5 * hour])
+})
+
+it.each([
+  [{ description: 'new' }, 1],
+  [{ schedule: '30 0 * * *' }, 1],
+  [{ schedule: '20 0 * * *' }, 0],
+  [{ schedule: { cron: '30 0 * * *', timezone: 'Europe/London' } }, 0],
+])('after the change %j while a time is due, starts %i runs', async (change, count) => {
+  const cluster = await startWorkflows()
+  const definition = scheduled('daily', '30 0 * * *')
+  await cluster.apply(definition)
+  // A full cluster keeps the time due for as long as the test needs.
+  const { unfinishedRuns } = limits
+  onTestFinished(() => void (limits.unfinishedRuns = unfinishedRuns))
+  limits.unfinishedRuns = 0
+  await cluster.advance(hour / 2 + 2000)
+  expect(firingsOf(cluster, 'daily')).toEqual([])
+  await cluster.apply({ ...definition, ...change })
+  limits.unfinishedRuns = unfinishedRuns
+  await cluster.advance(15_000)
+  expect(firingsOf(cluster, 'daily')).toHaveLength(count)
 })

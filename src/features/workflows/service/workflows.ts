@@ -89,6 +89,7 @@ export class WorkflowService {
       history,
       hasRecord: state.supports('seedRecords') || undefined,
       keepTimes: state.featureLevel >= levelOf.prolongedKeys ? keepTimesOf(compiled) : undefined,
+      keepsDueFiring: state.featureLevel >= levelOf.dueFirings || undefined,
       scheduledBy: schedule === undefined ? null : request,
       webhook: webhook && { verify: webhook.verify, context: request },
     }

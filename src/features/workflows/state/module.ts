@@ -107,12 +107,14 @@ export type Define = {
   readonly hasRecord?: true | undefined
   /** Level 9. The `keepMs` of each step with `once`. */
   readonly keepTimes?: readonly (readonly [step: string, keepMs: number])[] | undefined
+  /** Level 10. A scheduled time that is due stays due, if the schedule's times are unchanged. */
+  readonly keepsDueFiring?: true | undefined
 }
 
 /** Returns null if there are too many workflows or, from level 7, if another workflow has one of its tools. */
 function define(
   context: Context,
-  { workflow, text, scheduledBy, webhook, history, hasRecord, keepTimes = [] }: Define,
+  { workflow, text, scheduledBy, webhook, history, hasRecord, keepTimes = [], keepsDueFiring }: Define,
 ): Workflow | null {
   const { tables, time } = context
   const { name, digest } = workflow
@@ -125,7 +127,10 @@ function define(
   if (scheduledBy === null || tables.records.get(name)?.stall?.reason === 'orphaned')
     updateRecord(context, name, withoutStall)
   const schedule = tables.schedules.get(name) ?? { firedUntil: time, isPaused: false, lastRun: null }
-  const firedUntil = before?.digest === digest ? schedule.firedUntil : Math.max(time, schedule.firedUntil)
+  const hasSameTimes =
+    before?.digest === digest ||
+    (keepsDueFiring && scheduledBy !== null && timesOf(tables.definitions.get(before?.digest ?? '')) === timesOf(text))
+  const firedUntil = hasSameTimes ? schedule.firedUntil : Math.max(time, schedule.firedUntil)
   if (scheduledBy === null) tables.schedules.delete(name)
   else tables.schedules.set(name, { ...schedule, firedUntil, context: scheduledBy })
   if (before?.digest === digest) {
@@ -142,6 +147,13 @@ function define(
   if (before !== undefined) countDefinitionUse(context, before.digest, -1)
   admitQueued(context, name)
   return after
+}
+
+/** The part of a definition that says when its schedule fires. */
+function timesOf(text = '{}'): string {
+  const { schedule } = JSON.parse(text) as { schedule?: string | { cron: string; timezone?: string } }
+  const { cron = '', timezone = 'UTC' } = typeof schedule === 'object' ? schedule : { cron: schedule }
+  return `${cron} ${timezone}`
 }
 
 /** `define`, if the stored workflow has `ifDigest`. `none` matches a workflow that does not exist. */
