@@ -6,7 +6,8 @@ export type Span = { readonly start: number; readonly end: number }
  *
  * A rolling hash of the next few characters picks the strings that could start at a position. Strings and texts can be
  * made to resemble each other everywhere, so the comparisons that follow have an allowance in proportion to the text.
- * When it runs out, the rest of the text counts as found. That suits callers who hide what they find.
+ * When it runs out, the rest of the text counts as found. That suits callers who hide what they find. An occurrence
+ * that overlaps no other is free, because all of those together cannot be longer than the text.
  */
 export class TextSearch {
   readonly #strings: ReadonlySet<string>
@@ -43,8 +44,8 @@ export class TextSearch {
     return this.#strings.size === 0
   }
 
-  /** Sorted, with overlapping occurrences merged. */
-  find(text: string): Span[] {
+  /** Sorted, with overlapping occurrences merged. `onLimit` is called if the rest of the text only counts as found. */
+  find(text: string, onLimit?: () => void): Span[] {
     const window = this.#window
     const filter = this.#filter
     const spans: { start: number; end: number }[] = []
@@ -63,11 +64,14 @@ export class TextSearch {
         let end = start + length
         if (end <= covered) break
         allowance -= 2
-        if (allowance < 0 || spans.length === spansMax) end = text.length
-        else {
+        if (allowance < 0 || spans.length === spansMax) {
+          onLimit?.()
+          end = text.length
+        } else {
           if (end > text.length || (endings & endingAt(text, end)) === 0) continue
           allowance -= costPerComparison + length
           if (!this.#strings.has(text.slice(start, end))) continue
+          if (start >= covered) allowance += 2 + costPerComparison + length
         }
         const last = spans.at(-1)
         if (last !== undefined && start < covered) last.end = end
@@ -118,7 +122,7 @@ const base = 0x01_00_01_93
 /** In compared characters. */
 const costPerComparison = 32
 /** After this many occurrences, the rest of the text counts as found. */
-const spansMax = 10_000
+export const spansMax = 500_000
 
 function allowanceFor({ length }: string): number {
   return 2000 + Math.min(16 * length, 2 * length + 8_000_000)

@@ -8,22 +8,32 @@ import { TextSearch, type Span } from '../text-search.ts'
  * undone layer by layer, in the text and in the values alike, which also covers nested and partial escaping.
  *
  * Callers choose both the values and the text, so the work is bounded by their sum and not by their product. Wherever a
- * bound is reached, more of the text counts as secret.
+ * bound is reached, more of the text counts as secret, unless the search is `exact`.
  */
 export class KnownSecrets {
   readonly isEmpty: boolean
   readonly #values: readonly string[]
+  readonly #onLimit: (() => void) | undefined
   #searches: Searches | undefined
+  #exact: KnownSecrets | undefined
   #starts: RegExp | undefined
 
   /** Short values are ignored: hiding `1` would hide everything. */
-  constructor(values: readonly string[]) {
+  constructor(values: readonly string[], onLimit?: () => void) {
+    this.#onLimit = onLimit
     this.#values = [...new Set(values.filter((value) => value.length >= secretLengthMin))]
     this.isEmpty = this.#values.length === 0
   }
 
   get values(): readonly string[] {
     return this.#values
+  }
+
+  /** The same search for data, which must not lose its rest. At a bound, it throws SearchLimitError. */
+  get exact(): KnownSecrets {
+    return (this.#exact ??= new KnownSecrets(this.#values, () => {
+      throw new SearchLimitError()
+    }))
   }
 
   with(values: readonly string[]): KnownSecrets {
@@ -51,16 +61,22 @@ export class KnownSecrets {
   /** Sorted, without overlaps. */
   find(text: string, { undoesEscapes } = thorough): Span[] {
     if (this.isEmpty || text.length < decodedLengthMin) return []
-    if (this.#values.length > valuesMax) return [{ start: 0, end: text.length }]
+    if (this.#values.length > valuesMax) {
+      this.#onLimit?.()
+      return [{ start: 0, end: text.length }]
+    }
     const { whole, heads } = (this.#searches ??= searchesFor(this.#values))
     const views = viewsOf(text, undoesEscapes)
-    if (heads.isEmpty && views.length === 1) return whole.find(text)
+    if (heads.isEmpty && views.length === 1) return whole.find(text, this.#onLimit)
     const spans: Span[] = []
     for (const [depth, view] of views.entries()) {
       if (view === views[depth - 1]) continue
-      const found = whole.find(view)
+      const found = whole.find(view, this.#onLimit)
       const [head] = heads.find(view)
-      if (head !== undefined) found.push({ start: head.start, end: view.length })
+      if (head !== undefined) {
+        this.#onLimit?.()
+        found.push({ start: head.start, end: view.length })
+      }
       if (found.length > 0) for (const span of inSource(merged(found), views, depth)) spans.push(span)
     }
     return spans.length === 0 ? spans : merged(spans)
@@ -83,6 +99,8 @@ export class KnownSecrets {
     return starts.length === 0 ? null : Math.min(...starts.map(({ start }) => start))
   }
 }
+
+export class SearchLimitError extends Error {}
 
 const thorough = { undoesEscapes: true }
 

@@ -3,6 +3,8 @@ import { isUtf8 } from 'node:buffer'
 import { isObject } from '../../../std/is-object.ts'
 import { JsonLimitError, parseJson } from '../../../std/json-budget.ts'
 import { closingQuote, skipSpace } from '../../../std/json-syntax.ts'
+import { SearchLimitError } from '../../../std/log/known-secrets.ts'
+import { spansMax } from '../../../std/text-search.ts'
 import { mediaType, textOf } from '../http/http-body.ts'
 import { maskedBytes, maskedJson, maskedText, type BodyValue, type Masking } from './masked-values.ts'
 
@@ -21,12 +23,19 @@ export type ReadBody = BodyValue & { readonly links?: readonly BodyLink[] }
 /** Why a successful response gives no result. `clause` continues "its body". */
 export type BodyProblem = { readonly problem: 'cut' | 'too-large' | 'unusable'; readonly clause: string }
 
+/** Masks every secret and keeps everything else, or else gives no body. */
+export function readBody(bytes: Buffer, facts: BodyFacts, masking: Masking): ReadBody | BodyProblem {
+  try {
+    return parseBody(bytes, facts, { ...masking, secrets: masking.secrets.exact })
+  } catch (error) {
+    if (!(error instanceof SearchLimitError)) throw error
+    const clause = `cannot be masked: it repeats a value of the server's settings more than ${spansMax} times, or exceeds another limit of the search for secrets; ask for less data, or list a value that is no secret in api.public`
+    return { problem: 'too-large', clause }
+  }
+}
+
 /** JSON keeps its text, and so its digits. */
-export function readBody(
-  bytes: Buffer,
-  { contentType, mayBeCut }: BodyFacts,
-  masking: Masking,
-): ReadBody | BodyProblem {
+function parseBody(bytes: Buffer, { contentType, mayBeCut }: BodyFacts, masking: Masking): ReadBody | BodyProblem {
   if (bytes.length === 0) return { json: 'null', isMasked: false }
   const type = mediaType({ 'content-type': contentType })
   const text = decodeBody(bytes, type, contentType)
