@@ -17,3 +17,5 @@ export function isGuardFailure({ code, message }: Failure): boolean {
 
 /** A retry would keep the result in which the value is masked. */
 export const maskedValueAdvice = "if that value is no secret, list it in the server's api.public and start a new run"
+
+export const maskedSecretAdvice = 'if it is a secret, move it into a credential'

@@ -49,6 +49,19 @@ export type ApiMethod = (typeof apiMethods)[number]
 /** In a result's `_meta`: a configured value was masked that may be no secret, so the result's data may be damaged. */
 export const maskedSettingKey = 'quorate/maskedSetting'
 
+/** In the `_meta` of a masked result: the settings that the masked values come from, as in `url, headers.X-Tenant`. */
+export const maskedFromKey = 'quorate/maskedFrom'
+
+/** The first five settings in such a text. Any server can write `_meta`, so everything else is left out. */
+export function maskedSettingsIn(text: string): string[] {
+  const isSetting = (key: string): boolean =>
+    /^(?:url|endpoints|oauth|forwardHeaders|headers(?:\.\S{1,64})?)$/.test(key)
+  return text.split(', ', 5).filter(isSetting)
+}
+
+/** In the `_meta` of a tool error: how long the API has asked to wait before the request is repeated. */
+export const retryAfterKey = 'quorate/retryAfterMs'
+
 export const documentBytesMax = 32 * 1024 * 1024
 
 export function hasDocument(api: ApiSettings | null | undefined): boolean {

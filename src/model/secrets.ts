@@ -15,6 +15,7 @@ export {
   isSecretVariable,
   mayBeSecretVariable,
 } from './secrets/names.ts'
+export * from './secrets/masked-settings.ts'
 export * from './secrets/registries.ts'
 export * from './secrets/server.ts'
 export {

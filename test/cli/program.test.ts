@@ -457,6 +457,12 @@ describe('config', () => {
     })
   })
 
+  it("validate warns of an id in an API's url, which results would mask", async () => {
+    const file = write(`${secretLine}mcpServers: { dns: { url: 'http://a.test/${'a1'.repeat(16)}', api: true } }`)
+    const { code, stderr } = await run(['config', 'validate', '--config', file])
+    expect([code, stderr]).toEqual([0, expect.stringMatching(/^warning: server dns: segment 1 in the path of url/)])
+  })
+
   it('validate exits with 2 and the location of the error', async () => {
     const file = write(`${secretLine}log: { levle: info }`)
     expect(await run(['config', 'validate', '--config', file])).toEqual({

@@ -178,6 +178,7 @@ export const run = runSummary.extend({
     .array(undone)
     .optional()
     .describe('What a terminated run left to an operator, and the calls of a model that a rollback did not undo.'),
+  warning: z.string().optional().describe('A step has read a result in which a value was masked.'),
 })
 
 export const repeat = z.object({

@@ -1,5 +1,12 @@
 /** Builds the mask that hides the secrets of a server in what it says. */
-import { guessedSecrets, redactText, secretsIn, type ServerSettings, type TextKind } from '../../model/secrets.ts'
+import {
+  guessedSecrets,
+  maskedSettings,
+  redactText,
+  secretsIn,
+  type ServerSettings,
+  type TextKind,
+} from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
@@ -22,17 +29,20 @@ export function makeMask(
   { tokens = () => noTokens, endpoints = [], credentials = [], api }: MaskSources = {},
 ): Mask {
   if (link.kind === 'in-process') return redactText
-  const searchFor = (valuesOf: (settings: ServerSettings) => string[]): (() => KnownSecrets) => {
-    let cached: { readonly tokens: readonly string[]; readonly secrets: KnownSecrets } | undefined
+  /** Computes a value on first use, and again when the tokens have changed. */
+  const derived = <Value>(compute: (settings: ServerSettings) => Value): (() => Value) => {
+    let cached: { readonly tokens: readonly string[]; readonly value: Value } | undefined
     return () => {
       const current = tokens()
       if (cached?.tokens !== current) {
-        const values = valuesOf({ link, endpoints, api, nodeEnv, credentials: [...credentials, ...current] })
-        cached = { tokens: current, secrets: new KnownSecrets(values) }
+        const value = compute({ link, endpoints, api, nodeEnv, credentials: [...credentials, ...current] })
+        cached = { tokens: current, value }
       }
-      return cached.secrets
+      return cached.value
     }
   }
+  const searchFor = (valuesOf: (settings: ServerSettings) => string[]): (() => KnownSecrets) =>
+    derived((settings) => new KnownSecrets(valuesOf(settings)))
   const searchIn = (kind: TextKind): (() => KnownSecrets) => searchFor((settings) => secretsIn(kind, settings))
   const inLogs = searchIn('inLogs')
   return Object.assign((text: string) => redactText(inLogs().mask(text)), {
@@ -43,6 +53,7 @@ export function makeMask(
     inProse: searchIn('inProse'),
     inNames: searchIn('inNames'),
     guesses: searchFor((settings) => guessedSecrets('inResults', settings)),
+    settings: derived(maskedSettings),
   })
 }
 

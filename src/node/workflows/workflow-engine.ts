@@ -24,7 +24,7 @@ import type { Trust } from '../../features/security/trust/trust.ts'
 import { workflowApply } from '../../features/workflows/operations.ts'
 import { publicUrlOf } from '../public-url.ts'
 import { startableWorkflows, type ListStartable } from '../../features/workflows/service/startable.ts'
-import { masksAlike, unmaskedValuesOf } from '../../features/servers/apis/unmasked-values.ts'
+import { masksAlike, stillMasks, unmaskedValuesOf } from '../../features/servers/apis/unmasked-values.ts'
 
 export type WorkflowEngine = {
   readonly services: WorkflowServices
@@ -81,6 +81,7 @@ export function startWorkflowEngine(
     maskedValues: {
       unmaskedValues: (maskedBy) => unmaskedValuesOf(servers.registry.entries, maskedBy),
       masksAlike: (one, other) => masksAlike(servers.registry.entries, one, other),
+      stillMasks: (server, setting) => stillMasks(servers.registry, server, setting),
     },
     admission: servers.admission,
     upstreams: servers.upstreams,

@@ -1,11 +1,13 @@
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
-import type { TextKind } from '../../model/secrets.ts'
+import type { MaskedSetting, TextKind } from '../../model/secrets.ts'
 
 /**
  * Hides a server's secrets in what it prints. Its members give what to hide in each kind of text, and `guesses` gives
- * those of `inResults` that may be no secrets.
+ * those of `inResults` that may be no secrets. `settings` gives those of `inResults` by their setting.
  */
-export type Mask = ((text: string) => string) & { readonly [Kind in TextKind | 'guesses']?: () => KnownSecrets }
+export type Mask = ((text: string) => string) & { readonly [Kind in TextKind | 'guesses']?: () => KnownSecrets } & {
+  readonly settings?: () => readonly MaskedSetting[]
+}
 
 /** The mask with further secrets for what the process prints. */
 export function alsoHiding(mask: Mask, secrets: readonly string[]): Mask {

@@ -1,4 +1,4 @@
-/** A run never writes the marker in place of data. */
+/** A run never writes `[redacted]` in place of data. */
 import { expect, it } from 'vitest'
 import { withApi } from './with-api.ts'
 import { nextCommands } from '../../../src/cli/printers/run-hints.ts'
@@ -24,8 +24,7 @@ it('fails the step that would pass on a masked id, until api.public lists it', (
     })
     const definitions = [
       copy,
-      { steps: { read, write: post('base64.encode(bytes(toJson(steps.read.output.body)))') } },
-      { steps: { read, write: post('urlEncode(steps.read.output.body.zone)') } },
+      { steps: { read, write: post('"zone " + steps.read.output.body.zone') } },
       { steps: { read, write: { workflow: 'writer', arguments: { zone: masked } } } },
       { steps: { read: { workflow: 'reader' }, write: post('steps.read.output') } },
       { steps: { read, write: { workflow: 'outer', arguments: { zone: masked } } } },
@@ -34,7 +33,7 @@ it('fails the step that would pass on a masked id, until api.public lists it', (
       const failed = await run(definition)
       expect(failed).toMatchObject({
         status: expect.stringMatching(/^(?:failed|compensated)$/),
-        error: { message: expect.stringMatching(/of server s;.*api\.public/) },
+        error: { message: expect.stringMatching(/of server s;.*api\.public.*into a credential/) },
       })
       expect(await nextCommands(null, failed)).toEqual([])
     }
@@ -45,6 +44,15 @@ it('fails the step that would pass on a masked id, until api.public lists it', (
     expect((await run(copy)).status).toBe('succeeded')
     expect(writesOf(api)).toEqual([record])
   }))
+
+it.each(['[REDACTED]', '[Redacted]', '[ redacted ]', '%5Bredacted%5D'])('writes a title with %s', (text) =>
+  withApi({ entry }, async ({ api, run }) => {
+    api.serve = () => ({ body: { zone, title: `Leak of ${text}` } })
+    const write = { ...post('steps.read.output.body.title'), once: 'steps.read.output.body.title' }
+    for (const _ of [1, 2]) expect((await run({ steps: { read, write } })).status).toBe('succeeded')
+    expect(writesOf(api)).toEqual([`Leak of ${text}`])
+  }),
+)
 
 it('still writes undamaged values, reads, and cleans up', () =>
   withApi({ entry }, async ({ cluster, api, run }) => {
@@ -80,7 +88,11 @@ it('remembers the masking when a guard replaces the result', () => {
     await cluster.admin('POST /servers', { name: 'g', url: 'http://g/mcp' })
     await cluster.serverWhen('g', ({ isServing }) => isServing)
     api.serve = () => ({ body: record })
-    expect((await run(copy)).error?.message).toContain('api.public')
+    const { error, warning } = await run(copy)
+    expect([error.message, warning]).toEqual([
+      expect.stringContaining('api.public'),
+      expect.stringContaining('from url'),
+    ])
     expect(writesOf(api)).toEqual([])
   })
 })

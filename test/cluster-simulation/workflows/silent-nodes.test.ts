@@ -59,3 +59,13 @@ it.each(['run.cancel', 'run.pause'])('does not send a delayed step after %s', as
   await workflows.advance(5000)
   expect(nodesOfB()).toEqual([])
 })
+
+it('frees the keys of items that were still unsent when their run was cancelled', async () => {
+  const { workflows, id, host, nodesOfB } = await runIntoSilence({}, { forEach: [1, 2, 3], once: 'item' })
+  await workflows.call('run.cancel', { id })
+  const { workflow, status } = await workflows.reach(id)
+  workflows.thaw(host)
+  await workflows.advance(5000)
+  expect([status, nodesOfB()]).toEqual(['cancelled', []])
+  expect(await workflows.call('workflow.memory', { name: workflow })).toMatchObject({ keys: 0, failed: [] })
+})

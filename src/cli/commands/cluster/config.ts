@@ -21,6 +21,7 @@ import type { ReplicaStatus } from '../../../replica/model.ts'
 import { standalone } from '../../../replica/spec.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { guessWarnings } from '../../../model/secrets.ts'
 import { printsJson, millisecondsOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { fileOf, loadFor, usualFile } from '../../config-file.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
@@ -73,7 +74,10 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
   const { fileWarnings } = await import('../../../features/security/rules/file-warnings.ts')
   const offers = new Map<string, Offer>()
   const reportRules = (): string[] => {
-    const warnings = fileWarnings(config, offers)
+    const ofGuesses = servers.flatMap((server) =>
+      guessWarnings(server, terminal.env).map((warning) => `server ${server.name}: ${warning}`),
+    )
+    const warnings = [...ofGuesses, ...fileWarnings(config, offers)]
     for (const warning of warnings) warn(terminal, warning)
     return warnings
   }

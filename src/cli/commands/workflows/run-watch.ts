@@ -12,7 +12,7 @@ import { exitCodeOf, exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { printJson } from '../../printers/printers.ts'
 import { nextCommands } from '../../printers/run-hints.ts'
 import { elapsedText, errorText, stepDetail } from '../../printers/run-printers.ts'
-import { hasColour, oneLine, say, writeStyled, type Terminal } from '../../printers/terminal.ts'
+import { hasColour, oneLine, say, warn, writeStyled, type Terminal } from '../../printers/terminal.ts'
 
 const pollMs = 200
 const outageMaxMs = 60_000
@@ -36,6 +36,7 @@ export async function watchRun(
       answeredAt = performance.now()
       display.update(run, await nextCommands(client, run, signal))
       if (run.finishedAt !== undefined) {
+        if (run.warning !== undefined) warn(terminal, run.warning)
         const whole = await client.call(runShow, { id }, { signal })
         if (options.json === true) printJson(terminal, whole)
         else if (run.status === 'succeeded') printJson(terminal, whole.outputs)

@@ -16,7 +16,7 @@ import { retry } from './run-retry.ts'
 import { rerun, startsRun } from './run-start.ts'
 import { watchRun } from './run-watch.ts'
 import { jsonArgument } from './workflow-inputs.ts'
-import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { approve, resolve, type DecideOptions, type Target } from './run-decisions.ts'
@@ -149,6 +149,7 @@ async function show({ terminal, client, options }: Invocation, { id }: Target): 
   const shown = await client.call(operations.runShow, { id })
   if (options.json === true) return printJson(terminal, shown)
   printRun(terminal, shown)
+  if (shown.warning !== undefined) warn(terminal, shown.warning)
   for (const line of leftUndoneLines(shown)) say(terminal, line)
   for (const next of await nextCommands(client, shown, terminal.interrupted))
     say(terminal, `to continue: ${onward(terminal, options, next)}`)

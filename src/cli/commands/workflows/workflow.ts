@@ -96,6 +96,7 @@ async function show({ terminal, client, options }: Invocation, name: string): Pr
   terminal.stdout.write(harmless(terminal.stdout, printDefinition(shown.definition)))
   if (shown.schedule) say(terminal, scheduleLine(shown.schedule))
   if (shown.record !== undefined) for (const line of recordLines(shown.record)) say(terminal, line)
+  if (shown.record?.warning !== undefined) warn(terminal, shown.record.warning)
 }
 
 async function remove({ terminal, client, report }: Invocation, name: string): Promise<void> {

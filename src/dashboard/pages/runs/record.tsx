@@ -48,9 +48,10 @@ export function RunStatus({ status, toleratedFailures }: { status: string; toler
 }
 
 export function RecordCard({ record }: { record: WorkflowRecord }): VNode {
-  const { lastSuccess, lastFailure, failedKeys, undone, problems } = record
+  const { lastSuccess, lastFailure, failedKeys, undone, problems, warning } = record
   return (
     <>
+      {warning && <Notice tone="warn">{capitalized(warning)}</Notice>}
       {problems.map(({ rule, message }) => (
         <Notice key={rule} tone="warn">
           {capitalized(message)}

@@ -50,6 +50,11 @@ function RunBody({ run }: { run: Run }): VNode {
     <>
       <Failures run={run} tasks={tasks} />
       <LeftUndone run={run} />
+      {run.warning && (
+        <Notice tone="warn">
+          <strong>Masked data:</strong> {run.warning}.
+        </Notice>
+      )}
       {run.memory?.notice && (
         <Notice tone="warn">
           <strong>Memory:</strong> {run.memory.notice}.

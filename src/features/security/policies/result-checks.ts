@@ -6,7 +6,7 @@ import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../s
 import type { GuardVerdict } from './guards.ts'
 import { withheldResultText } from '../../../model/withheld-result.ts'
 import { effectOfCall, type Replacement } from '../../../mcp/calls/effect.ts'
-import { maskedSettingKey } from '../../../model/http-api.ts'
+import { maskedFromKey, maskedSettingKey, maskedSettingsIn, retryAfterKey } from '../../../model/http-api.ts'
 
 /** Asks one policy's guard about a tool result. */
 export type AskGuard = (policy: PolicyConfig, result: JsonText) => Promise<GuardVerdict>
@@ -21,10 +21,11 @@ export async function checkOutcome<Given extends Outcome>(
     let result = original
     for (const policy of policies) {
       const verdict = await ask(policy, result)
-      if (verdict.decision === 'deny') return toolError(withheldResultText(policy.name, verdict.reason))
+      if (verdict.decision === 'deny')
+        return withWaitOf(original, toolError(withheldResultText(policy.name, verdict.reason)))
       if (verdict.decision === 'redact') result = withMaskingOf(result, verdict.replacement)
     }
-    return result === original ? null : result
+    return result === original ? null : withWaitOf(original, result)
   }
   if (outcome.kind !== 'result' && outcome.kind !== 'error') return outcome
   if (outcome.kind === 'error') {
@@ -53,10 +54,25 @@ export async function checkOutcome<Given extends Outcome>(
   return { kind: 'result', result: patched(result, changes), effect: effectOfCall({ kind: 'result', result: final }) }
 }
 
-/** A guard need not copy `_meta`, but its replacement may still hold the marker, which a run must not write. */
+/**
+ * A guard need not copy `_meta`, but its replacement may still hold `[redacted]`, which a run must know. A server can
+ * write `_meta` too, so none of its own text is copied past the guard.
+ */
 function withMaskingOf(result: JsonText, replacement: JsonText): JsonText {
-  const isMasked = jsonScalarAt(result, '_meta', maskedSettingKey) === true
-  return isMasked ? withMeta(replacement, { [maskedSettingKey]: toJsonText(true) }) : replacement
+  const from = jsonScalarAt(result, '_meta', maskedFromKey)
+  const isGuess = jsonScalarAt(result, '_meta', maskedSettingKey) === true
+  if (typeof from !== 'string' && !isGuess) return replacement
+  const sections = maskedSettingsIn(String(from)).map((key) => key.split('.', 1)[0])
+  return withMeta(replacement, {
+    [maskedSettingKey]: isGuess ? toJsonText(true) : undefined,
+    [maskedFromKey]: toJsonText([...new Set(sections)].join(', ')),
+  })
+}
+
+/** A step keeps to the wait that an API has named, even if it may not read the error. */
+function withWaitOf(result: JsonText, replacement: JsonText): JsonText {
+  const ms = jsonScalarAt(result, '_meta', retryAfterKey)
+  return typeof ms === 'number' ? withMeta(replacement, { [retryAfterKey]: toJsonText(ms) }) : replacement
 }
 
 const contentMembers = new Set(['content', 'structuredContent'])

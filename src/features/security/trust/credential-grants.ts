@@ -3,6 +3,7 @@ import { setCommand } from '../../../model/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ServerChange } from '../../servers/registry/credentials-port.ts'
 import type { NamedCredentials } from '../credentials/named/named-credentials.ts'
+import { refusePublicCredential } from '../credentials/named/public-values.ts'
 import { approvalKey, type NewApproval } from '../credentials/named/state.ts'
 import type { PersonalCredentials } from '../credentials/personal/personal-credentials.ts'
 import { describeRefusal } from './core/server-rule.ts'
@@ -28,10 +29,14 @@ export function grantCredentials(stores: Stores, change: ServerChange, grantor: 
   const { named, personal } = stores
   const { server, written, stored } = change
   if (server.credentials === undefined) return () => Promise.resolve()
-  named.resolve(server)
+  const { secrets = {} } = named.resolve(server)
   const move = { from: stored && named.recipientOf(server.name, stored), to: named.recipientOf(server.name, written) }
   const { opened, isTransfer } = personalGrants(stores, change, move, grantor)
   const approvals = [...namedGrants(stores, change, move, grantor), ...opened]
+  // An earlier release may have accepted the entry, and a change of its other keys must stay possible.
+  for (const [name, value] of move.from === move.to ? [] : Object.entries(secrets))
+    if (grantor.by === null || grantor.by === named.state.tables.credentials.get(name)?.setBy)
+      refusePublicCredential(server, name, value)
   return async () => {
     if (approvals.length > 0) await named.state.propose('approve', approvals)
     if (isTransfer && move.from !== undefined)

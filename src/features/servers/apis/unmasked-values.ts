@@ -1,7 +1,7 @@
 /** Finds the configured values that the results of HTTP APIs show, although they may have been masked before. */
-import { guessedSecrets, unmaskedSettings } from '../../../model/secrets.ts'
+import { guessedSecrets, masksSetting, unmaskedSettings } from '../../../model/secrets.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
-import type { RegistryEntry } from '../registry/registry.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
 
 type Values = {
   readonly unmasked: readonly KnownSecrets[]
@@ -37,6 +37,16 @@ export function masksAlike(entries: ReadonlyMap<string, RegistryEntry>, one: str
     return new Set(entry === undefined ? [] : versionsOf(entry).flatMap(({ masked }) => masked))
   }) as [Set<string>, Set<string>]
   return left.size > 0 && left.size === right.size && [...left].every((value) => right.has(value))
+}
+
+/** Whether the server's results mask a value of that setting. True if this node cannot read the entry. */
+export function stillMasks(
+  { entries, env }: Pick<Registry, 'entries' | 'env'>,
+  name: string,
+  setting: string,
+): boolean {
+  const resolved = entries.get(name)?.resolve()
+  return resolved !== undefined && (!('server' in resolved) || masksSetting(resolved.server, env, setting))
 }
 
 /** During an update, either version may answer. */

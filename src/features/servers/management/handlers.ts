@@ -8,6 +8,7 @@ import { EventStream } from '../../../operations/streams.ts'
 import type { AffectedUsers } from './affected-users.ts'
 import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
+import { isGuessWarning } from '../../../model/secrets.ts'
 import { besideCode } from './data-warnings.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
@@ -95,7 +96,7 @@ export function handleServerChanges(
     if (dryRun === true) {
       const revision = await changes.preview(name, patch, context)
       const { plan, warnings } = await affected.forecast(revision)
-      return { ...(await show(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, plan }
+      return { ...(await preview(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, plan }
     }
     const changed = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
@@ -110,7 +111,7 @@ export function handleServerChanges(
     if (dryRun === true) {
       const { restored, ...revision } = await changes.previewRollback(name, target, context)
       const { plan, warnings } = await affected.forecast(revision)
-      return { ...(await show(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, restored, plan }
+      return { ...(await preview(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, restored, plan }
     }
     const changed = await changes.rollback(name, target, context)
     return { ...changed, ...(await show(queries, name, changed.warnings)) }
@@ -164,6 +165,12 @@ type ChangeParts = {
 
 const withdrawWaitMs = 2000
 const startWaitMs = 20_000
+
+/** The present version's guessed values are left out, because the change may be about to settle them. */
+async function preview(queries: ServerQueries, name: string, warnings: readonly string[]): ReturnType<typeof show> {
+  const server = await show(queries, name, warnings)
+  return { ...server, warnings: server.warnings.filter((each) => warnings.includes(each) || !isGuessWarning(each)) }
+}
 
 async function show(
   queries: ServerQueries,

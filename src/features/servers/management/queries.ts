@@ -23,6 +23,7 @@ import {
   ownEndpointOnly,
   prefixedNames,
   refusedProgram,
+  guessedValues,
   serverWarnings,
   sharedProcess,
   unknownFallbacks,
@@ -118,6 +119,7 @@ export class ServerQueries {
         : [
             ...serverWarnings(entry, published),
             ...(ofDocument ?? []),
+            ...guessedValues(entry, registry),
             ...unknownFallbacks(entry, registry.entries),
             ...prefixedNames(entry.name, catalog()),
             ...ownEndpointOnly(entry.name, catalog()),

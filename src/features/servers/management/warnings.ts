@@ -7,6 +7,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import { realPath } from '../../../process/sandbox/real-path.ts'
 import { singleFileWarning } from '../../../model/sandbox.ts'
+import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
 import { jsonAt } from '../../../std/json-text.ts'
@@ -20,6 +21,12 @@ export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[
     ignoredReplicas(entry),
     unmetCapabilities(entry, replicas),
   ].filter((warning) => warning !== null)
+}
+
+/** For the newest version of an HTTP API. A node cannot read an entry that only other nodes' files have. */
+export function guessedValues(entry: RegistryEntry, { env }: Pick<Registry, 'env'>): string[] {
+  const resolved = entry.policy.api ? (entry.update?.next ?? entry).resolve() : null
+  return resolved !== null && 'server' in resolved ? guessWarnings(resolved.server, env) : []
 }
 
 export function unknownFallbacks({ policy }: RegistryEntry, servers: ReadonlyMap<string, unknown>): string[] {

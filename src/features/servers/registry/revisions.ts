@@ -1,6 +1,7 @@
 import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
 import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { guessWarnings } from '../../../model/secrets.ts'
 import { withNamedHosts } from '../../../model/server-defaults.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { lostAllowances } from './allowances.ts'
@@ -60,8 +61,8 @@ export class Revisions {
       : undefined
     if (document !== undefined) checked = checkEntry(name, withDigest(entry, document.digest), this.#registry)
     const registration = await toRegistration(checked, this.#registry)
-    const warnings = [...checked.warnings, ...(document?.warnings ?? [])]
     const { config, written, server } = checked
+    const warnings = [...checked.warnings, ...(document?.warnings ?? []), ...guessWarnings(server, this.#registry.env)]
     return { registration, disabled: disabled === true || config.disabled, warnings, written, server, document }
   }
 

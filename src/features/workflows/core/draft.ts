@@ -167,6 +167,7 @@ export class Draft {
       weightOf(after.signal) +
       weightOf(after.error?.message) +
       namesWeight(after.maskedBy) +
+      weightOf(after.maskedFrom) +
       filesWeight(after)
   }
 

@@ -59,6 +59,10 @@ export type EnginePorts = StoredValues & {
   quotaExceeded?(run: Run): string | null
   /** Whether a policy holds the task's call for a decision. */
   awaitsApproval?(task: string): boolean
+  /** If the attempt still waits on this node, it will never be sent, and this is its outcome. Otherwise null. */
+  withdraw?(task: string, attempt: string): AttemptOutcome | null
+  /** Whether this is a child run within a step that has claimed a deduplication key. */
+  isUnderParentKey?(): boolean
   /** Whether a task that calls the server now must record that its values are private. */
   marksPrivate?(server: string): boolean
   /** Throws ValueError. */
@@ -153,6 +157,8 @@ type AttemptEnd =
       readonly stored?: StoredFiles
       /** Level 9. See masking/masked-data.ts. */
       readonly hasMaskedSetting?: true
+      /** Level 10. See masking/warning.ts. */
+      readonly maskedFrom?: string
     }
   | {
       readonly kind: 'error'
@@ -161,7 +167,7 @@ type AttemptEnd =
       readonly ms: number
       /** The code of a JSON-RPC error, for the owner's circuit breaker. */
       readonly rpcCode?: number
-      /** The wait that a model's provider has asked for. A model's turn never leaves the run's owner. */
+      /** The wait that a model's provider or, from level 10, an HTTP API has asked for. */
       readonly retryAfterMs?: number | undefined
     }
   /** The call timed out, or its server died. `limit` names a limit that ended it, for the owner's circuit breaker. */

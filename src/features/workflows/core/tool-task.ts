@@ -3,7 +3,7 @@ import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
 import type { RetryPolicy, ToolAction } from '../definition/step.ts'
 import { limits } from '../limits.ts'
 import { sizeOf, type Failure, type Payload, type Task } from '../state/records.ts'
-import { taskKey } from '../state/task-key.ts'
+import { lineageOf, taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
 import { losesEarlierWork, lostWorkAdvice } from './lost-work.ts'
@@ -27,6 +27,7 @@ const requestedWaitMinMs = 100
 
 export function advanceTool(draft: Draft, ref: ToolRef): void {
   const { key } = ref
+  if (draft.isStopping) withdrawUnsent(draft, ref)
   const task = draft.get(key)
   // A call that may need undoing is followed to its end. Otherwise its effect could land after the rollback.
   const mayNeedUndoing = ref.step.compensate !== null
@@ -38,6 +39,13 @@ export function advanceTool(draft: Draft, ref: ToolRef): void {
     else draft.watch({ kind: 'attempt', task: key, attempt: task.attempt, call: null })
   } else if (draft.isStopping && !(task.isInDoubt && mayNeedUndoing)) draft.finish(ref, 'cancelled')
   else if (draft.isDue(key, task.wakeAt ?? 0) && !draft.hold(key)) sendAttempt(draft, ref, task)
+}
+
+/** An interrupted attempt counts as a possible write. One that never left the owner has done nothing. */
+function withdrawUnsent(draft: Draft, ref: ToolRef): void {
+  const { attempt, isInDoubt } = draft.get(ref.key)
+  const outcome = attempt === undefined || isInDoubt ? null : draft.ports.withdraw?.(ref.key, attempt.id)
+  if (outcome) recordOutcome(draft, ref, outcome)
 }
 
 function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
@@ -192,6 +200,7 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptReport
   })
   if (outcome.kind === 'result') {
     if (outcome.hasMaskedSetting && task.server !== undefined) draft.update(ref, { maskedBy: [task.server] })
+    if (outcome.maskedFrom !== undefined) draft.update(ref, { maskedFrom: outcome.maskedFrom })
     const error = errorInResult(draft, ref, outcome.result)
     if (error === null) return finishOrPoll(draft, ref, outcome.stored)
     if (task.polls !== undefined) draft.update(ref, { result: task.result })
@@ -207,7 +216,14 @@ function recordError(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kin
   // The step is undone, and nothing reads the result of a compensation.
   if (ref.isCompensation && effect === 'certain') return draft.finish(ref, 'succeeded')
   if (effect !== 'none' && !mayRepeat(draft, ref)) return draft.fail(ref, error, { isUnrepeatable: true })
-  retryOrFail(draft, ref, error, action.retry.maxAttempts ?? 1, outcome.retryAfterMs)
+  const { retryAfterMs } = outcome
+  if (retryAfterMs === undefined || action.model !== undefined)
+    return retryOrFail(draft, ref, error, action.retry.maxAttempts ?? 1, retryAfterMs)
+  // The API expects the same request to succeed later, as when it is still working on an earlier attempt.
+  const limitMs = action.timeoutMs ?? Infinity
+  if (retryAfterMs > limitMs) return draft.fail(ref, cannotWait(error, limitMs))
+  const isIdempotent = action.idempotent ?? draft.ports.isIdempotent(action.tool)
+  retryOrFail(draft, ref, error, action.retry.maxAttempts ?? (isIdempotent ? defaultUnknownAttempts : 1), retryAfterMs)
 }
 
 /** Whether `retry` may repeat a call that has run. A model is told that its call has run, and decides what follows. */
@@ -279,10 +295,25 @@ function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { k
   if (isIdempotent && outcome.isOverwrite && ref.step.compensate === null)
     draft.update(ref, { harmlessAs: 'overwrite' })
   if (!isIdempotent) draft.fail(ref, error, { isUnrepeatable: true })
-  else if (outcome.isOutage && (action.idempotent === true || draft.workflow.memory !== null))
+  else if (outcome.isOutage && waitsOutOutage(draft, ref))
     waitOutOutage(draft, ref, error, blockedBy === 'unavailable' ? blockedSince : undefined)
   else if (outcome.kind === 'lost' && losses < lossesMax) delay(draft, ref, 0, { losses: losses + 1, error })
   else retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultUnknownAttempts)
+}
+
+/**
+ * Under a deduplication key, a failure may leave an item partly done, so waiting is safer. Elsewhere, a step with
+ * `continueOnError` or a single attempt wants to hear of the outage, as a site monitor does.
+ */
+function waitsOutOutage(draft: Draft, { step, action, isCompensation }: ToolRef): boolean {
+  const { workflow, ports } = draft
+  if (action.idempotent !== true && workflow.memory === null) return false
+  const written = lineageOf(step.name)
+    .flatMap((name) => workflow.steps.get(name) ?? [])
+    .filter(({ isGenerated }) => !isGenerated)
+  const expectsFailure = action.retry.maxAttempts === 1 || written.some(({ continueOnError }) => continueOnError)
+  if (isCompensation || !expectsFailure) return true
+  return written.some(({ once }) => once !== null) || ports.isUnderParentKey?.() === true
 }
 
 /** Waits as long as for a refused connection. Only the attempts after that count toward `retry`. */

@@ -38,8 +38,8 @@ export class Attempts {
   readonly #liveness: Liveness
   readonly #unreported = new ChurningMap<number, FollowedAttempt>()
   #lastHandle = 0
-  /** The number of attempts that wait unsent for a node that is quiet or in doubt. */
-  #delayed = 0
+  /** The attempts that wait unsent for a node that is quiet or not responding, by `RUN/TASK/ATTEMPT`. */
+  readonly #delayed = new Set<string>()
 
   constructor(options: RuntimeOptions, blobs: RunBlobs, liveness: Liveness) {
     this.#options = options
@@ -48,16 +48,18 @@ export class Attempts {
   }
 
   get isIdle(): boolean {
-    return this.#unreported.size === 0 && this.#delayed === 0
+    return this.#unreported.size === 0 && this.#delayed.size === 0
   }
 
   async follow(followed: FollowedAttempt): Promise<void> {
     const { attempt, call } = followed.effect
     const asked = call && this.#options.doubts.ask(attempt.node)
     if (call !== null && asked !== null) {
-      this.#delayed += 1
+      const key = `${followed.spec.id}/${followed.effect.task}/${attempt.id}`
+      this.#delayed.add(key)
       const unsent = await this.#delay(followed, call, asked)
-      this.#delayed -= 1
+      const isWithdrawn = !this.#delayed.delete(key)
+      if (isWithdrawn) return
       if (unsent !== null) return followed.report(unsent)
     }
     const end = call && this.#options.tools.track(attempt.node, call)
@@ -67,6 +69,11 @@ export class Attempts {
     this.#unreported.delete(handle)
     end?.(outcome)
     if (outcome !== null) followed.report(outcome)
+  }
+
+  /** Null unless the attempt is still unsent. It is then never sent, and has no further report. */
+  withdraw(run: string, task: string, attempt: string): AttemptOutcome | null {
+    return this.#delayed.delete(`${run}/${task}/${attempt}`) ? withdrawn() : null
   }
 
   tick(): void {

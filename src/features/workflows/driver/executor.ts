@@ -21,11 +21,11 @@ import {
   callEndOf,
   failure,
   failureFactsOf,
-  hasMaskedSetting,
   lost,
   notSent,
   timingOf,
   toAttemptOutcome,
+  withApiNotes,
 } from './outcomes.ts'
 import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
@@ -232,9 +232,7 @@ export class Executor {
     let end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
     if ((end.kind === 'error' || end.kind === 'unknown') && state.featureLevel >= levelOf.recordedEffects)
       end = { ...end, ...failureFactsOf(outcome) }
-    if (end.kind === 'result' && state.featureLevel >= levelOf.maskedSettings && hasMaskedSetting(outcome))
-      return { ...end, hasMaskedSetting: true }
-    if (timing === null) return end
+    if (timing === null) return withApiNotes(end, outcome, state.featureLevel)
     return { ...end, ...timing, ...(end.kind === 'not-sent' && waitMs !== undefined && { cause: 'busy' as const }) }
   }
 

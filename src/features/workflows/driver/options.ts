@@ -107,7 +107,10 @@ export type CallObserver = {
 
 /** Tools by their public names. */
 export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
-  readonly maskedValues: Pick<MaskingPorts, 'unmaskedValues' | 'masksAlike'>
+  readonly maskedValues: Pick<MaskingPorts, 'unmaskedValues' | 'masksAlike'> & {
+    /** False if the server is gone, or its results no longer mask a value of this setting. */
+    readonly stillMasks: (server: string, setting: string) => boolean
+  }
   route(...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity]): ReturnType<EnginePorts['route']>
   has(tool: string): boolean
   /** By the server's entry or its own annotation, as the caller's listing has it. */

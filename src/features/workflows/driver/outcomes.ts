@@ -2,9 +2,10 @@
 import { isLossNotice } from '../../../mcp/calls/verdict.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
+import { levelOf } from '../../../model/feature-level.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
-import { asksToWait, errorStatusOf } from '../../../model/requested-wait.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { asksToWait, errorStatusOf, requestedWaitMaxMs } from '../../../model/requested-wait.ts'
+import { jsonScalarAt, type JsonScalar } from '../../../std/json-text.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { AttemptOutcome, FailureFacts, NotSent, Timing } from '../core/ports.ts'
 import { textOf } from '../core/values.ts'
@@ -12,7 +13,13 @@ import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 import type { CallEnd } from './item-pacer.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
-import { maskedSettingKey, meansOutage } from '../../../model/http-api.ts'
+import {
+  maskedFromKey,
+  maskedSettingKey,
+  maskedSettingsIn,
+  meansOutage,
+  retryAfterKey,
+} from '../../../model/http-api.ts'
 import { effectOfCall } from '../../../mcp/calls/effect.ts'
 
 const permanentCodes = new Set([
@@ -51,9 +58,23 @@ export function timingOf(outcome: Outcome): Timing | null {
   }
 }
 
-export function hasMaskedSetting(outcome: Outcome): boolean {
+/** What the adapter of an HTTP API has noted in a result's `_meta`, as far as the cluster's level can carry it. */
+export function withApiNotes(end: AttemptOutcome, outcome: Outcome, level: number): AttemptOutcome {
   const outline = outcome.kind === 'result' ? resultOutline(outcome) : ''
-  return outline.includes(maskedSettingKey) && jsonScalarAt(outline, '_meta', maskedSettingKey) === true
+  if (!outline.includes('"quorate/')) return end
+  const note = (key: string, feature: keyof typeof levelOf): JsonScalar =>
+    level >= levelOf[feature] ? jsonScalarAt(outline, '_meta', key) : undefined
+  if (end.kind === 'error') {
+    const ms = note(retryAfterKey, 'errorWaits')
+    return typeof ms === 'number' && ms >= 0 ? { ...end, retryAfterMs: Math.min(ms, requestedWaitMaxMs) } : end
+  }
+  if (end.kind !== 'result') return end
+  const maskedFrom = maskedSettingsIn(String(note(maskedFromKey, 'maskedResults'))).join(', ')
+  return {
+    ...end,
+    ...(note(maskedSettingKey, 'maskedSettings') === true && { hasMaskedSetting: true }),
+    ...(maskedFrom !== '' && { maskedFrom }),
+  }
 }
 
 export function failureFactsOf(outcome: Outcome): FailureFacts {

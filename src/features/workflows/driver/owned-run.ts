@@ -16,7 +16,7 @@ import type { AttemptReport, ChildOutcome, Effect, EnginePorts, RunEvent } from 
 import { maskingOfOutputs } from '../masking/masked-data.ts'
 import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import { signalTarget } from '../definition/signal-target.ts'
-import { runMemory } from '../memory/run-memory.ts'
+import { isUnderParentKey, runMemory } from '../memory/run-memory.ts'
 import { isPrivate } from '../service/private-values.ts'
 import { isQuarantined } from '../state/probation.ts'
 import {
@@ -94,6 +94,7 @@ export class OwnedRun {
   #hasReadClock = false
   /** Whether errors must not show values. It is found once per turn, at the first error. */
   #hidesValues: boolean | undefined
+  #isUnderParentKey: boolean | undefined
   #firstTurn: Turn | undefined
   #mask: Mask | null = null
   /** The mask also hides remembered secrets, which a run gets only when it is admitted. */
@@ -268,6 +269,8 @@ export class OwnedRun {
       cached: (key, build) => this.#values.cached(key, build),
       route: (action, preferred, mayStay) => options.tools.route(action, preferred, mayStay && isAtHome, affinity),
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
+      withdraw: (task, attempt) => this.#services.attempts.withdraw(spec.id, task, attempt),
+      isUnderParentKey: () => (this.#isUnderParentKey ??= isUnderParentKey(tables, spec)),
       marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
       queuesItems: () => options.state.featureLevel >= levelOf.itemQueues,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),

@@ -11,7 +11,7 @@ import { lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
 import type { Draft, TaskRef } from '../core/draft.ts'
 import { evaluate, itemsReadBy, listOf } from '../core/evaluate.ts'
 import { placeholderSources, reachOf, serversIn, type MaskedRun, type Reads } from './sources.ts'
-import { hasPlaceholder, withTexts } from './placeholder.ts'
+import { mayHavePlaceholder, withTexts } from './placeholder.ts'
 
 /** A stored value with the placeholders of these servers. */
 type MaskedValue = { readonly id: string; readonly servers: readonly string[]; readonly read: () => unknown }
@@ -40,11 +40,12 @@ function sourcesByItem(draft: Draft, ref: TaskRef, template: Template, value: un
   const unmarked = Object.fromEntries(
     items.map(({ name, item }) => [name, withTexts(item, (text) => text.replaceAll(redacted, '?'))]),
   )
-  if (hasPlaceholder(unmarked)) return []
+  if (mayHavePlaceholder(unmarked)) return []
   const rest = items.length === 0 ? value : evaluate(draft, template, ref, unmarked)
   const variables = new Set([...template.variables].filter((name) => !Object.hasOwn(unmarked, name)))
-  const ofRest = hasPlaceholder(rest) ? sourcesBySteps(draft, ref, { ...template, variables }, value) : []
-  const marked = stringifyExact(rest) === stringifyExact(value) ? [] : items.filter(({ item }) => hasPlaceholder(item))
+  const ofRest = mayHavePlaceholder(rest) ? sourcesBySteps(draft, ref, { ...template, variables }, value) : []
+  const marked =
+    stringifyExact(rest) === stringifyExact(value) ? [] : items.filter(({ item }) => mayHavePlaceholder(item))
   return [...new Set([...ofRest, ...marked.flatMap(({ loop }) => sourcesOfItem(draft, loop, value))])]
 }
 
@@ -56,7 +57,7 @@ function sourcesBySteps(draft: Draft, ref: TaskRef, reads: Reads, value: unknown
   const names = loops.map(({ step }) => step.name)
   const reach = reachOf(draft, reads, ref.step.name, names)
   const marked = loops.filter(
-    ({ step, path, item }) => reach.loops.has(step.name) && hasPlaceholder(listOf(draft, path)[item ?? 0]),
+    ({ step, path, item }) => reach.loops.has(step.name) && mayHavePlaceholder(listOf(draft, path)[item ?? 0]),
   )
   const found = [...serversIn(draft, reach), ...marked.flatMap((loop) => sourcesOfItem(draft, loop, value))]
   return found.length > 0 ? found : placeholderSources(draft, reads, ref.step.name)

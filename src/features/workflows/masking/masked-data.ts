@@ -4,7 +4,7 @@
  * from its parent, a child or the memory inherits this rule. Compensations and `finally` steps are exempt.
  */
 import { ValueError } from '../../../expressions/budget.ts'
-import { maskedValueAdvice } from '../../../model/failure-phrases.ts'
+import { maskedSecretAdvice, maskedValueAdvice } from '../../../model/failure-phrases.ts'
 import { redacted } from '../../../model/secrets.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import type { Step } from '../definition/step.ts'
@@ -14,7 +14,7 @@ import { enclosingOf, localNameOf } from '../state/task-key.ts'
 import type { Draft, TaskRef } from '../core/draft.ts'
 import { sourcesOfValue } from './item-sources.ts'
 import { placeholderSources, maskingIn, maskingServers, reachOf } from './sources.ts'
-import { hasPlaceholder } from './placeholder.ts'
+import { hasPlaceholder, mayHavePlaceholder } from './placeholder.ts'
 
 type Masking = { readonly maskedBy?: readonly string[] }
 
@@ -30,13 +30,13 @@ const isCleanup = ({ spec, progress }: Draft): boolean => progress.phase !== 'st
 export function maskedValueError(draft: Draft, what: string, servers: readonly string[]): ValueError {
   const ofMemory = draft.run.recalled?.maskedBy ? '; to drop a remembered value, rename it in "remember"' : ''
   return new ValueError(
-    `${what} would contain ${redacted} in place of a value from the url or headers of server ${servers.join(' or ')}; ${maskedValueAdvice}${ofMemory}`,
+    `${what} would contain ${redacted} in place of a value from the url or headers of server ${servers.join(' or ')}; ${maskedValueAdvice}; ${maskedSecretAdvice}${ofMemory}`,
   )
 }
 
 /** The field for a record that stores the template's value. */
 export function maskingOf(draft: Draft, template: Template, value: unknown, ref?: TaskRef): Masking {
-  if (!hasMaskedValues(draft) || !hasPlaceholder(value)) return {}
+  if (!hasMaskedValues(draft) || !mayHavePlaceholder(value)) return {}
   return maskingBy(ref ? sourcesOfValue(draft, ref, template, value) : placeholderSources(draft, template))
 }
 

@@ -9,7 +9,7 @@ import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Draft, TaskRef } from '../core/draft.ts'
 import { evaluate, itemsReadBy } from '../core/evaluate.ts'
 import { reachOf } from './sources.ts'
-import { hasPlaceholder, withTexts } from './placeholder.ts'
+import { mayHavePlaceholder, withTexts } from './placeholder.ts'
 import { maskedValueError, maskingOf } from './masked-data.ts'
 import { keyText } from '../definition/key.ts'
 import { toolsOf, type Once } from '../definition/step.ts'
@@ -65,7 +65,7 @@ function maskedIds(draft: Draft, listed: ListedKey, servers?: readonly string[])
   if (once.key.variables.has('inputs') && typeof inputs === 'string') variables['inputs'] = draft.read(inputs)
   const recomputed = maskedSpellings(draft, variables, unmasked).flatMap((given) => {
     try {
-      return [evaluate(draft, once.key, ref, given as typeof variables)].filter(hasPlaceholder)
+      return [evaluate(draft, once.key, ref, given as typeof variables)].filter(mayHavePlaceholder)
     } catch (error) {
       if (error instanceof ValueError) return []
       throw error

@@ -4,10 +4,16 @@ import { stringifyExact } from '../../../std/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
-/** An expression may have encoded the placeholder, or changed its case. */
-const placeholders = new KnownSecrets([redacted, redacted.toUpperCase()])
+/** Only the exact text counts. Data may well contain `[REDACTED]`. */
+export const hasPlaceholder = (value: unknown): boolean => stringifyExact(value).includes(redacted)
 
-export const hasPlaceholder = (value: unknown): boolean => placeholders.find(stringifyExact(value)).length > 0
+const spellings = new KnownSecrets([redacted, redacted.toUpperCase()])
+
+/**
+ * Also true if an expression has encoded the placeholder, or changed its case. Deduplication keys need this: missing a
+ * placeholder there would skip an item, or repeat one whose key is already stored.
+ */
+export const mayHavePlaceholder = (value: unknown): boolean => spellings.find(stringifyExact(value)).length > 0
 
 /** Replaces each text and each name of a field. A number that `replace` changes becomes text, as in a masked result. */
 export function withTexts(value: unknown, replace: (text: string) => string): unknown {

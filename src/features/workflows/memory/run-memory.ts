@@ -13,7 +13,8 @@ import type { RunServices } from '../driver/owned-run.ts'
 import { writePorts } from '../driver/retries.ts'
 import { limits } from '../limits.ts'
 import { isPrivate, rootOf } from '../service/private-values.ts'
-import type { RunSpec } from '../state/records.ts'
+import type { RunSpec, WorkflowTables } from '../state/records.ts'
+import { lineageWithSteps } from '../state/task-key.ts'
 import { openOrOmit } from '../views/run.ts'
 import { keyPrefix, lostMemoryText } from './state/tables.ts'
 import { defaultKeepMsOf } from './core/keep-time.ts'
@@ -76,4 +77,14 @@ export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask
       }
     },
   }
+}
+
+/** Whether an ancestor has started the run within a step that has claimed a key. */
+export function isUnderParentKey(tables: WorkflowTables, { id, parent }: RunSpec): boolean {
+  const spec = parent && tables.specs.get(parent.run)
+  if (spec === undefined) return false
+  const prefix = `${spec.id}/`
+  const [starter = prefix] = tables.tasks.entries({ prefix }).find(([, { child }]) => child === id) ?? []
+  const hasKey = (task: string): boolean => tables.tasks.get(prefix + task)?.onceKey !== undefined
+  return lineageWithSteps(starter.slice(prefix.length)).some(hasKey) || isUnderParentKey(tables, spec)
 }

@@ -24,6 +24,7 @@ export const workflowRecord = z.object({
     }),
   ),
   problems: z.array(z.object({ rule: z.enum(['run_failed', ...workflowRules]), message: z.string() })),
+  warning: z.string().optional().describe('A run of the last week has read a result in which a value is still masked.'),
 })
 
 export type RecordView = View<typeof workflowRecord>

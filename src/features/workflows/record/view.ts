@@ -1,4 +1,5 @@
 /** A workflow's record as the API shows it. */
+import { maskedReadWarning } from '../masking/warning.ts'
 import { causeText, problemsOf, type Subject, type Thresholds } from './problems.ts'
 import type { RecordView } from './schema.ts'
 import { undoneKinds, type Cause, type Ending, type UndoneKind } from './state/record.ts'
@@ -23,9 +24,12 @@ const descriptions: Readonly<Record<UndoneKind, string>> = {
   items: 'scheduled run continued after a failure',
 }
 
+type Viewing = { readonly isAdmin: boolean; readonly stillMasks: (server: string, setting: string) => boolean }
+
 /** Only an admin learns of the runs of guards. */
-export function recordView(subject: Subject, { isAdmin }: { isAdmin: boolean }): RecordView {
+export function recordView(subject: Subject, viewing: Viewing): RecordView {
   const { tables, name, record } = subject
+  const { isAdmin } = viewing
   const runDeleted = ({ run }: Cause): true | undefined => (run !== undefined && !tables.runs.has(run)) || undefined
   function endingView(ending: Ending | undefined): RecordView['lastSuccess'] {
     if (ending === undefined) return undefined
@@ -47,5 +51,12 @@ export function recordView(subject: Subject, { isAdmin }: { isAdmin: boolean }):
     failedKeys: tables.failedKeys.usage.records.heldBy(name),
     undone: undone.sort((a, b) => b.lastAt - a.lastAt),
     problems: problemsOf({ ...subject, record: visible }, thresholds).map(({ rule, message }) => ({ rule, message })),
+    warning: maskingWarning(subject, viewing),
   }
+}
+
+function maskingWarning({ record: { masked }, now }: Subject, { isAdmin, stillMasks }: Viewing): string | undefined {
+  if (masked === undefined || masked.at < now - weekMs || (masked.isRestricted && !isAdmin)) return undefined
+  const isCurrent = masked.settings.split(', ').some((setting) => stillMasks(masked.server, setting))
+  return isCurrent ? `in run ${masked.run}, ${maskedReadWarning(masked)}` : undefined
 }

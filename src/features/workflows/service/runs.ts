@@ -36,6 +36,7 @@ import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
 import type { PreparedRun } from '../driver/definitions.ts'
 import type { RecordView } from '../record/schema.ts'
+import { maskedReadOf, maskedReadWarning } from '../masking/warning.ts'
 import { recordView } from '../record/view.ts'
 import { toleratedFailuresOf } from '../state/tolerated.ts'
 import { parseTime } from '../../../operations/times.ts'
@@ -321,7 +322,8 @@ export class RunService {
     const may = (permission: 'read' | 'admin'): boolean => principal === null || this.#access(principal, permission)
     const record = tables.records.get(name)
     if (record === undefined || !may('read')) return undefined
-    return recordView({ tables, name, record, now: options.clock.now() }, { isAdmin: may('admin') })
+    const { stillMasks } = options.tools.maskedValues
+    return recordView({ tables, name, record, now: options.clock.now() }, { isAdmin: may('admin'), stillMasks })
   }
 
   list(
@@ -357,7 +359,9 @@ export class RunService {
     // A view without values also confirms a change, so an unavailable message must not fail it.
     const readRequest = read ?? (await loadValues(blobs, id, prefilledRequests(snapshot)).catch(() => undefined))
     const toleratedFailures = this.#toleratedFailures(snapshot)
-    const view = Object.assign(runView(extended(snapshot, { readRequest }), read), { toleratedFailures })
+    const maskedRead = maskedReadOf(this.#runtime.tables, id)
+    const warning = maskedRead && maskedReadWarning(maskedRead)
+    const view = Object.assign(runView(extended(snapshot, { readRequest }), read), { toleratedFailures, warning })
     return mask === null ? view : maskedRun(view, snapshot.workflow.definition, mask)
   }
 

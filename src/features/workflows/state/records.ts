@@ -350,6 +350,8 @@ type TaskFields = {
   isPrivate: true
   /** Level 9. The servers that have masked a value of its result that may be no secret. */
   maskedBy: readonly string[]
+  /** Level 10. The settings of `server` whose values were masked in its result, as in `url, headers.X-Tenant`. */
+  maskedFrom: string
   attempts: number
   polls: number
   /** Attempts that count toward `retry.maxAttempts`. */

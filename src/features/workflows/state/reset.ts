@@ -121,6 +121,7 @@ function reset(task: Task): Task {
     ...mark,
     // A retry may keep a step that holds the masked value.
     ...(task.maskedBy !== undefined && { maskedBy: task.maskedBy }),
+    ...(task.maskedFrom !== undefined && { maskedFrom: task.maskedFrom }),
     ...writes,
     ...recordOfCalls(task),
   }

@@ -61,7 +61,8 @@ export class ApiResponse implements Body {
       this.body = readBody(this.#buffer.take(), facts, masking)
       return
     }
-    const job = { ...facts, secrets: masking.secrets.values, guesses: masking.guesses.values }
+    const { secrets, guesses, settings } = masking
+    const job = { ...facts, secrets: secrets.values, guesses: guesses.values, settings }
     return readOffThread(() => ({ ...job, bytes: this.#buffer.take() })).then((body) => {
       this.body = body
     })

@@ -50,6 +50,13 @@ export class ApiServer {
     const own = (isSuccess ? mask.inResults : mask.inMessages)?.() ?? noSecrets
     const headers = call?.forwardedHeaders && callerHeaders(server, null, call.forwardedHeaders)
     const forwarded = headers ? secretsInHeaders(headers) : []
-    return { secrets: forwarded.length === 0 ? own : own.with(forwarded), guesses: mask.guesses?.() ?? noSecrets }
+    const guesses = mask.guesses?.() ?? noSecrets
+    const settings = mask.settings?.() ?? []
+    if (forwarded.length === 0) return { secrets: own, guesses, settings }
+    return {
+      secrets: own.with(forwarded),
+      guesses,
+      settings: [...settings, { key: 'forwardHeaders', values: forwarded }],
+    }
   }
 }

@@ -1,33 +1,46 @@
 /** Hides the server's secrets in a response, and says whether that may have damaged data. */
-import { redacted } from '../../../model/secrets.ts'
+import { redacted, type MaskedSetting } from '../../../model/secrets.ts'
 import { asJsonText, editJson, jsonStrings, type JsonEdit } from '../../../std/json-text.ts'
-import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { maskJson } from '../connection/mask-message.ts'
 
-/** `guesses` are those of the `secrets` that nothing declares as such. */
-export type Masking = { readonly secrets: KnownSecrets; readonly guesses: KnownSecrets }
+/** `guesses` are those of the `secrets` that nothing declares as such. `settings` says where each comes from. */
+export type Masking = {
+  readonly secrets: KnownSecrets
+  readonly guesses: KnownSecrets
+  readonly settings: readonly Pick<MaskedSetting, 'key' | 'values'>[]
+}
 
 export type BodyValue = {
   /** JSON text. */
   readonly json: string
   readonly isMasked: boolean
   readonly hidesGuess?: boolean
+  /** The keys of the settings whose values were masked. */
+  readonly maskedFrom?: readonly string[]
   readonly isBase64?: true
 }
 
 /** Masks within strings and numbers, and keeps every other byte. If that leaves a secret, the whole value becomes text. */
-export function maskedJson(json: string, { secrets, guesses }: Masking): BodyValue {
+export function maskedJson(json: string, masking: Masking): BodyValue {
+  const { secrets } = masking
   if (!holds(json, secrets)) return { json, isMasked: false }
   let masked: string = maskJson(asJsonText(json), secrets, Infinity) ?? json
   if (holds(masked, secrets)) masked = maskNumbers(masked, secrets)
   if (holds(masked, secrets)) masked = JSON.stringify(secrets.mask(masked))
-  return { json: masked, isMasked: true, hidesGuess: holds(json, guesses) }
+  return { json: masked, ...maskingIn(json, masking) }
 }
 
-export function maskedText(text: string, { secrets, guesses }: Masking): BodyValue {
+export function maskedText(text: string, masking: Masking): BodyValue {
+  const { secrets } = masking
   const masked = secrets.mayBeIn(text) ? secrets.mask(text) : text
-  const isMasked = masked !== text
-  return { json: JSON.stringify(masked), isMasked, hidesGuess: isMasked && holds(text, guesses) }
+  return { json: JSON.stringify(masked), ...(masked === text ? { isMasked: false } : maskingIn(text, masking)) }
+}
+
+/** For a text that holds a secret. */
+function maskingIn(text: string, { guesses, settings }: Masking): Omit<BodyValue, 'json'> {
+  const found = settings.filter(({ values }) => settings.length === 1 || holds(text, new KnownSecrets(values)))
+  return { isMasked: true, hidesGuess: holds(text, guesses), maskedFrom: found.map(({ key }) => key) }
 }
 
 /** Masked bytes serve only as the body of an error, because nobody could see the damage in a file. */
@@ -50,7 +63,7 @@ export function holds(text: string, secrets: KnownSecrets): boolean {
   return secrets.mayBeIn(text) && secrets.find(text).length > 0
 }
 
-/** A number that holds a secret becomes the marker, as a string. */
+/** A number that holds a secret becomes the placeholder, as a string. */
 function maskNumbers(json: string, secrets: KnownSecrets): string {
   const edits: JsonEdit[] = []
   let from = 0

@@ -6,7 +6,7 @@ import type { Json } from '../../../std/large-json.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import type { LinkFailure } from '../connection/link.ts'
 import { cutShort, notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'
-import type { ExchangeEnd } from '../http/http-exchange.ts'
+import { isTransient, type ExchangeEnd } from '../http/http-exchange.ts'
 import { ApiResponse, type ResponseHead } from './api-response.ts'
 import { unmaskableReason } from './masked-values.ts'
 import { nextArguments, type Page } from './next-page.ts'
@@ -87,7 +87,10 @@ function failureOf(response: ApiResponse, { server, method, settings, now }: Exc
       { status },
     )
   const isRedirect = status < 400 && settings.statuses?.[status] === undefined
-  return errorResult(`HTTP status ${status}${isRedirect ? unfollowed(head) : said}`, response, body, settings)
+  const text = `HTTP status ${status}${isRedirect ? unfollowed(head) : said}`
+  // Some rate limiters add `Retry-After` to every response, where it means nothing.
+  const isWaitMeant = isTransient(status) && settings.statuses?.[status] === undefined
+  return errorResult(text, response, body, settings, isWaitMeant ? retryAfterMs : undefined)
 }
 
 const quotedLengthMax = 500

@@ -1,5 +1,5 @@
 /** Writes a response as a tool's result, whose value is `{status, headers, body, next}`. */
-import { maskedSettingKey, type ApiSettings } from '../../../model/http-api.ts'
+import { maskedFromKey, maskedSettingKey, retryAfterKey, type ApiSettings } from '../../../model/http-api.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
 import { asJsonText, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { LargeJson, type Json } from '../../../std/large-json.ts'
@@ -17,9 +17,11 @@ export function errorResult(
   { head, isWhole }: ApiResponse,
   body: BodyValue,
   settings: ApiSettings,
+  retryAfterMs?: number,
 ): JsonText {
   const { before, after } = frameOf(head, { ...body, isTruncated: !isWhole }, null, settings)
-  return asJsonText(`${toolError(text).slice(0, -1)},"structuredContent":${before}${body.json}${after}}`)
+  const meta = retryAfterMs === undefined ? '' : `,"_meta":{"${retryAfterKey}":${retryAfterMs}}`
+  return asJsonText(`${toolError(text).slice(0, -1)},"structuredContent":${before}${body.json}${after}${meta}}`)
 }
 
 export function successResult(
@@ -28,10 +30,10 @@ export function successResult(
   next: Arguments | null,
   settings: ApiSettings,
 ): Json {
-  const { before, after, hidesGuess } = frameOf(head, body, next, settings)
+  const { before, after, meta } = frameOf(head, body, next, settings)
   const start = '{"content":[{"type":"text","text":'
   const middle = `}],"structuredContent":${before}`
-  const end = `${after}${hidesGuess ? `,"_meta":{"${maskedSettingKey}":true}` : ''}}`
+  const end = `${after}${meta}}`
   if ('json' in body) return asJsonText(start + JSON.stringify(before + body.json + after) + middle + body.json + end)
   const text = Buffer.concat([
     Buffer.from(JSON.stringify(before).slice(0, -1)),
@@ -44,13 +46,13 @@ export function successResult(
 const defaultHeaders =
   /^(?:content-(?:type|range|disposition|language)|etag|last-modified|location|retry-after|(?:x-)?rate-?limit(?:-.*)?|x-total(?:-count|-pages)?|x-next-page|x-request-id)$/
 
-/** The value's JSON text before and after the body. */
+/** The value's JSON text before and after the body, and the result's `_meta` member if anything was masked. */
 function frameOf(
   { status, headers, masking }: ResponseHead,
   body: Omit<BodyValue, 'json'> & { readonly isTruncated?: boolean },
   next: Arguments | null,
   { responseHeaders }: ApiSettings,
-): { before: string; after: string; hidesGuess: boolean } {
+): { before: string; after: string; meta: string } {
   const shown: Record<string, string> = {}
   for (const name in headers)
     if (defaultHeaders.test(name) || responseHeaders.includes(name)) shown[name] = [headers[name]].flat().join(', ')
@@ -62,6 +64,14 @@ function frameOf(
   return {
     before: `{"status":${status},"headers":${head.json},"body":`,
     after: `,"next":${stringifyExact(next)}${notes}}`,
-    hidesGuess: body.hidesGuess === true || head.hidesGuess === true,
+    meta: body.isMasked || head.isMasked ? maskingMeta([body, head]) : '',
   }
+}
+
+function maskingMeta(parts: readonly Omit<BodyValue, 'json'>[]): string {
+  const meta = {
+    [maskedSettingKey]: parts.some(({ hidesGuess }) => hidesGuess) || undefined,
+    [maskedFromKey]: [...new Set(parts.flatMap(({ maskedFrom = [] }) => maskedFrom))].join(', '),
+  }
+  return `,"_meta":${JSON.stringify(meta)}`
 }

@@ -1,7 +1,8 @@
 /** Judges a seed by the servers' ledger and the public views. It reads no record of the engine. */
 import { namesIn, type Definitions } from './definitions.ts'
 import { pathOf, tasksIn, type Operator } from './operator.ts'
-import { habits, type Entry } from './servers.ts'
+import { habits, retryAfterMs, type Entry } from './servers.ts'
+import { marker } from './zones.ts'
 
 export type History = Pick<Operator, 'ids' | 'consents' | 'retries' | 'settled' | 'warnings' | 'runs' | 'seen'> & {
   readonly definitions: Definitions
@@ -19,6 +20,9 @@ export function violationsIn(history: History): string[] {
     falselyFailedKeys,
     lateWrites,
     writtenMarkers,
+    wrongMaskingWarnings,
+    ignoredWaits,
+    hiddenOutages,
   ]
   return [...new Set(checks.flatMap((check) => [...check(history)]))]
 }
@@ -171,4 +175,38 @@ function* writtenMarkers({ ledger, definitions }: History) {
   for (const { path, isUndo, hasMarker } of ledger)
     if (hasMarker && !isUndo && !definitions.along(path).some(({ isFinally }) => isFinally))
       yield `masked: ${path} was sent with the marker`
+}
+
+/** A run warns if it has read a masked result, and never without masked values. */
+function* wrongMaskingWarnings({ seen, definitions }: History) {
+  for (const run of seen) {
+    const hasRead = tasksIn(run).some(({ output }) => JSON.stringify(output ?? null).includes(`"zone":"${marker}"`))
+    if (hasRead && run.warning === undefined) yield `unwarned: ${run.id} has read a masked result`
+    if (definitions.zones.servers.length === 0 && run.warning !== undefined) yield `false warning: ${run.warning}`
+  }
+}
+
+/** A step of a top-level run repeats a request only after the wait that the API's 409 has named. */
+function* ignoredWaits(history: History) {
+  const { ledger, hadFaults } = history
+  for (const [index, refused] of hadFaults ? [] : ledger.entries()) {
+    if (refused.habit !== '409' || refused.run !== refused.root || !/^(post|put)$/.test(refused.tool)) continue
+    const next = ledger.slice(index + 1).find((each) => isOfSameTask(each, refused) && !each.isUndo)
+    if (next !== undefined && next.at < refused.at + retryAfterMs && !wasRetried(history, next, refused.at))
+      yield `impatient: ${next.path} was repeated ${next.at - refused.at} ms after a 409`
+  }
+}
+
+/** Outside `once`, a read with `continueOnError` fails after its three attempts, and does not wait out an outage. */
+function* hiddenOutages(history: History) {
+  const { seen, definitions, retries, hadFaults } = history
+  for (const run of hadFaults ? [] : seen) {
+    if (run.parent !== undefined || retries.some(({ root }) => root === run.id)) continue
+    for (const { key, kind, attempts } of tasksIn(run)) {
+      const path = pathOf(run, key)
+      const { tool, continueOnError } = definitions.along(path).at(-1).source
+      if (kind === 'tool' && tool === 'get' && continueOnError && !hasOnce(history, path) && attempts > 3)
+        yield `hidden outage: ${path} of ${run.id} has made ${attempts} attempts`
+    }
+  }
 }

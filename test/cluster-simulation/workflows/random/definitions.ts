@@ -26,6 +26,8 @@ type Place = {
   readonly keyPrefix: string
   /** The template of the zone of the item around it. */
   readonly zone: string
+  /** The template of that item's title, within `main`. */
+  readonly title?: string
   readonly depth: number
   readonly isFinally: boolean
   readonly after: readonly string[]
@@ -152,7 +154,7 @@ export class Definitions {
     const path = place.prefix + name + index
     const key = place.keyPrefix + name + (hasZone ? `[${zone}:\${{ ${item}.id }}]` : index)
     const source = {
-      ...this.#action(path, key, { ...place, zone }),
+      ...this.#action(path, key, { ...place, zone, ...(hasZone && { title: `\${{ ${item}.title }}` }) }),
       ...some({ continueOnError: true }, 30),
       ...some({ when: false }, 4),
     }
@@ -203,13 +205,17 @@ export class Definitions {
     if (uses('reads', 20)) {
       const until = { condition: 'text.contains("ready")', intervalMs: 100, maxPolls: 50 }
       const pages = { items: '[page]', while: 'page < 2', next: { page: '${{ page }}' }, max: 5 }
-      if (uses('api', 30)) return { tool: 'get' }
+      if (uses('api', 60)) return { tool: 'get' }
       return { ...this.#call('read', body), ...pick([{}, { until }, { pages }]) }
     }
     const isApi = uses('api', 50)
     const written = place.zone !== '' && uses('zone in a write', 40) && { zone: place.zone }
     if (written) this.writesZone = true
-    const write = this.#call(isApi ? pick(['post', 'post', 'put']) : 'write', { ...body, ...written })
+    const write = this.#call(isApi ? pick(['post', 'post', 'put']) : 'write', {
+      ...body,
+      ...written,
+      title: place.title ?? '',
+    })
     if (!isApi && uses('call_tool', 15))
       Object.assign(write, { tool: 'call_tool', arguments: { name: 'write', arguments: write.arguments } })
     if (place.isFinally || !has('compensate', 75) || pick([true, false])) return write

@@ -25,6 +25,7 @@ export const habits = {
   'error as text': 'no',
   'protocol error': 'no',
   429: 'no',
+  409: 'no',
   502: 'maybe',
   silence: 'maybe',
   reset: 'maybe',
@@ -32,6 +33,8 @@ export const habits = {
   'no file': 'yes',
 }
 export const guardHabits = ['guard denies', 'guard fails', 'guard is silent', 'guard redacts']
+
+export const retryAfterMs = 3000
 
 /** Stands in for the limit of 32 MiB. */
 export const valueBytes = 20_000
@@ -79,7 +82,7 @@ export class Servers {
       if (habit === 'reset') return request.fail('unknown')
       if (habit === '429' || habit === '502') return request.fail({ status: Number(habit) })
       if (habit === 'protocol error') return { rpcError: { code: -32602, message: 'invalid' } }
-      return { ...text(this.#textFor(habit)), isError: habit === 'error' }
+      return { ...text(this.#textFor(habit)), isError: habit === 'error' || habit === '409' }
     }
     return {
       tools: { read: tool, write: tool, undo: tool, guard: this.#guard },
@@ -93,7 +96,8 @@ export class Servers {
       await this.time.sleep(this.#choices.pick([1, 20, 300]))
       if (habit === 'silence') return never
       if (habit === 'reset') return 'reset'
-      if (habit === '429') return { status: 429, headers: { 'retry-after': '3' } }
+      if (habit === '429' || habit === '409')
+        return { status: Number(habit), headers: { 'retry-after': String(retryAfterMs / 1000) } }
       return { status: { error: 400, 'protocol error': 409, 502: 502 }[habit], body: { said: this.#textFor(habit) } }
     },
     { isDown: () => this.outage === 'down' },

@@ -5,6 +5,8 @@
 import type { Choices } from './choices.ts'
 
 export const marker = '[redacted]'
+/** Ordinary data that only resembles the placeholder. */
+const title = 'A leak of [REDACTED]'
 export const itemsMax = 4
 
 const zoneIds = { a: '023e105f4ecef8ad9ca31a8372d0c353', b: '999e105f4ecef8ad9ca31a8372d0c353' }
@@ -24,7 +26,7 @@ export class Zones {
   /** The servers take turns in owning an item. */
   itemOf(n: number) {
     const server = this.servers[n % this.servers.length]
-    return { n, zone: zoneIds[server], id: this.collide ? n >> 1 : n }
+    return { n, zone: zoneIds[server], id: this.collide ? n >> 1 : n, title }
   }
 
   service = ({ path }) => {

@@ -3,7 +3,9 @@ import { afterAll, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
 import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
 import { levelNeededBy } from '../../../../src/model/key-levels.ts'
+import { guessWarnings } from '../../../../src/model/secrets.ts'
 import { toPolicy } from '../../../../src/model/server-policy.ts'
+import { spansMax } from '../../../../src/std/text-search.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
 const api = await startApi()
@@ -21,7 +23,7 @@ async function fateOf(value, entry, options) {
   const { output, raw } = await call(entry, reply(200, { value, other: 1 }), 'get', options)
   if (output.body.value === value) return 'kept'
   expect(output.body).toEqual({ value: '[redacted]', other: 1 })
-  return JSON.parse(raw).result._meta ? 'guessed' : 'declared'
+  return JSON.parse(raw).result._meta['quorate/maskedSetting'] ? 'guessed' : 'declared'
 }
 
 it.each([
@@ -82,4 +84,49 @@ it('returns no bytes that masking has altered', async () => {
   expect(await call({ url }, file)).toMatchObject({ kind: 'tool-error', text: expect.stringContaining('api.public') })
   expect(await call({ url }, file, 'post')).toMatchObject({ kind: 'unknown' })
   expect((await call({ url, api: { public: [zone] } }, file)).output.body).toBe(bytes.toString('base64'))
+})
+
+it.each([
+  ['text/csv', (rows) => rows.map((row) => `${row},${zone}\n`).join(''), (body) => body.trimEnd().split('\n')],
+  ['application/json', (rows) => JSON.stringify(rows.map((row) => `${row},${zone}`)), (body) => body],
+])('masks a value in each of 12,000 rows of %s, and keeps them all', async (type, print, rowsIn) => {
+  const rows = Array.from({ length: 12_000 }, (_, row) => row)
+  const { output } = await call({ url: `${api.url}/${zone}` }, reply(200, print(rows), { 'content-type': type }))
+  expect(rowsIn(output.body)).toEqual(rows.map((row) => `${row},[redacted]`))
+})
+
+it('fails a call whose result repeats a value too often to be masked', async () => {
+  const answer = reply(200, `${'hunter2pw\n'.repeat(spansMax + 1)}end`, { 'content-type': 'text/csv' })
+  const outcome = await call({ headers: { 'X-Tenant': 'hunter2pw' } }, answer)
+  expect(outcome).toMatchObject({ kind: 'unknown', text: expect.stringContaining('cannot be masked') })
+})
+
+it('names the settings whose values it has masked', async () => {
+  const headers = { Authorization: 'Bearer a-long-token', 'X-Tenant': '${credential:c}', 'X-Account': '1234567890' }
+  const answer = reply(200, { zone, tenant: 'production' })
+  const { raw } = await call({ url: `${api.url}/${zone}`, headers }, answer, 'get', { secrets: { c: 'production' } })
+  expect(JSON.parse(raw).result._meta['quorate/maskedFrom']).toBe('url, headers.X-Tenant')
+})
+
+it.each([
+  [
+    { url: `http://a.test/v4/${zone}?a=b&zone=9${zone}` },
+    ['segment 2 in the path of url', 'parameter 2 in the query of url'],
+  ],
+  [
+    { url: undefined, endpoints: [{ url: 'http://a.test' }, { url: `http://b.test/${zone}` }] },
+    ['segment 1 in the path of endpoints[1].url'],
+  ],
+  [
+    { headers: { 'X-Account': '1234567890', 'X-Short': '1234', 'X-Tenant': 'production' } },
+    ['the value of headers.X-Account'],
+  ],
+  [{ headers: { Authorization: `Bearer ${zone}`, Accept: 'application/json' }, url: `http://a.test/${zone}` }, []],
+  [{ headers: { 'X-Account': 'id ${credential:c}' }, url: `http://a.test/\${credential:z${zone}}` }, []],
+  [{ url: `http://a.test/${zone}?token=9${zone.slice(1)}`, api: { public: [zone] } }, []],
+  [{ url: `http://a.test/${zone}`, api: false }, []],
+])('warns of the guessed values in %j, and shows none', (entry, places) => {
+  const warnings = guessWarnings(parseServerEntry('s', { url: 'http://a.test', api: true, ...entry }).server, {})
+  expect(warnings.map((warning) => warning.split(' may be a secret')[0])).toEqual(places)
+  expect(warnings.join()).not.toContain(zone)
 })

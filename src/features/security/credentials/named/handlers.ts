@@ -10,6 +10,7 @@ import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
 import type { NamedCredentials } from './named-credentials.ts'
 import { credentialDelete, credentialList, credentialSet } from './operations.ts'
+import { refusePublicCredential } from './public-values.ts'
 import { approvalKey, namedCredentialsMax, type NewApproval } from './state.ts'
 import { checkNamedServers, checkValue, presentRecipient, usersByCredential } from './users.ts'
 
@@ -45,6 +46,11 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     const current = state.tables.credentials.get(name)
     if (current !== undefined && !isAdmin && current.setBy !== by) throw notOwner(name)
     for (const server of users) checkValue(registry, server, { credential: { [name]: value } })
+    for (const server of users) {
+      const resolved = registry.entries.get(server)?.resolve()
+      const isNewValue = resolved !== undefined && 'server' in resolved && resolved.server.secrets?.[name] !== value
+      if (isNewValue) refusePublicCredential(resolved.server, name, value)
+    }
     const approvals = approvalsFor(ports, { name, users, servers, owner: by, approver })
     const result = await state.propose('set', { name, sealed, by, isAdmin, approvals, ifSetAt }, { timeoutMs })
     if (result === 'stale') {

@@ -1,4 +1,5 @@
 /** Adds the end of a top-level run to its workflow's record. */
+import { maskedReadOf } from '../../masking/warning.ts'
 import { isRestrictedRun } from '../../run-owner.ts'
 import { wasRejected, type Context, type Run, type RunSpec, type WorkflowTables } from '../../state/records.ts'
 import { toleratedFailuresOf } from '../../state/tolerated.ts'
@@ -12,9 +13,12 @@ const sampledMax = 1000 + sampleStep
 
 /** Returns the run, marked if the record counts it as undone work. */
 export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run {
-  const before = spec.parent === undefined ? tables.records.get(spec.workflow) : undefined
+  const stored = spec.parent === undefined ? tables.records.get(spec.workflow) : undefined
+  const before = stored && withMaskedRead(tables, stored, spec, run)
   const { status, remembered } = run.progress
-  if (before === undefined || status === 'cancelled') return run
+  if (before === undefined) return run
+  if (before !== stored) tables.records.set(spec.workflow, before)
+  if (status === 'cancelled') return run
   const hasSucceeded = status === 'succeeded'
   const tolerated = hasSucceeded ? toleratedFailuresOf(tables, spec.id) : []
   // An author who tolerates the failure of a single step has a plan for it, unless it holds back the cursor.
@@ -37,6 +41,14 @@ export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run 
   tables.records.set(spec.workflow, record)
   const undoneAt = isUndone ? (run.undoneAt ?? at) : undefined
   return undoneAt === run.undoneAt ? run : { ...run, undoneAt }
+}
+
+/** No task has a masked read below level 10. A later run without one leaves it, because it undoes no damage. */
+function withMaskedRead(tables: WorkflowTables, record: WorkflowRecord, spec: RunSpec, run: Run): WorkflowRecord {
+  const read = maskedReadOf(tables, spec.id)
+  if (read === undefined) return record
+  const { at, isRestricted } = endingOf(spec, run)
+  return { ...record, masked: { ...read, run: spec.id, at, isRestricted } }
 }
 
 /** Gives a record to each workflow that has none. */

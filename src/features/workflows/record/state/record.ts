@@ -8,6 +8,7 @@
  *
  * A record holds codes, ids and times. It holds no message, because a message can quote a run's data.
  */
+import type { MaskedRead } from '../../masking/warning.ts'
 import type { Context } from '../../state/records.ts'
 
 export type WorkflowRecord = {
@@ -19,6 +20,8 @@ export type WorkflowRecord = {
   readonly incomplete?: Ending | undefined
   /** Why the schedule has started no run, until it starts one or is paused. */
   readonly stall?: Stall | undefined
+  /** Level 10. The latest run that has read a masked result. */
+  readonly masked?: (MaskedRead & Pick<Ending, 'run' | 'at' | 'isRestricted'>) | undefined
   /** Oldest first. */
   readonly undone?: { readonly [Kind in UndoneKind]?: readonly Burst[] }
   /** The latest lost deliveries that a repeat can be recognized for. */

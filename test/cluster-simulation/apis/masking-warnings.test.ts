@@ -1,0 +1,83 @@
+/** An admin hears of a masked value when the server is defined, and again when a run has read it. */
+import { expect, it } from 'vitest'
+import { adminKey } from '../world/cluster.ts'
+import { withApi } from './with-api.ts'
+
+const zone = '023e105f4ecef8ad9ca31a8372d0c353'
+const url = `http://api.test/zones/${zone}`
+const fromCredential = 'http://api.test/zones/${credential:zone}'
+const read = { tool: 's__get' }
+const copy = { steps: { read, write: { tool: 's__post', arguments: { body: '${{ steps.read.output.body }}' } } } }
+const recordWarning = async (cluster) => (await cluster.admin('GET /workflows/w')).record.warning
+
+async function update(cluster, patch) {
+  const { warnings } = await cluster.admin('PATCH /servers/s', patch)
+  await cluster.serverWhen('s', ({ rollout }) => rollout.status === 'complete')
+  return warnings
+}
+
+it('names the place of a guessed value in add, show, update and apply, until api.public lists it', () =>
+  withApi({}, async ({ cluster }) => {
+    const ofZone = [expect.stringMatching(/^segment 2 in the path of url may be a secret.*api\.public.*a credential$/)]
+    const apply = (name: string) => cluster.admin(`PUT /servers/${name}`, { entry: { url, api: true } })
+    expect((await cluster.admin('POST /servers', { name: 't', url, api: true })).warnings).toEqual(ofZone)
+    expect((await cluster.admin('GET /servers/t')).warnings).toEqual(ofZone)
+    for (const action of ['add', 'none']) expect(await apply('u')).toMatchObject({ action, warnings: ofZone })
+    expect(await update(cluster, { url })).toEqual(ofZone)
+    const listed = { api: { public: [zone] } }
+    expect((await cluster.admin('PATCH /servers/s?dryRun=true', listed)).warnings).toEqual([])
+    expect(await update(cluster, listed)).toEqual([])
+  }))
+
+it("warns in a run, its parent and the workflow's record, until the value is no longer masked", () => {
+  const headers = { Authorization: 'Bearer a-long-token', 'X-Account': '1234567890' }
+  return withApi({ nodes: 3, entry: { url, headers } }, async ({ cluster, api, run }) => {
+    const steps = { read, notify: { tool: 's__post', when: `steps.read.output.body.zone == "${zone}"` } }
+    expect((await run({ steps: { read } })).warning).toBeUndefined()
+    expect(await recordWarning(cluster)).toBeUndefined()
+
+    api.serve = () => ({ body: { zone } })
+    await cluster.admin('PUT /workflows/child', { steps })
+    expect((await run({ steps: { each: { workflow: 'child', forEach: [1, 2] } } })).warning).toMatch(
+      /^step "each\/read" /,
+    )
+    const { id, status, warning } = await run({ steps })
+    expect(status).toBe('succeeded')
+    expect(warning).toMatch(/^step "read" got .* from url of server s,.*api\.public.*into a credential$/)
+
+    await cluster.admin(`DELETE /runs/${id}`)
+    await run({ steps: { idle: { value: 1 } } })
+    expect(await recordWarning(cluster)).toBe(`in run ${id}, ${warning}`)
+    await update(cluster, { api: { public: [zone] } })
+    expect(await recordWarning(cluster)).toBeUndefined()
+    expect((await run({ steps })).warning).toBeUndefined()
+  })
+})
+
+it('warns in a run that writes back the masked value of a credential', () =>
+  withApi({}, async ({ cluster, api, run }) => {
+    await cluster.admin('PUT /credentials/zone', { value: zone })
+    expect(await update(cluster, { url: fromCredential, headers: { Authorization: 'Bearer a-long-token' } })).toEqual(
+      [],
+    )
+    api.serve = () => ({ body: { zone } })
+    const { status, warning } = await run(copy)
+    expect(status).toBe('succeeded')
+    expect(warning).toMatch(/^step "read" got .* from url of server s,.*always masked/)
+    expect(await recordWarning(cluster)).toContain(warning)
+  }))
+
+it("refuses a credential's value in api.public, whichever is set first", () =>
+  withApi({}, async ({ cluster }) => {
+    const refusal = async (route: string, body: object) =>
+      (await cluster.send(adminKey, route, body)).body.error?.message
+    const alwaysMasked = /api\.public\[0\] is the value of credential "zone", and a credential is always masked/
+    const listed = { url: fromCredential, api: { public: [zone] } }
+    await cluster.admin('PUT /credentials/zone', { value: zone })
+    expect(await refusal('POST /servers', { name: 't', ...listed })).toMatch(alwaysMasked)
+    expect(await refusal('PATCH /servers/s', listed)).toMatch(alwaysMasked)
+
+    await cluster.admin('PUT /credentials/zone', { value: 'another-value' })
+    await update(cluster, listed)
+    expect(await refusal('PUT /credentials/zone', { value: zone })).toMatch(alwaysMasked)
+  }))
