@@ -4,6 +4,7 @@
  */
 import { OperatingError } from '../model/operating-error.ts'
 import { checkConfig, hasCredentials, missingSecret } from './check.ts'
+import { hasClusterCertificate, lostDataAdvice } from './cluster-certificate.ts'
 import { normalizeConfig } from './dialects/normalize.ts'
 import { skipOwnEntries, type IsOwnUrl } from './dialects/own-entries.ts'
 import { formatOf, parseTree, treeOf } from './document/parse.ts'
@@ -65,7 +66,8 @@ function load(source: Source, options: LoadOptions): LoadedConfig {
   if (config === null) throw badConfig(source)
   readSecretFile(config, source)
   if (options.needsSecret !== false && !hasCredentials(config) && !source.problems.has('cluster'))
-    source.reject(['cluster', 'secret'], missingSecret)
+    if (hasClusterCertificate(config)) source.reject(['node', 'dataDir'], lostDataAdvice(config))
+    else source.reject(['cluster', 'secret'], missingSecret)
   checkConfig(config, source)
   for (const [name, server] of Object.entries(config.mcpServers))
     omitUnsetVariables(server, valueAt(source.written, ['mcpServers', name]), options.env ?? {})

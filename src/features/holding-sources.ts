@@ -68,7 +68,13 @@ export const unrecordedTables: Readonly<Record<string, readonly string[]>> = {
   // A group and a workflow record only their last author, although an earlier one's part may live on.
   'groups and workflows that someone else has changed since': ['workflows.versions'],
   'the state of runs and schedules': ['workflows.onceKeys', 'workflows.failedKeys', 'workflows.memories'],
-  nodes: ['forcedDrains.nodes', 'outages.removals'],
+  nodes: [
+    'forcedDrains.nodes',
+    'outages.removals',
+    'enrolment.authority',
+    'enrolment.reservations',
+    'enrolment.numbers',
+  ],
 }
 
 /** Nothing in these acts for a principal or is a principal's work. */

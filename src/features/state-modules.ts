@@ -1,5 +1,6 @@
 import type { StateModule } from '../state/machine/module.ts'
 import { forcedDrainsState } from './cluster/drain/state.ts'
+import { enrolmentState } from './cluster/enrolment/state.ts'
 import { outagesState } from './cluster/membership/state/outages.ts'
 import { placementState } from './servers/placement/state.ts'
 import { affinityState, processesState } from './servers/bindings/state.ts'
@@ -63,5 +64,6 @@ export const stateModules: readonly StateModule[] = [
   placementState,
   forcedDrainsState,
   outagesState,
+  enrolmentState,
   settingsState,
 ]

@@ -250,6 +250,8 @@ export const levelOf = {
   errorWaits: 10,
   /** A new version of a workflow keeps a scheduled time that is due, if its schedule has the same times. */
   dueFirings: 10,
+  /** The cluster has a CA of its own, and gives a joining machine its id, certificate and settings. */
+  enrolment: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -35,6 +35,38 @@ export type JoinRequest = {
   readonly key: Uint8Array
   /** 32 random bytes, new for each request. */
   readonly nonce: Uint8Array
+  /** Sent by `quorate join`. The member then decides the id, and `node` only names the request. */
+  readonly enrol?: EnrolmentRequest | undefined
+}
+
+/** What a machine without any files asks for. Since feature level 10. */
+export type EnrolmentRequest = {
+  /** The public key for its certificate, as SPKI. It also identifies the machine in a second attempt. */
+  readonly publicKey: Uint8Array
+  /** The name or address at which others should reach it. */
+  readonly host: string
+  /** Its IP address, in case the CA may not certify `host`. */
+  readonly address: string
+  /** The ports that the member should try to reach. */
+  readonly ports: readonly number[]
+  /** The id that it must get. */
+  readonly id: NodeId | null
+  /** The id that it had before, which it gets if that is free. */
+  readonly formerId: NodeId | null
+}
+
+export type Enrolment = {
+  readonly node: NodeId
+  /** The requested host, or else the address. */
+  readonly host: string
+  /** The node's certificate, followed by the CA's. */
+  readonly certificate: string
+  /** Sections of a configuration file. */
+  readonly settings: Readonly<Record<string, unknown>>
+  /** Those of the ports that the member could not reach. */
+  readonly closedPorts: readonly number[]
+  /** How many of the other members may vote. */
+  readonly possibleVoters: number
 }
 
 /** A request and the bytes that its proof covers, including fields that only a newer node knows. */
@@ -73,4 +105,6 @@ export type JoinGrant = {
   readonly secret: string
   /** The `HOST:PORT` of the members' peer listeners. */
   readonly peers: readonly string[]
+  /** The response to `enrol`. */
+  readonly enrolment?: Enrolment | undefined
 }

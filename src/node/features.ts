@@ -1,6 +1,7 @@
 import { wireInbox } from './security/inbox.ts'
 import { wireOperations } from './operations.ts'
 import type { NodeParts } from './parts.ts'
+import { startAuthority } from './cluster/enrolment.ts'
 import { startReload } from './cluster/reload.ts'
 import { wireRevocations } from './security/revocations.ts'
 import { startServers } from './servers/servers.ts'
@@ -21,6 +22,7 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   startReload,
   startUpgrades,
   startSecretRotation,
+  startAuthority,
   (parts) => wireOperations(parts, wireGroups(parts)),
   (parts) => wireInbox(parts, wireWorkflows(parts)),
   wireQueries,

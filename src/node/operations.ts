@@ -53,6 +53,7 @@ export function wireOperations(
     | 'autopilot'
     | 'nodeCommands'
     | 'changeMembers'
+    | 'authority'
     | 'drains'
     | 'missingCopies'
     | 'calls'

@@ -13,6 +13,7 @@ import type { Model } from '../features/clients/query/model.ts'
 import type { Config } from '../config/schema.ts'
 import type { makeGateway } from '../mcp/gateway/gateway.ts'
 import type { Log } from '../std/log/log.ts'
+import type { ClusterAuthority } from '../features/cluster/enrolment/cluster-authority.ts'
 import type { AutopilotDriver } from '../features/cluster/membership/autopilot.ts'
 import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import type { Recorder } from '../features/observability/history/recorder.ts'
@@ -98,6 +99,7 @@ export type NodeBase = {
   readonly dataOwners: DataOwners
   readonly revocations: Revocations
   readonly storedCredentials: StoredCredentials
+  readonly authority: ClusterAuthority
   readonly storedSettings: StoredSettings
   readonly newDisk: NewDisk
 }

@@ -17,6 +17,9 @@ import { Reloader } from '../features/cluster/reload/reloader.ts'
 import { ActiveWork } from '../features/cluster/drain/traffic.ts'
 import type { NodeBase, NodeNetwork, NodeParts } from './parts.ts'
 import { startBlobs } from './cluster/blobs.ts'
+import { makeEnrolments } from './cluster/enrolment.ts'
+import { ClusterAuthority } from '../features/cluster/enrolment/cluster-authority.ts'
+import { enrolmentState } from '../features/cluster/enrolment/state.ts'
 import { wireDraining } from './cluster/draining.ts'
 import { wireRouting } from './servers/routing.ts'
 import { wireMembership } from './cluster/membership.ts'
@@ -182,6 +185,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     tracer,
     operations,
     access,
+    authority: new ClusterAuthority({ state: cluster.module(enrolmentState), sealer: consensus.sealer, clock }),
     storedSettings,
     newDisk,
     people,
@@ -230,6 +234,10 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     version,
     consensus,
     here: servers,
+    enrolments: makeEnrolments(base, {
+      mayVote: (member): boolean => peers.voting.mayVote(member),
+      canConnect: foundation.network.canConnect,
+    }),
     waiting,
     traffic,
     transit,

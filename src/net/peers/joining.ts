@@ -7,7 +7,7 @@ import { JoinAttempt } from '../identity/join-exchange.ts'
 import type { JoinKey } from '../identity/join-key.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
-import type { JoinGrant } from '../../model/join.ts'
+import type { EnrolmentRequest, JoinGrant } from '../../model/join.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import { wireVersions } from '../wire/handshake-codec.ts'
@@ -58,6 +58,7 @@ export type JoiningOptions = {
   /** The configured cluster name, if any. */
   readonly clusterName: string | null
   readonly version: string
+  readonly enrol?: EnrolmentRequest
   /** Aborting rejects with `stopped`. */
   readonly signal: AbortSignal
   /** Called when the reason for waiting changes. */
@@ -97,6 +98,7 @@ async function tryJoin(address: string, options: JoiningOptions): Promise<Outcom
     node,
     clock: clock.now(),
     version,
+    enrol: options.enrol,
   })
   const sent = encodeJoinRequest(attempt.request)
   const body = encodeJoinBody({ bytes: sent, proof: attempt.prove(token.key, sent) })

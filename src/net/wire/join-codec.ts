@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { isObject } from '../../std/is-object.ts'
 import { parseAddress } from '../../model/addresses.ts'
 import { secretBytesMin } from '../../model/handshake.ts'
+import { certifiableHost } from '../../model/hosts.ts'
 import { isNodeId } from '../../model/ids.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { joinBytesMax } from '../../model/join.ts'
@@ -36,6 +37,24 @@ const requestHead = z.object({
   tokenId: z.string().regex(/^[0-9a-f]{16}$/),
   clusterId,
 })
+const host = z.string().refine((text) => certifiableHost(text) === text)
+const ports = z.array(z.int().min(1).max(65_535)).max(2)
+const enrol = z.object({
+  publicKey: bytes(1, 256),
+  host,
+  address: host,
+  ports,
+  id: nodeId.nullable(),
+  formerId: nodeId.nullable(),
+})
+const enrolment = z.object({
+  node: nodeId,
+  host,
+  certificate: z.string(),
+  settings: z.record(z.string(), z.unknown()),
+  closedPorts: ports,
+  possibleVoters: z.int(),
+})
 const requestRest = z.object({
   clusterName: z.string().refine(isNodeId).nullable(),
   node: nodeId,
@@ -44,6 +63,7 @@ const requestRest = z.object({
   featureLevel: z.int().positive().optional(),
   key: bytes(32, 32),
   nonce: bytes(32, 32),
+  enrol: enrol.optional(),
 })
 const answer = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('welcome'), key: bytes(32, 32), sealed: bytes(1, 40_000), proof: bytes(32, 32) }),
@@ -71,6 +91,7 @@ const grant = z.object({
         .refine((text) => (parseAddress(text)?.port ?? 0) !== 0),
     )
     .max(64),
+  enrolment: enrolment.optional(),
 })
 
 /** The bytes that the proof covers. */
@@ -79,7 +100,8 @@ export function encodeJoinRequest(request: JoinRequest): Uint8Array {
   const key = text(request.key)
   const nonce = text(request.nonce)
   const said = { versions, tokenId, clusterId: request.clusterId, clusterName, node, clock, version, key, nonce }
-  return new Uint8Array(Buffer.from(JSON.stringify({ ...said, featureLevel: request.featureLevel })))
+  const asked = request.enrol && { ...request.enrol, publicKey: text(request.enrol.publicKey) }
+  return new Uint8Array(Buffer.from(JSON.stringify({ ...said, featureLevel: request.featureLevel, enrol: asked })))
 }
 
 export function encodeJoinBody(sent: { readonly bytes: Uint8Array; readonly proof: Uint8Array }): string {
@@ -112,7 +134,8 @@ export function decodeJoinAnswer(received: Uint8Array): JoinAnswer | Malformed {
 }
 
 export function encodeJoinGrant({ clusterName, secret, peers, ...granted }: JoinGrant): Uint8Array {
-  return new Uint8Array(Buffer.from(JSON.stringify({ clusterId: granted.clusterId, clusterName, secret, peers })))
+  const fields = { clusterId: granted.clusterId, clusterName, secret, peers, enrolment: granted.enrolment }
+  return new Uint8Array(Buffer.from(JSON.stringify(fields)))
 }
 
 export function decodeJoinGrant(received: Uint8Array): JoinGrant | Malformed {

@@ -28,7 +28,7 @@ import { peerLanes } from '../../net/wire/limits.ts'
 import { startGossip } from './gossip.ts'
 import { listenAddress } from './consensus.ts'
 import type { ConsensusHandle } from './consensus.ts'
-import { joinAnswerMs, Joins } from '../../features/cluster/membership/joins.ts'
+import { joinAnswerMs, Joins, type JoinsOptions } from '../../features/cluster/membership/joins.ts'
 import { LinkReports } from '../../features/cluster/membership/link-reports.ts'
 import { PeerAddresses } from '../../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../../features/cluster/membership/version-mismatch.ts'
@@ -94,6 +94,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     },
     clusterId: () => consensus.status().clusterId,
     cluster: consensus.cluster,
+    enrolments: options.enrolments,
     isAlive: (peer) =>
       peer === node ||
       linked.has(peer) ||
@@ -312,6 +313,7 @@ export type PeerNetworkOptions = {
     readonly notificationQueues: Pick<NotificationQueues, 'open'>
     readonly upstreams: ControlSink
   }
+  readonly enrolments: JoinsOptions['enrolments']
   /** Calls of this node's clients that are not yet routed. */
   readonly waiting: CancellableCalls
   /** The advertised address of the HTTP listener. */

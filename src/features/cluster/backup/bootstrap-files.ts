@@ -1,6 +1,5 @@
 import { mkdir, open, readFile, rename, rm, rmdir } from 'node:fs/promises'
 import path from 'node:path'
-import { assert } from '../../../std/assert.ts'
 import { realClock } from '../../../std/clock.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { newDiskFileName } from '../../../model/settings.ts'
@@ -17,6 +16,7 @@ import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { readMembership, writeMembership } from '../membership/membership-file.ts'
 import { BlobFiles } from '../../../blobs/files.ts'
 import { realFiles, syncFolder } from '../../../std/files.ts'
+import { moveAside } from './move-aside.ts'
 import { restoredImage } from './core/restored-image.ts'
 import { secretsFileName } from '../../security/tls/held-secrets.ts'
 
@@ -97,10 +97,20 @@ export async function finishBootstrap(dataDir: string): Promise<Founded | null> 
 
 /**
  * These stay in place: the records used to end orphaned child processes, the staging folder, and what a node without a
- * configured secret starts from. The recovered state also still needs its blobs. Usage does not depend on the log.
+ * configured secret starts from. The recovered state also still needs its blobs. Usage, backups and certificates do not
+ * depend on the log.
  */
-const keptNames = ['children', 'blobs', 'answers', 'usage', stagingName, secretsFileName, membershipFileName]
-export const asidePrefix = 'before-'
+const keptNames = [
+  'children',
+  'blobs',
+  'answers',
+  'usage',
+  'backups',
+  'tls',
+  stagingName,
+  secretsFileName,
+  membershipFileName,
+]
 
 /** Removes the staging folder only if it is empty. An empty one does not block startup. */
 export async function removeStaging(dataDir: string): Promise<void> {
@@ -143,7 +153,7 @@ async function finish(dataDir: string, { clusterId, aside }: Founded): Promise<v
   const staging = path.join(dataDir, stagingName)
   const built = path.join(staging, 'new')
   if ((await namesIn(realFiles, staging)).includes('built')) {
-    if (aside !== null) await moveAside(dataDir, path.join(dataDir, aside))
+    if (aside !== null) await moveAside(dataDir, aside, keptNames)
     await rename(path.join(staging, 'built'), path.join(staging, 'placing'))
     await syncFolder(realFiles, staging)
   }
@@ -163,17 +173,6 @@ async function rebind(dataDir: string, clusterId: ClusterId): Promise<void> {
   if (!kept?.joined) return
   const { tokenClusterId = kept.joined.clusterId } = kept
   await writeMembership(realFiles, dataDir, { ...kept, tokenClusterId, joined: { ...kept.joined, clusterId } })
-}
-
-async function moveAside(dataDir: string, aside: string): Promise<void> {
-  assert(path.basename(aside).startsWith(asidePrefix), 'what is moved aside is found again by its name')
-  await mkdir(aside, { recursive: true })
-  for (const name of await namesIn(realFiles, dataDir)) {
-    if (keptNames.includes(name) || name.startsWith(asidePrefix)) continue
-    await rename(path.join(dataDir, name), path.join(aside, name))
-  }
-  await syncFolder(realFiles, aside)
-  await syncFolder(realFiles, dataDir)
 }
 
 async function readIfThere(file: string): Promise<string | null> {

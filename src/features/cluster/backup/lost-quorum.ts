@@ -17,7 +17,8 @@ import type { SnapshotStore } from '../../../cluster/storage/snapshot-store.ts'
 import type { Recovered } from '../../../cluster/consensus/recovery.ts'
 import { realFiles } from '../../../std/files.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
-import { asidePrefix, bootstrapCluster, removeStaging } from './bootstrap-files.ts'
+import { asidePrefix } from './move-aside.ts'
+import { bootstrapCluster, removeStaging } from './bootstrap-files.ts'
 import type { Founded } from './bootstrap-files.ts'
 
 /**

@@ -1,9 +1,12 @@
 /** Handles the operations on nodes, the Raft configuration and join tokens. */
 import type { NodeId } from '../../../model/ids.ts'
 import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
+import { formatJoinLink } from '../../../model/join-link.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { DrainRequests } from '../drain/requests.ts'
+import type { ClusterAuthority } from '../enrolment/cluster-authority.ts'
 import type { Directory } from './directory.ts'
 import { forwardedTransfer } from './forwarded-transfer.ts'
 import type { Leadership } from './leadership.ts'
@@ -37,6 +40,7 @@ export type MembershipHandlerParts = {
   readonly changeMembers: ChangeMembers
   readonly peers: { readonly rpc: Rpc }
   readonly tokens: OperatorTokens
+  readonly authority: Pick<ClusterAuthority, 'stored'>
   readonly settings: { keepFileOf(node: NodeId): Promise<void> }
 }
 
@@ -47,7 +51,7 @@ export function handleMembership(operations: OperationRegistry, parts: Membershi
 }
 
 function handleNodes(operations: OperationRegistry, parts: MembershipHandlerParts): void {
-  const { views, nodeCommands, drains, settings } = parts
+  const { views, nodeCommands, drains } = parts
   operations.register(nodeList, () => ({ members: views.members() }))
   operations.register(
     nodeDrain,
@@ -78,12 +82,22 @@ function handleNodes(operations: OperationRegistry, parts: MembershipHandlerPart
   operations.register(
     nodeReplace,
     async ({ id, force }, { timeoutMs }) => {
-      await settings.keepFileOf(nodeCommands.checkRemove(id, force, 'replace'))
-      await nodeCommands.replace(id, { force, timeoutMs })
+      await replaceNode(parts, id, { force, timeoutMs })
       return { id }
     },
     ({ id, force }) => nodeCommands.checkRemove(id, force, 'replace'),
   )
+}
+
+async function replaceNode(
+  { nodeCommands, settings }: MembershipHandlerParts,
+  id: string,
+  limits: { readonly force: boolean; readonly timeoutMs: number },
+): Promise<NodeId> {
+  const node = nodeCommands.checkRemove(id, limits.force, 'replace')
+  await settings.keepFileOf(node)
+  await nodeCommands.replace(id, limits)
+  return node
 }
 
 function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts): void {
@@ -113,14 +127,25 @@ function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts
   )
 }
 
-function handleTokens(operations: OperationRegistry, { tokens }: MembershipHandlerParts): void {
+function handleTokens(operations: OperationRegistry, parts: MembershipHandlerParts): void {
+  const { tokens, views, authority } = parts
   operations.register(tokenList, () => ({ tokens: tokens.list() }))
-  operations.register(tokenCreate, ({ expiresInMs, uses, note }, context) =>
-    tokens.create(
+  operations.register(tokenCreate, async ({ expiresInMs, uses, note, replace }, context) => {
+    if (replace && (uses ?? 1) !== 1)
+      throw new OperatingError('bad-request', `only one machine can take the place of ${replace}; omit uses`)
+    const replaces = replace ? await replaceNode(parts, replace, { force: false, timeoutMs: context.timeoutMs }) : null
+    const created = await tokens.create(
       { lifetimeMs: expiresInMs ?? joinTokenLifetimeDefaultMs, uses: uses ?? joinTokenUsesDefault, note: note ?? '' },
       context,
-    ),
-  )
+    )
+    if (authority.stored === undefined) return created
+    const addresses = views
+      .members()
+      .filter(({ id, raft, status }) => id !== replaces && raft !== 'none' && status === 'alive')
+      .sort((a, b) => Number(a.raft === 'learner') - Number(b.raft === 'learner'))
+      .map((member) => member.addresses.peer)
+    return { ...created, link: formatJoinLink({ addresses, token: created.token, replaces }) }
+  })
   operations.register(tokenRevoke, async ({ id }, context) => {
     await tokens.revoke(id, context)
     return { id }

@@ -2,7 +2,7 @@ import { assert, InvariantError } from '../../../std/assert.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
-import type { JoinAnswer, JoinGrant, JoinRequest, SentJoinRequest } from '../../../model/join.ts'
+import type { Enrolment, JoinAnswer, JoinGrant, JoinRequest, SentJoinRequest } from '../../../model/join.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ErrorCode } from '../../../model/operating-error.ts'
 import { httpStatus } from '../../../model/http-status.ts'
@@ -11,7 +11,8 @@ import type { JoinKey } from '../../../net/identity/join-key.ts'
 import { joinKeyOf } from '../../../net/identity/join-token.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
 import type { Log } from '../../../std/log/log.ts'
-import type { TokenRefusal } from './state/join-tokens.ts'
+import type { Enrolments } from '../enrolment/enrolments.ts'
+import { tokenRefused } from './tokens.ts'
 import type { AnswerPost } from '../../../net/transport/plain-posts.ts'
 import { RefusalReports } from '../../../net/transport/refusal-reports.ts'
 import { wireVersions } from '../../../net/wire/handshake-codec.ts'
@@ -71,14 +72,28 @@ export class Joins {
   async #welcome(sent: SentJoinRequest, joiner: Proven): Promise<Answered> {
     const { key, request, cluster, from, signal } = joiner
     const { log, secret, clusterName, cluster: state } = this.#options
-    this.#refuseEarlier(request)
-    await this.#untilDone(() => this.#admit(request), signal)
+    if (request.enrol === undefined) this.#refuseEarlier(request)
+    const enrolment = await this.#untilDone(() => this.#enrolOrAdmit(request), signal)
     const peers = state.state.members().flatMap(({ addresses: { peer } }) => (peer === '' ? [] : [peer]))
-    const grant: JoinGrant = { clusterId: cluster, clusterName, secret, peers: peers.slice(0, peersMax) }
+    const grant: JoinGrant = { clusterId: cluster, clusterName, secret, peers: peers.slice(0, peersMax), enrolment }
     const answer = welcomeJoiner(encodeJoinGrant(grant), { key, sent: { bytes: sent.bytes, request } })
     if (answer === null) throw new OperatingError('bad-request', "the joining node's public key is invalid")
-    log.info('join-granted', { node: request.node, address: from, by: request.tokenId, version: request.version })
+    log.info('join-granted', {
+      node: enrolment?.node ?? request.node,
+      address: from,
+      by: request.tokenId,
+      version: request.version,
+    })
     return answered(200, answer)
+  }
+
+  async #enrolOrAdmit(request: JoinRequest): Promise<Enrolment | undefined> {
+    const { enrol, tokenId } = request
+    if (enrol === undefined) return void (await this.#admit(request, false))
+    return this.#options.enrolments.enrol(enrol, tokenId, (node, isResumed) => {
+      this.#refuseEarlier({ ...request, node })
+      return this.#admit({ ...request, node }, isResumed)
+    })
   }
 
   /** A node's first generation comes from its clock. It must exceed those of any earlier node with the same id. */
@@ -91,15 +106,18 @@ export class Joins {
     )
   }
 
-  /** One attempt. It throws either a permanent refusal or a transient error. */
-  async #admit({ node, tokenId, featureLevel }: JoinRequest): Promise<void> {
+  /**
+   * One attempt. It throws either a permanent refusal or a transient error. `isResumed` says that this very machine was
+   * admitted before, perhaps with another token.
+   */
+  async #admit({ node, tokenId, featureLevel }: JoinRequest, isResumed: boolean): Promise<void> {
     const { cluster } = this.#options
     const stepMs = cluster.patienceMs(leastStepMs)
     await cluster.barrier(stepMs)
     const outdated = refuseOutdated({ node, featureLevel }, cluster.state.featureLevel)
     if (outdated !== null) throw outdated
     const wasUsed = cluster.state.token(tokenId)?.usedBy.includes(node) === true
-    this.#refuseKnown(node, wasUsed)
+    this.#refuseKnown(node, wasUsed || isResumed)
     const used = await cluster.propose({ kind: 'token-use', id: tokenId, node }, stepMs)
     const isAwaited = this.#configuration().learners.includes(node)
     if (used.kind === 'refused' && isAwaited && used.reason !== 'revoked')
@@ -157,7 +175,7 @@ export class Joins {
     return position.configuration
   }
 
-  async #untilDone(step: () => Promise<void>, signal: AbortSignal): Promise<void> {
+  async #untilDone<Result>(step: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
     const { clock } = this.#options
     const untilMs = clock.monotonic() + grantMs
     for (;;) {
@@ -189,6 +207,7 @@ export type JoinsOptions = {
   /** Null before this node belongs to a cluster. */
   readonly clusterId: () => ClusterId | null
   readonly cluster: Pick<Cluster, 'barrier' | 'patienceMs' | 'propose' | 'change' | 'position' | 'state'>
+  readonly enrolments: Pick<Enrolments, 'enrol'>
   readonly isAlive: (node: NodeId) => boolean
   /** The generation of the node's last departed process that gossip remembers, or 0. */
   readonly lastGeneration: (node: NodeId) => number
@@ -229,18 +248,6 @@ const passing: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'change-under-way',
   'change-refused',
 ])
-
-const tokenAdvice: Readonly<Record<TokenRefusal, string>> = {
-  unknown: 'is unknown: it expired long ago or predates a cluster recovery',
-  expired: 'has expired',
-  'used-up': 'has no uses left',
-  revoked: 'was revoked',
-}
-
-function tokenRefused(id: string, reason: string): OperatingError {
-  const advice = Object.entries(tokenAdvice).find(([refusal]) => refusal === reason)?.[1] ?? reason
-  return new OperatingError('token-refused', `join token ${id} ${advice}: create one with: quorate token create`)
-}
 
 function answered(status: number, answer: JoinAnswer): Answered {
   return { status, text: encodeJoinAnswer(answer) }

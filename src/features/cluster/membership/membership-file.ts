@@ -24,6 +24,8 @@ export type StoredMembership = {
   readonly outdatedSecretId?: string | undefined
   /** The cluster that the node joined, if a restore or a recovery has since made it part of another. */
   readonly tokenClusterId?: string | undefined
+  /** The token of the link with which `quorate join` wrote this file. */
+  readonly tokenId?: string | undefined
 }
 
 /** Null if there is no file. Fails with `storage-failed`. */
@@ -97,12 +99,13 @@ function parsed(text: string): StoredMembership | null {
   if (!('secret' in value)) return { node, joined: null }
   const joined = decodeJoinGrant(Buffer.from(text))
   if ('malformed' in joined) return null
-  const { listen, advertise, outdatedSecretId, tokenClusterId } = value
+  const { listen, advertise, outdatedSecretId, tokenClusterId, tokenId } = value
   return {
     node,
     joined,
     ...(listen !== undefined && { addresses: { listen, advertise } }),
     ...(typeof outdatedSecretId === 'string' && { outdatedSecretId }),
     ...(typeof tokenClusterId === 'string' && { tokenClusterId }),
+    ...(typeof tokenId === 'string' && { tokenId }),
   }
 }

@@ -208,6 +208,10 @@ export const tokenCreate = defineOperation({
       .string(`expected a string of at most ${joinTokenNoteMax} characters`)
       .refine((text) => text.length <= joinTokenNoteMax)
       .nullish(),
+    replace: z
+      .string()
+      .nullish()
+      .describe('A dead member. It is replaced as by `node.replace`, and the link admits one machine under its id.'),
   }),
   output: createdTokenSchema,
   permission: 'admin',

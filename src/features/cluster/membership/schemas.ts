@@ -116,6 +116,7 @@ export type TokenStatus = TokenView['status']
 
 export const createdTokenSchema = z.object({
   token: z.string().describe('The secret. It is shown only once.'),
+  link: z.string().optional().describe('For `quorate join`, in a cluster from `quorate create`. It holds the token.'),
   id: z.string(),
   expiresAt: timestamp,
   usesMax: z.int(),

@@ -3,6 +3,7 @@ import { makeJoinToken } from '../../../net/identity/join-token.ts'
 import type { ClusterSecret } from '../../../net/identity/secret.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'
+import type { TokenRefusal } from './state/join-tokens.ts'
 import type { JoinToken } from './state/token-codec.ts'
 import type { ClusterId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -81,7 +82,19 @@ export type OperatorTokensOptions = {
   readonly log: Log
 }
 
-function statusOf({ isRevoked, expiresAt, usedBy, usesMax }: JoinToken, now: number): TokenStatus {
+const tokenAdvice: Readonly<Record<TokenRefusal, string>> = {
+  unknown: 'is unknown: it expired long ago or predates a cluster recovery',
+  expired: 'has expired',
+  'used-up': 'has no uses left',
+  revoked: 'was revoked',
+}
+
+export function tokenRefused(id: string, reason: string): OperatingError {
+  const advice = Object.entries(tokenAdvice).find(([refusal]) => refusal === reason)?.[1] ?? reason
+  return new OperatingError('token-refused', `join token ${id} ${advice}: create one with: quorate token create`)
+}
+
+export function statusOf({ isRevoked, expiresAt, usedBy, usesMax }: JoinToken, now: number): TokenStatus {
   if (isRevoked) return 'revoked'
   if (expiresAt <= now) return 'expired'
   return usedBy.length >= usesMax ? 'used-up' : 'usable'

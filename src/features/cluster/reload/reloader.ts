@@ -30,6 +30,11 @@ export class Reloader {
     this.#running = options.source?.loaded
   }
 
+  /** The configuration that is in force. Undefined without a file. */
+  get running(): Running | undefined {
+    return this.#running
+  }
+
   get file(): string | undefined {
     return this.#options.source?.file
   }
@@ -130,7 +135,7 @@ export class Reloader {
     const affected = handlers.filter((handler) => keys.some((key) => covers(handler.keys, key)))
     for (const commit of affected.map(({ prepare }) => prepare(config))) commit()
     const retained = [...this.#running.variables].filter(([key]) => covers(deferred, key))
-    this.#running = { config, variables: new Map([...next.variables, ...retained]) }
+    this.#running = { config, written: next.written, variables: new Map([...next.variables, ...retained]) }
     for (const listener of this.#listeners) listener(config)
     const servers = changedMembers(before.mcpServers, config.mcpServers)
     const added = servers.filter((name) => !Object.hasOwn(before.mcpServers, name))
@@ -170,7 +175,7 @@ type Handler = {
   readonly prepare: Prepare
   readonly canApply: (config: Config) => boolean
 }
-type Running = Pick<LoadedConfig, 'config' | 'variables'>
+type Running = Pick<LoadedConfig, 'config' | 'written' | 'variables'>
 export type Reloaded = View<typeof configReload.output>
 type Section = Readonly<Record<string, unknown>>
 

@@ -7,7 +7,7 @@ import { parseDocument, type Document } from 'yaml'
 import { formatAddress, isLoopbackHost, isWildcardHost, parseAddress, type Address } from '../../../model/addresses.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { openAuthority, type PemPair } from './authority.ts'
-import { certificateNames, nodeAddresses } from './initial-files.ts'
+import { certificateNames, nodeAddresses } from './node-addresses.ts'
 
 /** A node directory, the text of its cluster.yaml, and that of its file `secret`. */
 export type ExistingNode = { readonly id: string; readonly text: string; readonly secret: string | null }

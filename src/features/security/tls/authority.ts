@@ -3,6 +3,8 @@
 import 'reflect-metadata'
 import { createPrivateKey, KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
+import { AsnConvert } from '@peculiar/asn1-schema'
+import * as asn1 from '@peculiar/asn1-x509'
 import * as x509 from '@peculiar/x509'
 import { certifiableHost } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -12,6 +14,8 @@ import { dayOf } from './expiry.ts'
 export type PemPair = { readonly cert: string; readonly key: string }
 export type Authority = PemPair & {
   issue(name: string, hosts: readonly string[]): Promise<PemPair>
+  /** A certificate for a key that stays with its owner. `publicKey` is SPKI. */
+  certify(name: string, hosts: readonly string[], publicKey: Uint8Array): Promise<string>
   /** A certificate with the names and the key of `leaf`. */
   renew(leaf: X509Certificate): Promise<string>
   /** A certificate with the names of `leaf`, and a new key. */
@@ -24,15 +28,17 @@ const authorityDays = 3650
 /** Apple's clients refuse server certificates that last longer than 825 days. */
 const serverDays = 730
 
-export function newAuthorityName(): string {
-  return authorityPrefix + randomBytes(4).toString('hex')
+export function newAuthorityName(prefix = authorityPrefix): string {
+  return prefix + randomBytes(4).toString('hex')
 }
 
-export async function createAuthority(name: string, now: number): Promise<Authority> {
+/** With `dnsNames`, clients accept its certificates only for those names, their subdomains, and IP addresses. */
+export async function createAuthority(name: string, now: number, dnsNames?: readonly string[]): Promise<Authority> {
   const issuer = { name: [{ CN: [name] }], keys: await generateKeys(), now }
   const extensions = [
     new x509.BasicConstraintsExtension(true, 0, true),
     new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
+    ...(dnsNames === undefined ? [] : [nameConstraints(dnsNames)]),
   ]
   const { publicKey, privateKey } = issuer.keys
   const cert = await sign(issuer, { subject: issuer.name, publicKey, days: authorityDays, extensions })
@@ -89,6 +95,11 @@ function authorityOf(pair: PemPair, issuer: Issuer): Authority {
     ...pair,
     issue: (name, hosts) =>
       withNewKey({ subject: [{ CN: [name] }], days: serverDays, extensions: serverExtensions([namesOf(hosts)]) }),
+    async certify(name, hosts, spki) {
+      const publicKey = await webcrypto.subtle.importKey('spki', new Uint8Array(spki), algorithm, true, ['verify'])
+      const extensions = serverExtensions([namesOf(hosts)])
+      return sign(issuer, { subject: [{ CN: [name] }], publicKey, days: serverDays, extensions })
+    },
     renew: (leaf) => sign(issuer, requestLike(leaf)),
     rekey: (leaf) => withNewKey(requestLike(leaf)),
   }
@@ -132,6 +143,12 @@ function namesOf(hosts: readonly string[]): x509.Extension {
   return new x509.SubjectAlternativeNameExtension(
     values.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value })),
   )
+}
+
+function nameConstraints(dnsNames: readonly string[]): x509.Extension {
+  const subtrees = dnsNames.map((dNSName) => new asn1.GeneralSubtree({ base: new asn1.GeneralName({ dNSName }) }))
+  const constraints = new asn1.NameConstraints({ permittedSubtrees: new asn1.GeneralSubtrees(subtrees) })
+  return new x509.Extension(asn1.id_ce_nameConstraints, true, AsnConvert.serialize(constraints))
 }
 
 function serverExtensions(names: readonly x509.Extension[]): x509.Extension[] {

@@ -5,6 +5,8 @@ import type { CertificateEnd } from './expiry.ts'
 
 /** The name of a CA from `quorate init` starts with this. */
 export const authorityPrefix = 'Quorate CA '
+/** Likewise for the CA that a cluster from `quorate create` stores. */
+export const clusterAuthorityPrefix = 'Quorate cluster CA '
 
 /** Keeps the dates of a chain within one gossiped value. */
 const chainLengthMax = 6
@@ -32,12 +34,17 @@ export function chainEnds(pem: string): CertificateEnd[] {
     name: each === leaf ? '' : commonName(each),
     expiresAt: endOf(each),
     isFromInit: isFromInit(leaf),
+    ...(isIssuedBy(leaf, clusterAuthorityPrefix) && { isFromCluster: true }),
   }))
 }
 
-export function isFromInit({ issuer }: X509Certificate): boolean {
+export function isFromInit(leaf: X509Certificate): boolean {
+  return isIssuedBy(leaf, authorityPrefix)
+}
+
+function isIssuedBy({ issuer }: X509Certificate, prefix: string): boolean {
   // An empty name is undefined, despite its type.
-  return (issuer as string | undefined)?.startsWith(`CN=${authorityPrefix}`) === true
+  return (issuer as string | undefined)?.startsWith(`CN=${prefix}`) === true
 }
 
 export function endOf({ validTo }: X509Certificate): number {

@@ -13,6 +13,8 @@ export type CertificateEnd = {
   readonly expiresAt: number
   /** The chain is from `quorate init`, which can therefore renew it. */
   readonly isFromInit: boolean
+  /** The chain is from the CA that the cluster stores. */
+  readonly isFromCluster?: boolean
 }
 
 export type NodeCertificates = { readonly node: NodeId; readonly ends: readonly CertificateEnd[] }
@@ -54,6 +56,13 @@ function describeEnd(end: CertificateEnd, nodes: readonly NodeId[], now: number)
   const when = expiresAt < now ? `expired on ${dayOf(expiresAt)}` : `expires on ${dayOf(expiresAt)}`
   if (kind === 'client')
     return `the client certificate for server ${name} on ${holders} ${when}; renew the server's tls.cert or tls.certFile`
+  if (end.isFromCluster === true) {
+    const way =
+      kind === 'node'
+        ? 'a node renews it by itself, so look for "certificate-renewal-failed" in its log'
+        : 'run "quorate secret rotate FILE --new-ca"'
+    return `${subject[kind]} of ${holders} ${when}; ${way}`
+  }
   const advice = isFromInit
     ? `run "quorate init DIR --renew${kind === 'node' ? '' : ' --new-ca'}"`
     : `put ${kind === 'node' ? 'a renewed one' : 'a chain from a CA that lasts longer'} in tls.certFile`

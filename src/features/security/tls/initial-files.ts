@@ -2,9 +2,10 @@
 import { randomBytes } from 'node:crypto'
 import path from 'node:path'
 import { stringify } from 'yaml'
-import { formatAddress, isLoopbackHost } from '../../../model/addresses.ts'
+import { isLoopbackHost } from '../../../model/addresses.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { createAuthority, newAuthorityName } from './authority.ts'
+import { certificateNames, nodeAddresses } from './node-addresses.ts'
 
 export type ClusterLayout = {
   readonly name: string
@@ -78,20 +79,4 @@ export async function initialFiles(
       .set(`${id}/key.pem`, key)
   }
   return { files, nodes: nodes.map(({ id, host, advertise }) => ({ id, host, url: `https://${advertise.http}` })) }
-}
-
-export function certificateNames(host: string, aliases: readonly string[]): string[] {
-  return [...new Set([host, ...aliases, 'localhost', '127.0.0.1'])]
-}
-
-type Addresses = Record<'http' | 'peer' | 'raft', string>
-
-export function nodeAddresses(host: string, firstPort: number): Record<'listen' | 'advertise', Addresses> {
-  const bound = isLoopbackHost(host) ? host : host.includes(':') ? '::' : '0.0.0.0'
-  return { listen: addresses(bound, firstPort), advertise: addresses(host, firstPort) }
-}
-
-function addresses(host: string, port: number): Addresses {
-  const at = (offset: number): string => formatAddress({ host, port: port + offset })
-  return { http: at(0), peer: at(1), raft: at(2) }
 }

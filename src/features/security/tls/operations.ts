@@ -50,3 +50,16 @@ export const secretRotate = defineOperation({
   mutates: true,
   deadline: true,
 })
+
+export const secretReplaceCa = defineOperation({
+  name: 'secret.replace-ca',
+  summary: 'Replace the CA of a cluster from "quorate create"',
+  description: 'Every node replaces its certificate within seconds. Clients fail until they trust the new CA.',
+  method: 'POST',
+  path: '/v1/secret/ca',
+  input: z.strictObject({}),
+  output: z.object({ ca: z.string().describe('The certificate of the new CA.') }),
+  permission: 'admin',
+  mutates: true,
+  deadline: true,
+})

@@ -1,0 +1,19 @@
+/** Recognizes a node from `quorate create` or `quorate join` by where its certificate is. */
+import path from 'node:path'
+import type { Config } from './schema.ts'
+
+export const certificatesFolder = 'tls'
+
+/** One file holds the key and the chain, so that a renewal replaces both at once. */
+export function clusterCertificateFile(dataDir: string): string {
+  return path.resolve(dataDir, certificatesFolder, 'node.pem')
+}
+
+/** Such a node gets its certificate from the cluster, and never forms a cluster. */
+export function hasClusterCertificate({ node, tls }: Pick<Config, 'node' | 'tls'>): boolean {
+  return tls.certFile !== null && path.resolve(tls.certFile) === clusterCertificateFile(node.dataDir)
+}
+
+export function lostDataAdvice({ node }: Pick<Config, 'node'>): string {
+  return `${node.dataDir} does not hold the data of this node; if its disk is not mounted, mount it; if the data is lost, run "quorate token create --replace ${node.id ?? 'ID'}" on a member, and the "quorate join" command that it prints on this machine`
+}

@@ -1,0 +1,55 @@
+/** The `cluster.yaml` of a node from `quorate create` or `quorate join`. It has no secret, and cannot form a cluster. */
+import { Document, parseDocument } from 'yaml'
+import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
+import { valueAt } from '../../../config/values.ts'
+import { isLoopbackHost } from '../../../model/addresses.ts'
+import { nodeAddresses } from '../../security/tls/node-addresses.ts'
+
+export type NodeFile = {
+  readonly clusterName: string
+  readonly id: string
+  readonly host: string
+  readonly port: number
+  readonly dataDir: string
+  /** The peer addresses of other members. */
+  readonly peers: readonly string[]
+  readonly labels: Readonly<Record<string, string>>
+  readonly mayVote: boolean
+  readonly privatePaths: readonly string[]
+  /** The sections that are the same on every node. */
+  readonly settings: Readonly<Record<string, unknown>>
+}
+
+/** A machine that joins its cluster again keeps what its admin has written in the `earlier` text. */
+export function nodeFileText(file: NodeFile, earlier: string | null = null): string {
+  const { host, dataDir, labels, privatePaths } = file
+  const { listen, advertise } = nodeAddresses(host, file.port)
+  const certificate = clusterCertificateFile(dataDir)
+  const document: Document =
+    earlier === null
+      ? new Document({ cluster: {}, node: {}, listen, advertise, tls: {}, ...file.settings })
+      : parseDocument(earlier)
+  if (earlier === null) document.commentBefore = ' docs/reference/configuration.md describes every key.'
+  const set = (key: readonly string[], value: unknown): void => document.setIn(key, document.createNode(value))
+  set(['cluster', 'name'], file.clusterName)
+  if (file.peers.length > 0) set(['cluster', 'join'], file.peers)
+  set(['node', 'id'], file.id)
+  set(['node', 'dataDir'], dataDir)
+  if (!file.mayVote) set(['node', 'voter'], false)
+  if (privatePaths.length > 0) set(['node', 'privatePaths'], privatePaths)
+  for (const [name, value] of Object.entries(labels)) set(['node', 'labels', name], value)
+  set(['listen'], listen)
+  if (isLoopbackHost(host)) document.delete('advertise')
+  else set(['advertise'], advertise)
+  set(['tls'], { certFile: certificate, keyFile: certificate })
+  return document.toString({ lineWidth: 0 })
+}
+
+/** A file of another cluster must not be kept, because its keys would become valid in this one. */
+export function isOfSameCluster(written: unknown, settings: NodeFile['settings']): boolean {
+  const hashesIn = (sections: unknown): unknown[] => {
+    const keys = valueAt(sections, ['auth', 'apiKeys'])
+    return Array.isArray(keys) ? keys.flatMap((key) => valueAt(key, ['sha256']) ?? []) : []
+  }
+  return hashesIn(written).some((hash) => hashesIn(settings).includes(hash))
+}

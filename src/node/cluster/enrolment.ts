@@ -1,0 +1,45 @@
+/** Wires the CA of a cluster from `quorate create`: joins by link, renewal, and its replacement. */
+import { hasClusterCertificate, clusterCertificateFile } from '../../config/cluster-certificate.ts'
+import { CertificateRenewal } from '../../features/cluster/enrolment/certificate-renewal.ts'
+import { Enrolments, type EnrolmentsOptions } from '../../features/cluster/enrolment/enrolments.ts'
+import { sharedSettings } from '../../features/cluster/enrolment/shared-settings.ts'
+import { enrolmentState } from '../../features/cluster/enrolment/state.ts'
+import { secretReplaceCa } from '../../features/security/tls/operations.ts'
+import { parseAddress } from '../../model/addresses.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { keyringState } from '../../state/machine/keyring.ts'
+import type { NodeBase, Parts } from '../parts.ts'
+
+export function makeEnrolments(base: NodeBase, ports: Pick<EnrolmentsOptions, 'mayVote' | 'canConnect'>): Enrolments {
+  const { config, cluster, authority, reloader, clock } = base
+  const settings = (): Record<string, unknown> => sharedSettings(reloader.running ?? { config, written: {} })
+  return new Enrolments({ state: cluster.module(enrolmentState), cluster, authority, settings, clock, ...ports })
+}
+
+export function startAuthority(parts: Parts<'authority' | 'cluster' | 'operations' | 'peers'>): void {
+  const { node, config, cluster, authority, operations, peers, disk, stops, clock, random, log } = parts
+  operations.register(secretReplaceCa, async (_, { timeoutMs }) => {
+    if (cluster.module(keyringState).tables.rotation.get('latest')?.completedAt === null)
+      throw new OperatingError(
+        'conflict',
+        'the old cluster secret is still valid, and its holders could read a new CA key; see: quorate secret status',
+      )
+    return { ca: await authority.replace(timeoutMs) }
+  })
+  if (!hasClusterCertificate(config)) return
+  const state = cluster.module(enrolmentState)
+  const renewal = new CertificateRenewal({
+    node,
+    host: parseAddress(peers.addresses.http)?.host ?? '',
+    file: clusterCertificateFile(config.node.dataDir),
+    files: disk.files,
+    authority,
+    barrier: () => state.barrier(),
+    clock,
+    random,
+    log,
+  })
+  stops.add('certificate-renewal', () => renewal.stop())
+  state.watch(({ keys }) => keys.authority.size > 0 && renewal.trigger())
+  renewal.trigger()
+}

@@ -1,0 +1,47 @@
+/**
+ * Forms the cluster of `quorate create`, once. It runs the first node for a moment with a secret and `bootstrapExpect`,
+ * which the node's file has neither of. So that file can never form a second cluster, even on an empty disk.
+ */
+import type { Config } from '../config/schema.ts'
+import type { AuthorityNames } from '../features/cluster/enrolment/cluster-authority.ts'
+import type { PemPair } from '../features/security/tls/authority.ts'
+import type { ClusterId } from '../model/ids.ts'
+import { assert } from '../std/assert.ts'
+import { deferred } from '../std/deferred.ts'
+import { startNode } from './node.ts'
+import type { NodeParts } from './parts.ts'
+
+export type Founding = {
+  readonly version: string
+  readonly authority: PemPair
+  readonly names: AuthorityNames
+  readonly signal: AbortSignal
+}
+
+/** Calls `use` while the node serves, and stops it. */
+export async function foundCluster<Result>(
+  config: Config,
+  { version, authority, names, signal }: Founding,
+  use: (clusterId: ClusterId) => Promise<Result>,
+): Promise<Result> {
+  const [attached, caughtUp] = [deferred<NodeParts>(), deferred<void>()]
+  const node = await startNode(config, {
+    version,
+    isNameGiven: true,
+    stopAsked: signal,
+    attach: (parts) => void attached.resolve(parts),
+    onCaughtUp: () => caughtUp.resolve(),
+    onFatal: (error) => caughtUp.reject(error),
+    onLeft: () => undefined,
+  })
+  try {
+    await caughtUp.promise
+    const parts = await attached.promise
+    await parts.authority.store(authority, names)
+    const { clusterId } = parts.consensus.status()
+    assert(clusterId !== null, 'a node that has caught up belongs to a cluster')
+    return await use(clusterId)
+  } finally {
+    await node.stop()
+  }
+}
