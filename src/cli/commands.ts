@@ -11,6 +11,8 @@ type CommandFile = readonly [names: readonly string[], load: () => Promise<Add>]
 const commandGroups: Readonly<Record<string, readonly CommandFile[]>> = {
   'Common commands': [
     [['dev'], async () => (await import('./commands/setup/dev.ts')).addDev],
+    [['create'], async () => (await import('./commands/setup/create.ts')).addCreate],
+    [['join'], async () => (await import('./commands/setup/join.ts')).addJoin],
     [['init'], async () => (await import('./commands/setup/init.ts')).addInit],
     [['start'], async () => (await import('./commands/setup/start.ts')).addStart],
     [['status'], async () => (await import('./commands/cluster/cluster-views.ts')).addClusterViews],

@@ -11,6 +11,7 @@ import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { withExamples } from './help/examples.ts'
 import { printJson } from './printers/printers.ts'
 import { say, type Terminal } from './printers/terminal.ts'
+import { SavedLogins } from './saved-logins.ts'
 
 export type Invocation<Options extends NodeOptions = NodeOptions> = {
   readonly terminal: Terminal
@@ -39,7 +40,9 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
     let client: ApiClient | undefined
     const invocation = invocationOf(terminal, options, () => (client ??= makeClient(terminal, options.url)))
     try {
-      return (await handler(invocation as Invocation<never>, ...(command.processedArgs as never[]))) ?? exitCodes.done
+      const exitCode = await handler(invocation as Invocation<never>, ...(command.processedArgs as never[]))
+      if (client !== undefined) await learnNewNodes(terminal, client)
+      return exitCode ?? exitCodes.done
     } finally {
       await client?.close()
     }
@@ -47,6 +50,13 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
   return printsJson(command)
     .addOption(urlOption())
     .action(() => context.run(run))
+}
+
+async function learnNewNodes({ env }: Terminal, client: ApiClient): Promise<void> {
+  const store = env['QUORATE_API_KEY']?.trim() ? undefined : SavedLogins.of(env)
+  const login = store?.find(client.url)
+  if (store !== undefined && login?.followsMembers === true)
+    await (await import('./follow-members.ts')).followMembers(store, login, client)
 }
 
 export function invocationOf<Options extends NodeOptions>(

@@ -35,6 +35,8 @@ export type SavedLogin = {
   trustsSystem?: boolean | undefined
   /** Commands go to this cluster unless they are told otherwise. */
   isDefault?: boolean | undefined
+  /** Commands add the nodes that join the cluster to `urls`. */
+  followsMembers?: boolean | undefined
   /** What the user has chosen for their clients. connect-choice.ts reads it. */
   choices?: unknown
 }

@@ -10,10 +10,11 @@ import { pause } from '../../../std/pause.ts'
 import { onward, millisecondsOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows } from '../../printers/printers.ts'
+import { replaceCa, setupWithOwnCa } from './new-ca.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 
 type Status = View<typeof secretView>
-type RotateOptions = NodeOptions & { readonly force?: boolean; readonly waitMs: string }
+type RotateOptions = NodeOptions & { readonly force?: boolean; readonly newCa?: boolean; readonly waitMs: string }
 
 export function addSecret(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('secret').description('rotate the cluster secret'), context)
@@ -21,6 +22,7 @@ export function addSecret(program: Command, context: CommandContext): void {
   verb('rotate', 'replace the secret on all nodes without downtime', rotate)
     .argument('<file>', 'file that holds the new secret; generated if it does not exist')
     .option('--force', 'finish without unreachable nodes; they then need the new secret file')
+    .option('--new-ca', 'also replace the CA of a cluster from "create"; every client must then trust the new one')
     .option('--wait-ms <ms>', 'how long to wait for the nodes, in ms or with a unit', '30000')
 }
 
@@ -31,13 +33,18 @@ async function show({ terminal, client, report }: Invocation): Promise<void> {
 async function rotate({ terminal, client, options, report }: Invocation<RotateOptions>, file: string): Promise<void> {
   const { force = false } = options
   const deadline = realClock.monotonic() + millisecondsOption('--wait-ms', options.waitMs, 0)
+  const setup = options.newCa === true ? await setupWithOwnCa(client) : null
   let status = await client.call(secretRotate, { secret: readOrGenerate(terminal, file), force })
   const target = status.nextSecretId ?? status.secretId
   if (isFinished(status)) say(terminal, `the cluster already uses the secret in ${file}`)
   for (let shown = ''; !isFinished(status);) {
     const waiting = `waiting for ${namesIn(status, 'pending') || 'the nodes to retire the old secret'}`
     if (realClock.monotonic() >= deadline) {
-      const forced = onward(terminal, options, `secret rotate ${shellWord(file)} --force`)
+      const forced = onward(
+        terminal,
+        options,
+        `secret rotate ${shellWord(file)} --force${setup === null ? '' : ' --new-ca'}`,
+      )
       throw new OperatingError(
         'change-under-way',
         `the rotation is still ${waiting}, and the old secret stays valid until it finishes; start or remove unreachable nodes, or run: ${forced}`,
@@ -50,6 +57,7 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
   if (status.secretId !== target) throw new OperatingError('conflict', 'another rotation has replaced this one')
   report(status, () => print(terminal, status))
   say(terminal, `next: back up ${file}, and copy it to cluster.secretFile on each node that has one`)
+  if (setup !== null) await replaceCa(terminal, client, setup)
 }
 
 function isFinished({ nextSecretId, nodes }: Status): boolean {

@@ -9,7 +9,7 @@ import { fieldText, objectOf } from '../../client.ts'
 import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, printRows, timeText, type Column } from '../../printers/printers.ts'
-import { say, type Terminal } from '../../printers/terminal.ts'
+import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { joinAdvice } from './join-advice.ts'
 import { parseDuration } from '../../../std/duration.ts'
 
@@ -19,6 +19,7 @@ type CreateOptions = NodeOptions & {
   readonly uses?: string
   readonly note?: string
   readonly out?: string
+  readonly replace?: string
 }
 
 export function addToken(program: Command, context: CommandContext): void {
@@ -27,28 +28,45 @@ export function addToken(program: Command, context: CommandContext): void {
     .option('--expires <duration>', 'token lifetime, such as 90s, 30m, 12h or 7d (default: 1h)')
     .option('--uses <n>', 'number of nodes that can join with the token (default: 1)')
     .option('--note <text>', 'note to store with the token')
+    .option('--replace <id>', 'let the new machine take the place of this dead member, as "node replace" does')
     .option('--out <file>', 'write the token to a new file (mode 0600) instead of stdout')
   verb('list', 'list join tokens and the nodes that used them', list)
   verb('revoke <id>', 'revoke a join token', revoke)
 }
 
 async function create({ terminal, client, options }: Invocation<CreateOptions>): Promise<void> {
-  const { expires, uses, note, out } = options
+  const { expires, uses, note, out, replace } = options
   const input = {
     expiresInMs: expires === undefined ? undefined : durationOption('--expires', expires),
     uses: uses === undefined ? undefined : wholeNumberOption('--uses', uses, 1),
     note,
+    replace,
   }
   const { members } = await client.call(nodeList, {})
   const make = async (): Promise<Made> => madeOf(client, await client.call(tokenCreate, input))
   const made = out === undefined ? await make() : await intoFile(out, make)
   print(terminal, made, options)
-  sayNext(terminal, made, { advice: await joinAdvice(terminal.self, members, out ?? 'join.token'), file: out ?? null })
+  const { answer } = made
+  const nodes = answer['usesMax'] === 1 ? 'one new node' : `${fieldText(answer, 'usesMax')} new nodes`
+  say(terminal, `token ${fieldText(answer, 'id')} admits ${nodes} until ${timeText(answer['expiresAt'])}`)
+  if (typeof answer['link'] === 'string') return sayLink(terminal, answer['link'])
   if (client.url.startsWith('https:'))
     say(
       terminal,
-      `a token brings no certificate and no settings; a node directory with both comes from: ${terminal.self} init DIR --add-node HOST`,
+      `a token brings no certificate and no settings, so a node with only a token serves no clients and runs no servers; to add an equal node, run this where the directory from "init" is: ${terminal.self} init DIR --add-node HOST`,
     )
+  const [lead, ...rest] = await joinAdvice(terminal.self, members, out ?? 'join.token')
+  const kept = out === undefined ? 'it is not shown again: keep it in a file' : `it is in ${out}, a file`
+  say(terminal, `${kept} that only its owner can read; ${lead}`)
+  for (const line of rest) say(terminal, line)
+}
+
+function sayLink(terminal: Terminal, link: string): void {
+  say(terminal, `run this on the new machine:\n  sudo quorate join ${shellWord(link)} --service`)
+  say(
+    terminal,
+    'without sudo and --service, the node runs in the foreground; the link gives the whole cluster, so keep it secret',
+  )
 }
 
 type Made = { readonly token: string; readonly answer: Row }
@@ -87,22 +105,9 @@ async function openNew(file: string): Promise<FileHandle> {
 }
 
 function print(terminal: Terminal, { token, answer }: Made, { out, json }: CreateOptions): void {
-  if (json === true) printJson(terminal, out === undefined ? answer : { ...answer, token: undefined, file: out })
+  if (json === true)
+    printJson(terminal, out === undefined ? answer : { ...answer, token: undefined, link: undefined, file: out })
   else if (out === undefined) terminal.stdout.write(`${token}\n`)
-}
-
-function sayNext(
-  terminal: Terminal,
-  { answer }: Made,
-  { advice, file }: { readonly advice: readonly string[]; readonly file: string | null },
-): void {
-  const { usesMax } = answer
-  const nodes = usesMax === 1 ? 'one new node' : `${fieldText(answer, 'usesMax')} new nodes`
-  const kept = file === null ? 'it is not shown again: keep it in a file' : `it is in ${file}, a file`
-  say(terminal, `token ${fieldText(answer, 'id')} admits ${nodes} until ${timeText(answer['expiresAt'])}`)
-  const [lead, ...rest] = advice
-  say(terminal, `${kept} that only its owner can read; ${lead}`)
-  for (const line of rest) say(terminal, line)
 }
 
 async function list({ terminal, client, options, report }: Invocation): Promise<void> {

@@ -7,9 +7,6 @@ import path from 'node:path'
 import { Option, type Command } from 'commander'
 import type { ClusterLayout } from '../../../features/security/tls/initial-files.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
-import { certifiableHost, parseIp } from '../../../model/hosts.ts'
-import { isNodeId } from '../../../model/ids.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
 import { printsJson, wholeNumberOption, type CommandContext } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { printJson } from '../../printers/printers.ts'
@@ -19,7 +16,7 @@ import { allowedPaths, allowPathOption } from '../servers/allow-path.ts'
 import { writeAll } from './init-files.ts'
 import { addNode } from './init-node.ts'
 import { renew } from './init-renew.ts'
-import { itemsOf } from '../../lists.ts'
+import { badUsage, checkedClusterName, checkedNodeId, hostList } from './setup-options.ts'
 import { userShell } from '../../../std/platform.ts'
 
 type InitOptions = Readonly<
@@ -79,8 +76,7 @@ async function extend(terminal: Terminal, dir: string, options: InitOptions): Pr
   const { nodeId: id, from, port, aliases, json = false } = options
   const [host, ...others] = hostList('--add-node', options.addNode ?? '')
   if (host === undefined || others.length > 0) throw badUsage('--add-node takes one host; run it once for each node')
-  if (id !== undefined && !(isNodeId(id) && /^\w/.test(id)))
-    throw badUsage('--node-id must have 1 to 64 characters from A-Z a-z 0-9 . _ -, and start with a letter or digit')
+  if (id !== undefined) checkedNodeId(id)
   if (id !== undefined && existsSync(path.join(dir, id)))
     throw badUsage(`${dir} already contains ${id}; choose another --node-id`)
   await addNode(terminal, {
@@ -134,25 +130,12 @@ function layoutOf(dir: string, options: InitOptions): ClusterLayout {
   if (hosts.length > nodesMax) throw badUsage(`--hosts takes at most ${nodesMax} hosts; add more nodes with --add-node`)
   if (!isLocal && hosts.some(isLoopbackHost))
     throw badUsage('--hosts includes a loopback address, which the other hosts cannot reach')
-  if (!isNodeId(options.name)) throw badUsage('--name must have 1 to 64 characters from A-Z a-z 0-9 . _ -')
   return {
-    name: options.name,
+    name: checkedClusterName(options.name),
     hosts,
     aliases,
     port,
     allowPaths: allowedPaths(options.allowPath),
     root: isLocal ? dir : null,
   }
-}
-
-function hostList(flag: string, text: string): string[] {
-  return itemsOf(text).map((entry) => {
-    const host = certifiableHost(entry)
-    if (host !== null && parseIp(host)?.range() !== 'unspecified') return host
-    throw badUsage(`${flag}: expected a reachable host name or IP address without a port, got ${JSON.stringify(entry)}`)
-  })
-}
-
-function badUsage(message: string): OperatingError {
-  return new OperatingError('bad-request', message)
 }

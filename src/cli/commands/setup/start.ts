@@ -60,7 +60,13 @@ export function addStart(program: Command, context: CommandContext, startNode: S
     .action((options: StartOptions) => context.run(() => runNode(context, options, startNode)))
 }
 
-async function runNode(context: CommandContext, options: StartOptions, startNode: StartNode): Promise<ExitCode> {
+/** `announce` replaces the lines that say where the node serves. It runs beside the node, and must not reject. */
+export async function runNode(
+  context: CommandContext,
+  options: StartOptions,
+  startNode: StartNode,
+  announce?: (stopped: AbortSignal) => Promise<void>,
+): Promise<ExitCode> {
   const { terminal, version } = context
   const { loaded, configSource, devFolder } = loadForNode(terminal, {
     file: options.config,
@@ -96,8 +102,10 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
       onLeft: () => end.tell({ kind: 'left' }),
     })
     started.resolve(node)
-    say(terminal, `node ${node.id} serves MCP at ${node.urls.mcp}`)
-    say(terminal, `next: ${terminal.self} status --url ${node.urls.http}`)
+    if (announce === undefined) {
+      say(terminal, `node ${node.id} serves MCP at ${node.urls.mcp}`)
+      say(terminal, `next: ${terminal.self} status --url ${node.urls.http}`)
+    } else void announce(stopped.signal)
     void notifyStarted(terminal)
     let how = await end.first
     if (how.kind === 'asked') how = await drain(terminal, { node, end, limitMs: config.node.drainTimeoutMs })
@@ -117,6 +125,7 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
     say(terminal, error.message)
     return exitCodes.done
   } finally {
+    stopped.abort()
     forget()
     removeRecord?.()
     reloads?.close()

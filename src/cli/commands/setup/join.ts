@@ -1,0 +1,241 @@
+/**
+ * `quorate join`: makes this machine an equal node of the cluster that a link names.
+ *
+ * Until the cluster has admitted it, the machine stores only a new private key, by which the cluster recognizes a second
+ * attempt. Then it moves old data aside, and writes the certificate, its file, and last the cluster secret. So the same
+ * command can always be repeated.
+ */
+import { createPublicKey, generateKeyPairSync } from 'node:crypto'
+import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { isIP } from 'node:net'
+import path from 'node:path'
+import type { Command } from 'commander'
+import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
+import { loadConfig, type LoadedConfig } from '../../../config/load.ts'
+import { asideName, asidePrefix, moveAside, outlastingNames } from '../../../features/cluster/backup/move-aside.ts'
+import { writeCertificate } from '../../../features/cluster/enrolment/certificate-renewal.ts'
+import { isOfSameCluster, nodeFileText } from '../../../features/cluster/enrolment/node-file.ts'
+import { namesIn } from '../../../features/cluster/membership/data-dir.ts'
+import { readMembership, writeMembership } from '../../../features/cluster/membership/membership-file.ts'
+import { rootOf } from '../../../features/security/invitations/certificates.ts'
+import { parseAddress, type Address } from '../../../model/addresses.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import type { Enrolment } from '../../../model/join.ts'
+import { labelLengthMax, labelsMax } from '../../../model/label-limits.ts'
+import { realFiles } from '../../../std/files.ts'
+import type { CommandContext } from '../../command.ts'
+import type { ExitCode } from '../../exit-codes.ts'
+import { withExamples } from '../../help/examples.ts'
+import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { askToJoin, reachCluster, readLink, type Link } from './join-request.ts'
+import { holdPorts } from './machine-checks.ts'
+import {
+  dirHelp,
+  launch,
+  placeOf,
+  portOption,
+  redundancyText,
+  serviceOption,
+  writePrivateFile,
+  type Place,
+} from './new-node.ts'
+import { badUsage, checkedNodeId, firstPort, oneHost, usualPort } from './setup-options.ts'
+import type { StartNode } from './start.ts'
+
+type Options = Readonly<
+  Partial<Record<'host' | 'port' | 'nodeId', string>> & {
+    label?: string[]
+    vote: boolean
+    replace?: boolean
+    service?: boolean
+  }
+>
+
+const pendingKeyName = 'joining.key'
+
+export function addJoin(program: Command, context: CommandContext, startNode: StartNode): void {
+  const command = program
+    .command('join')
+    .description('make this machine a node of the cluster that a link names')
+    .argument('[link]', 'from "create" or "token create"; - reads it from stdin')
+    .argument('[dir]', dirHelp)
+    .option(
+      '--host <host>',
+      'name or IP address of this machine (default: the address from which it reaches the cluster)',
+    )
+    .addOption(portOption())
+    .option('--node-id <id>', 'permanent id of this node (default: the next of n1, n2, ...)')
+    .option('--label <name=value>', 'label for placement (repeatable)', (text, all: string[] = []) => [...all, text])
+    .option('--no-vote', 'never become a Raft voter, as on a laptop')
+    .option('--replace', 'move the data of an earlier node aside, once the cluster has admitted this machine')
+    .addOption(serviceOption())
+    .action((link: string | undefined, dir: string | undefined, options: Options) =>
+      context.run(() => join(context, startNode, { text: link, dir }, options)),
+    )
+  withExamples(command, 'join LINK --service # As root', 'join LINK --no-vote # On a laptop')
+}
+
+async function join(
+  context: CommandContext,
+  startNode: StartNode,
+  { text, dir }: { readonly text: string | undefined; readonly dir: string | undefined },
+  options: Options,
+): Promise<ExitCode> {
+  const { terminal } = context
+  const link = await readLink(terminal, text)
+  const labels = labelsOf(options.label ?? [])
+  const id = wantedId(link, options.nodeId)
+  const chosen = { host: options.host && oneHost(options.host), port: options.port && firstPort(options.port) }
+  const place = placeOf(terminal, dir, options.service === true)
+  const earlier = earlierFile(terminal, place)
+  const earlierAddress = earlier && addressOf(earlier)
+  if (earlierAddress && (await hasJoined(place, link))) return startAgain(context, startNode, place, earlier)
+  const oldData = await oldDataIn(place)
+  if (options.replace !== true)
+    refuseOldNode(place, { hasData: oldData.length > 0, isForeign: earlier === null && existsSync(place.configFile) })
+
+  const address = await reachCluster(link)
+  // A name outlasts a change of address.
+  const earlierName = earlierAddress && isIP(earlierAddress.host) === 0 ? earlierAddress.host : ''
+  const host = chosen.host || earlierName || address
+  const port = chosen.port || earlierAddress?.port || usualPort
+  const mayVote = options.vote && earlier?.config.node.voter !== false
+  const release = await holdPorts(host, port)
+  const key = pendingKey(place)
+  const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' })
+  const formerId = earlier?.config.node.id ?? null
+  const request = { publicKey, host, address, ports: mayVote ? [port + 1, port + 2] : [], id, formerId }
+  const { enrolment, ...joined } = await askToJoin(context, link, request).finally(release)
+  say(terminal, `cluster "${joined.clusterName}" has admitted this machine as ${enrolment.node}`)
+  warnOfDifferences(terminal, enrolment, { host, formerId })
+
+  const aside = asideName('join', Date.now())
+  if (oldData.length > 0) {
+    await moveAside(place.dataDir, aside, [...outlastingNames, pendingKeyName])
+    say(terminal, `moved the old data to ${path.join(place.dataDir, aside)}; delete it when you no longer need it`)
+  }
+  const isKept = earlier !== null && isOfSameCluster(earlier.written, enrolment.settings)
+  if (!isKept && existsSync(place.configFile)) {
+    renameSync(place.configFile, `${place.configFile}.${aside}`)
+    say(terminal, `moved the old configuration to ${place.configFile}.${aside}`)
+  }
+  await writeCertificate(realFiles, clusterCertificateFile(place.dataDir), { chain: enrolment.certificate, key })
+  const { node, settings } = enrolment
+  const file = {
+    ...joined,
+    id: node,
+    host: enrolment.host,
+    port,
+    dataDir: place.dataDir,
+    labels,
+    mayVote,
+    privatePaths: [],
+    settings,
+  }
+  writePrivateFile(place.configFile, nodeFileText(file, isKept ? readFileSync(place.configFile, 'utf8') : null))
+  await writeMembership(realFiles, place.dataDir, { node, joined, tokenId: link.token.id })
+  rmSync(path.join(place.dataDir, pendingKeyName))
+  say(terminal, `wrote ${place.configFile}`)
+  const sayNext = (): void => {
+    say(terminal, redundancyText(enrolment.possibleVoters + Number(mayVote)))
+    say(terminal, `next: run "${terminal.self} status" where you are signed in, such as on the first machine`)
+  }
+  return launch(context, startNode, { place, node: { ...file, ca: rootOf(enrolment.certificate) ?? '' }, sayNext })
+}
+
+function wantedId({ replaces }: Link, given: string | undefined): NodeId | null {
+  if (given === undefined) return replaces
+  if (replaces !== null && given !== replaces)
+    throw badUsage(`the link is for a machine that replaces ${replaces}; omit --node-id`)
+  return checkedNodeId(given)
+}
+
+function labelsOf(given: readonly string[]): Record<string, string> {
+  if (given.length > labelsMax) throw badUsage(`a node can have at most ${labelsMax} labels`)
+  const pairs = given.map((text): [string, string] => {
+    const [, name = '', value = ''] = /^([\w./-]+)=(.*)$/.exec(text) ?? []
+    if (name === 'node') throw badUsage('the label "node" is the id of the node; set that with --node-id')
+    if (name !== '' && !value.includes('${') && Math.max(name.length, value.length) <= labelLengthMax)
+      return [name, value]
+    throw badUsage(
+      `--label: expected NAME=VALUE, such as zone=eu, of up to ${labelLengthMax} characters each, got ${JSON.stringify(text)}`,
+    )
+  })
+  return Object.fromEntries(pairs)
+}
+
+/** The file that `create` or `join` has written here before. Null if there is none, or if it is another kind of file. */
+function earlierFile({ env }: Terminal, { configFile, dataDir }: Place): LoadedConfig | null {
+  if (!existsSync(configFile)) return null
+  const loaded = loadConfig({ file: configFile, env, needsSecret: false })
+  return hasClusterCertificate(loaded.config) && path.resolve(loaded.config.node.dataDir) === dataDir ? loaded : null
+}
+
+function addressOf({ config: { advertise, listen } }: LoadedConfig): Address | undefined {
+  return parseAddress(advertise.http ?? listen.http)
+}
+
+/** An earlier attempt with this link has written everything, and only the start remains. */
+async function hasJoined({ dataDir }: Place, { token }: Link): Promise<boolean> {
+  return (await readMembership(realFiles, dataDir).catch(() => null))?.tokenId === token.id
+}
+
+function startAgain(
+  context: CommandContext,
+  startNode: StartNode,
+  place: Place,
+  earlier: LoadedConfig,
+): Promise<ExitCode> {
+  const { host = '', port = usualPort } = addressOf(earlier) ?? {}
+  const ca = rootOf(readFileSync(clusterCertificateFile(place.dataDir), 'utf8')) ?? ''
+  const id = earlier.config.node.id ?? ''
+  say(context.terminal, `this machine has already joined as ${id}`)
+  return launch(context, startNode, { place, node: { id, host, port, ca }, sayNext: () => undefined })
+}
+
+async function oldDataIn({ dataDir }: Place): Promise<string[]> {
+  const isOwn = (name: string): boolean =>
+    outlastingNames.includes(name) || name.startsWith(pendingKeyName) || name.startsWith(asidePrefix)
+  return (await namesIn(realFiles, dataDir)).filter((name) => !isOwn(name))
+}
+
+function refuseOldNode(
+  { configFile, dataDir }: Place,
+  { hasData, isForeign }: Readonly<Record<'hasData' | 'isForeign', boolean>>,
+): void {
+  if (!hasData && !isForeign) return
+  throw badUsage(
+    `${hasData ? `${dataDir} holds the data` : `${configFile} is the file`} of an earlier node; a member that has its data only needs to be started; to join anew, stop that node and add --replace, which moves its files aside`,
+  )
+}
+
+function pendingKey({ dataDir }: Place): string {
+  const file = path.join(dataDir, pendingKeyName)
+  if (!existsSync(file)) {
+    const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+    writePrivateFile(file, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString())
+  }
+  return readFileSync(file, 'utf8')
+}
+
+function warnOfDifferences(
+  terminal: Terminal,
+  { node, host, closedPorts }: Enrolment,
+  asked: { readonly host: string; readonly formerId: NodeId | null },
+): void {
+  if (host !== asked.host)
+    warn(
+      terminal,
+      `the cluster certifies only the names that "create" was given, so this node uses ${host} instead of ${asked.host}`,
+    )
+  if (asked.formerId !== null && asked.formerId !== node)
+    warn(
+      terminal,
+      `this machine was ${asked.formerId} before; if that is still listed as down, run: quorate node remove ${asked.formerId}`,
+    )
+  if (closedPorts.length > 0)
+    warn(
+      terminal,
+      `the cluster cannot connect to ${host} on port ${closedPorts.join(' and ')}; open it in the firewall; if this machine can only dial out, it still serves, but should not vote: join with --no-vote, or set node.voter: false`,
+    )
+}

@@ -1,0 +1,102 @@
+/** What `create` and `join` find out about this machine before they change anything. */
+import { once } from 'node:events'
+import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { createServer, type Server } from 'node:net'
+import { networkInterfaces } from 'node:os'
+import path from 'node:path'
+import { nodeAddresses } from '../../../features/security/tls/node-addresses.ts'
+import { parseAddress } from '../../../model/addresses.ts'
+import { certifiableHost, parseIp } from '../../../model/hosts.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { probeSandbox } from '../../../process/sandbox/support.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
+import { badUsage } from './setup-options.ts'
+
+type Interfaces = ReturnType<typeof networkInterfaces>
+
+/** Other machines cannot reach the bridges of containers and virtual machines. */
+const localBridges = /^(?:docker|br-|virbr|podman|cni|flannel|lxcbr|lxdbr|vboxnet|vmnet)/
+/** A machine without a clock battery starts long before this. */
+const earliestTime = Date.UTC(2025, 0)
+
+/** The one address at which other machines can reach this one. IPv6 counts only without IPv4. */
+export function ownHost(interfaces: Interfaces = networkInterfaces()): string {
+  const usable = Object.entries(interfaces)
+    .filter(([name]) => !localBridges.test(name))
+    .flatMap(([name, addresses = []]) => addresses.map((each) => ({ ...each, name })))
+    .filter(({ internal, address }) => !internal && parseIp(address)?.range() !== 'linkLocal')
+  const ipv4 = usable.filter(({ family }) => family === 'IPv4')
+  const [first, ...others] = ipv4.length > 0 ? ipv4 : usable
+  if (first === undefined)
+    throw badUsage('this machine has no network address; for a cluster on this machine alone, add --host 127.0.0.1')
+  if (others.length === 0) return certifiableHost(first.address) ?? first.address
+  const choices = [first, ...others].map(({ address, name }) => `\n  --host ${address}    (${name})`)
+  throw badUsage(
+    `this machine has several addresses; add the one at which the other machines reach it:${choices.join('')}`,
+  )
+}
+
+/** Certificates that are made now would be invalid once the clock is corrected. */
+export function checkClock(now: number): void {
+  if (now >= earliestTime) return
+  throw new OperatingError(
+    'clock-skew',
+    `the clock of this machine says ${new Date(now).toISOString()}; set it, for example with "timedatectl set-ntp true"`,
+  )
+}
+
+export function checkWritable(dir: string): void {
+  let existing = dir
+  while (!existsSync(existing)) existing = path.dirname(existing)
+  if (!statSync(existing).isDirectory()) throw badUsage(`${existing} is a file; choose another directory`)
+  try {
+    accessSync(existing, constants.W_OK | constants.X_OK)
+  } catch {
+    throw badUsage(`you cannot write to ${existing}; choose another directory, or run this with sudo`)
+  }
+}
+
+/** A node without a sandbox still serves everything else, so this is no reason to stop. */
+export function warnWithoutSandbox(terminal: Terminal): void {
+  const { problem } = probeSandbox(terminal.env['PATH'])
+  if (problem !== null)
+    warn(terminal, `this node cannot run commands as servers, because they need a sandbox: ${problem}`)
+}
+
+/**
+ * Listens on the node's three ports, which shows that they are free, and lets a member try them. Resolves to the function
+ * that frees them again.
+ */
+export async function holdPorts(host: string, firstPort: number): Promise<() => Promise<void>> {
+  const servers: Server[] = []
+  const release = async (): Promise<void> => {
+    await Promise.all(servers.splice(0).map((server) => once(server.close(), 'close')))
+  }
+  for (const address of Object.values(nodeAddresses(host, firstPort).listen)) {
+    const server = createServer((socket) => socket.destroy())
+    try {
+      await once(server.listen(parseAddress(address)), 'listening')
+      servers.push(server)
+    } catch (cause) {
+      await release()
+      throw portError(address, cause)
+    }
+  }
+  return release
+}
+
+function portError(address: string, cause: unknown): OperatingError {
+  const port = parseAddress(address)?.port
+  const other = 'choose three other ports with --port'
+  switch ((cause as NodeJS.ErrnoException).code) {
+    case 'EADDRINUSE':
+      return new OperatingError(
+        'listen-failed',
+        `port ${port} is in use; if a node runs here, stop it first, or ${other}`,
+      )
+    case 'EACCES':
+      return new OperatingError('listen-failed', `only root may listen on port ${port}; ${other}`)
+    default:
+      return new OperatingError('listen-failed', `cannot listen on ${address}; check --host`, { cause })
+  }
+}

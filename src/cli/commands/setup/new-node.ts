@@ -1,0 +1,134 @@
+/** What `create` and `join` have in common: where the node's files go, and how it is started. */
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import path from 'node:path'
+import { Option } from 'commander'
+import { formatAddress, isLoopbackHost } from '../../../model/addresses.ts'
+import { describeError } from '../../../model/operating-error.ts'
+import { pause } from '../../../std/pause.ts'
+import type { CommandContext } from '../../command.ts'
+import { usualFile } from '../../config-file.ts'
+import { exitCodes, type ExitCode } from '../../exit-codes.ts'
+import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
+import { checkWritable, warnWithoutSandbox } from './machine-checks.ts'
+import { checkService, servicePlace, startService } from './service.ts'
+import { badUsage } from './setup-options.ts'
+import { runNode, type StartNode } from './start.ts'
+
+export type Place = {
+  readonly dir: string
+  readonly configFile: string
+  readonly dataDir: string
+  readonly isService: boolean
+}
+
+export type NewNode = {
+  readonly id: string
+  readonly host: string
+  readonly port: number
+  /** The certificates to trust at the node. */
+  readonly ca: string
+}
+
+export const usualDir = 'quorate-node'
+export const dirHelp = `directory for the node's files (default: ${usualDir}; with --service, ${servicePlace.dir})`
+/** A node that has not said anything by then gets a line about what it waits for. */
+const patienceMs = 10_000
+const pollMs = 200
+
+export function serviceOption(): Option {
+  return new Option('--service', 'install and start a systemd service, instead of running in the foreground')
+}
+
+export function portOption(): Option {
+  return new Option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two (default: 6270)')
+}
+
+/** Also checks that this machine can run a node there. */
+export function placeOf(terminal: Terminal, given: string | undefined, isService: boolean): Place {
+  if (isService && given !== undefined && path.resolve(given) !== servicePlace.dir)
+    throw badUsage(`a service keeps its files in ${servicePlace.dir} and ${servicePlace.dataDir}; omit the directory`)
+  if (isService) checkService()
+  const dir = isService ? servicePlace.dir : path.resolve(given ?? usualDir)
+  if (dir.includes('${')) throw badUsage('the path of the directory must not contain "${"; choose another')
+  const dataDir = isService ? servicePlace.dataDir : path.join(dir, 'data')
+  for (const each of [dir, dataDir]) checkWritable(each)
+  warnWithoutSandbox(terminal)
+  return { dir, configFile: path.join(dir, usualFile), dataDir, isService }
+}
+
+/** Only its owner can read the file, and a crash leaves either the old one or the new one. */
+export function writePrivateFile(file: string, text: string): void {
+  mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 })
+  writeFileSync(`${file}.new`, text, { mode: 0o600, flush: true })
+  renameSync(`${file}.new`, file)
+}
+
+export function urlOf({ host, port }: Pick<NewNode, 'host' | 'port'>): string {
+  return `https://${formatAddress({ host, port })}`
+}
+
+export function startCommand({ self }: Terminal, { isService, configFile }: Place): string {
+  return isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}`
+}
+
+/** `voters` counts the members that may vote. */
+export function redundancyText(voters: number): string {
+  if (voters >= 3) return 'the cluster keeps working if one machine fails'
+  const missing = 3 - voters
+  return `the cluster is not redundant yet: add ${missing} more ${missing === 1 ? 'machine' : 'machines'} to survive the loss of one`
+}
+
+/** Starts the node, and calls `sayNext` when it is ready. In the foreground, it resolves when the node has stopped. */
+export async function launch(
+  context: CommandContext,
+  startNode: StartNode,
+  { place, node, sayNext }: { readonly place: Place; readonly node: NewNode; readonly sayNext: () => void },
+): Promise<ExitCode> {
+  const { terminal } = context
+  const announce = async (stopped: AbortSignal): Promise<boolean> => {
+    if (!(await becomesReady(terminal, node, stopped))) return false
+    say(terminal, `node ${node.id} is ready, and serves MCP at ${urlOf(node)}/mcp`)
+    sayNext()
+    return true
+  }
+  if (place.isService) {
+    say(terminal, 'installing and starting the systemd service "quorate"')
+    await startService()
+    if (await announce(terminal.interrupted)) return exitCodes.done
+    say(terminal, 'the service goes on starting; see: journalctl -u quorate')
+    return exitCodes.failed
+  }
+  // The arguments may hold a link, which other users could read for as long as the node runs.
+  process.title = 'quorate start'
+  return runNode(context, { config: place.configFile, logLevel: 'error' }, startNode, async (stopped) => {
+    if (await announce(stopped))
+      say(terminal, `the node runs until you press Ctrl-C; to start it again: ${startCommand(terminal, place)}`)
+  })
+}
+
+/** False if the wait is interrupted. Catching up with a large cluster has no time limit. */
+async function becomesReady(terminal: Terminal, node: NewNode, stopped: AbortSignal): Promise<boolean> {
+  const quietUntil = performance.now() + patienceMs
+  for (let shown = ''; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
+    const reason = await whyNotReady(node).catch((error: unknown) => describeError(error))
+    if (reason === null) return true
+    if (reason !== shown && performance.now() > quietUntil)
+      warn(terminal, `the node is not ready yet: ${(shown = reason)}`)
+  }
+  return false
+}
+
+/** It asks on loopback, because a machine behind NAT may not reach its own public address. */
+async function whyNotReady({ host, port, ca }: NewNode): Promise<string | null> {
+  const { get } = await import('node:https')
+  const local = isLoopbackHost(host) ? host : '127.0.0.1'
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    const options = { ca, agent: false, signal: AbortSignal.timeout(patienceMs) }
+    get(`${urlOf({ host: local, port })}/readyz`, options, resolve).on('error', reject)
+  })
+  const text = Buffer.concat(await response.toArray()).toString()
+  if (response.statusCode === 200) return null
+  const { reasons } = JSON.parse(text) as { reasons?: string[] }
+  return reasons?.join('; ') ?? text
+}

@@ -1,0 +1,142 @@
+/** One cluster from `quorate create`, through the life of its machines. The tests build on each other. */
+import { X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { connect, createServer } from 'node:net'
+import path from 'node:path'
+import { afterAll, expect, it } from 'vitest'
+import { parse } from 'yaml'
+import { waitFor } from '../../wait.ts'
+import { spawnCli } from '../built-cli.ts'
+import { CreatedCluster } from '../created-cluster.ts'
+
+const cluster = new CreatedCluster()
+afterAll(() => cluster.close())
+
+const until = (what: string, isDone: () => unknown) => waitFor(what, isDone, 90_000)
+const newLink = async (...flags: string[]) => (await cluster.json('token', 'create', ...flags)).link
+const fileOf = (machine: string) => parse(cluster.read(machine, 'cluster.yaml'))
+const leafOf = (machine: string) => new X509Certificate(cluster.read(machine, 'data/tls/node.pem'))
+const voters = async () => (await cluster.json('raft', 'status')).voters.join(' ')
+const usesOf = async (link: string) =>
+  (await cluster.json('token', 'list')).tokens.find(({ id }) => link.includes(id)).usedBy
+
+it('three commands make three equal, secure voters, and the link admits no fourth', async () => {
+  const { link, stderr } = await cluster.create('a', '--aliases', 'mcp.example.org', '--allow-path', '/srv/shared')
+  expect(stderr).toContain('add 2 more machines')
+  const joined = await Promise.all([cluster.join('b', link, '--label', 'zone=eu'), cluster.join('c', link)])
+  expect(joined.map(({ code }) => code)).toEqual([null, null])
+  await until('three voters', async () => (await voters()) === 'n1 n2 n3')
+  for (const machine of ['b', 'c']) {
+    const { auth, registry, http, cluster: section } = fileOf(machine)
+    expect({ auth, registry, http }).toEqual({
+      auth: fileOf('a').auth,
+      registry: fileOf('a').registry,
+      http: fileOf('a').http,
+    })
+    expect(Object.keys(section)).toEqual(['name', 'join'])
+    expect(leafOf(machine).checkHost('mcp.example.org')).toBe('mcp.example.org')
+    const url = `https://127.0.0.1:${await cluster.portOf(machine)}`
+    expect(await cluster.json('status', '--url', url)).toMatchObject({ node: fileOf(machine).node.id })
+  }
+  expect(fileOf('b').node.labels).toEqual({ zone: 'eu' })
+  expect((await cluster.json('status')).warnings).toEqual([])
+  expect(await cluster.join('d', link)).toMatchObject({ code: 6, stderr: expect.stringContaining('has no uses left') })
+  expect(readdirSync(cluster.at('d'), { recursive: true })).toEqual(['data', 'data/joining.key'])
+})
+
+it('a link admits nobody after it was revoked or has expired, and none is spent by a refused id', async () => {
+  const [revoked, expiring, usable] = [await newLink(), await newLink('--expires', '1s'), await newLink()]
+  await cluster.json('token', 'revoke', revoked.split('.').at(-2))
+  expect((await cluster.join('d', revoked)).stderr).toContain('was revoked')
+  await until('its expiry', async () =>
+    (await cluster.json('token', 'list')).tokens.some(({ status }) => status === 'expired'),
+  )
+  expect((await cluster.join('d', expiring)).stderr).toContain('has expired')
+  expect((await cluster.join('d', usable, '--node-id', 'n2')).stderr).toContain('a live node already has the id n2')
+  expect(await usesOf(usable)).toEqual([])
+})
+
+it('a join whose response is lost is repeated without another use of the link', async () => {
+  const link = await newLink()
+  const [, address] = /^quorate:\/\/([^,/]+)/.exec(link)
+  // It passes on the TLS handshake and the request, and holds back what the member sends once it has admitted the machine.
+  const sockets = []
+  const proxy = createServer((client) => {
+    const member = connect(Number(address.split(':')[1]), '127.0.0.1')
+    let flights = 0
+    client.on('data', (data) => ((flights += 1), member.write(data)))
+    member.on('data', (data) => flights < 2 && client.write(data))
+    for (const socket of [client, member]) sockets.push(socket.on('error', () => undefined))
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  const viaProxy = link.replace(/\/\/[^/]+/, `//127.0.0.1:${proxy.address().port}`)
+  const first = spawnCli(['join', viaProxy, cluster.at('d'), '--port', String(await cluster.portOf('d'))], {
+    stdio: 'ignore',
+  })
+  try {
+    await until('its admission', async () => (await usesOf(link)).length > 0)
+  } finally {
+    first.kill('SIGKILL')
+    await once(first, 'exit')
+    for (const socket of sockets) socket.destroy()
+    proxy.close()
+  }
+  expect(existsSync(cluster.at('d', 'cluster.yaml'))).toBe(false)
+  const port = String(await cluster.portOf('d'))
+  const { stderr } = await cluster.launch('d', ['join', '-', cluster.at('d'), '--port', port, '--no-vote'], `${link}\n`)
+  expect(stderr).toContain('node n4 is ready')
+  expect([await usesOf(link), fileOf('d').node.voter]).toEqual([['n4'], false])
+  await cluster.stop('d')
+  expect((await cluster.join('d', link)).stderr).toContain('has already joined as n4')
+})
+
+it("no file, log or response shows the CA's key", async () => {
+  const snapshot = path.join(cluster.root, 'backup.snap')
+  await cluster.json('snapshot', 'save', snapshot)
+  const texts = [(await cluster.run(['export'])).stdout, readFileSync(snapshot, 'latin1')]
+  for (const name of readdirSync(cluster.at('a'), { recursive: true, withFileTypes: true }))
+    if (name.isFile() && name.name !== 'node.pem')
+      texts.push(readFileSync(path.join(name.parentPath, name.name), 'latin1'))
+  expect(texts.filter((text) => text.includes('PRIVATE KEY'))).toEqual([])
+  expect(cluster.read('a', 'data/tls/node.pem').match(/BEGIN PRIVATE KEY/g)).toHaveLength(1)
+})
+
+it('the first machine forms no second cluster on an empty disk, and returns with a link from another member', async () => {
+  await cluster.stop('a')
+  rmSync(cluster.at('a', 'data'), { recursive: true })
+  expect(await cluster.start('a')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('token create --replace n1'),
+  })
+  expect((await cluster.create('a')).stderr).toContain('this machine already has a node')
+  // The login has learned the other nodes.
+  const link = await until('its death', () => newLink('--replace', 'n1').catch(() => null))
+  expect((await cluster.join('a', link)).stderr).toContain('node n1 is ready')
+  await until('its vote', async () => (await voters()) === 'n1 n2 n3')
+})
+
+it('a machine that has created a cluster of its own joins with --replace, and its admin gets no access', async () => {
+  await cluster.create('e')
+  await cluster.stop('e', 'SIGTERM')
+  const [link, { auth }] = [await newLink(), fileOf('e')]
+  expect((await cluster.join('e', link)).stderr).toContain('add --replace')
+  expect((await cluster.join('e', link, '--replace', '--no-vote')).stderr).toContain('node n5 is ready')
+  expect(fileOf('e').auth).toEqual(fileOf('a').auth)
+  const aside = readdirSync(cluster.at('e', 'data')).find((name) => name.startsWith('before-join-'))
+  expect(readdirSync(cluster.at('e', 'data', aside))).toEqual(expect.arrayContaining(['raft', 'cluster.json']))
+  expect(parse(cluster.read('e', `cluster.yaml.${aside}`)).auth).toEqual(auth)
+})
+
+it('a new CA reaches every node and the login, and the old login is refused', async () => {
+  const [before, machines] = [leafOf('a').issuer, ['a', 'b', 'c', 'd', 'e']]
+  cpSync(path.join(cluster.root, 'a/.config'), path.join(cluster.root, 'old/.config'), { recursive: true })
+  const { code, stderr } = await cluster.run(['secret', 'rotate', 'new-secret', '--new-ca'])
+  expect({ code, stderr }).toMatchObject({ code: 0, stderr: expect.stringContaining('quorate connect https://') })
+  await until('new certificates', () => machines.every((machine) => leafOf(machine).issuer !== before))
+  for (const machine of machines) {
+    const url = `https://127.0.0.1:${await cluster.portOf(machine)}`
+    await until(`${machine} to serve it`, async () => (await cluster.run(['whoami', '--url', url])).code === 0)
+  }
+  expect((await cluster.run(['whoami'], 'old')).stderr).toContain('if the cluster has a new CA')
+})

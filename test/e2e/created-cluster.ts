@@ -1,0 +1,103 @@
+/** Machines on loopback that run `quorate create` and `quorate join`, each with a home and ports of its own. */
+import type { ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { waitFor } from '../wait.ts'
+import { spawnCli, tryCli } from './built-cli.ts'
+import { roomyAddresses } from './roomy-addresses.ts'
+
+export class CreatedCluster {
+  readonly root = mkdtempSync(path.join(tmpdir(), 'quorate-created-'))
+  readonly #children = new Map<string, ChildProcess>()
+  readonly #ports = new Map<string, number>()
+
+  at(machine: string, ...names: string[]): string {
+    return path.join(this.root, machine, 'node', ...names)
+  }
+
+  read(machine: string, name: string): string {
+    return readFileSync(this.at(machine, name), 'utf8')
+  }
+
+  async portOf(machine: string): Promise<number> {
+    if (!this.#ports.has(machine)) this.#ports.set(machine, await freePorts())
+    return this.#ports.get(machine)
+  }
+
+  /** Runs a command that ends by itself. The machine `a` has the admin's login. */
+  run(args: readonly string[], machine = 'a') {
+    return tryCli(args, this.#options(machine))
+  }
+
+  async json(...args: string[]) {
+    const { code, stdout, stderr } = await this.run([...args, '--json'])
+    if (stdout === '') throw new Error(`${args.join(' ')} has exited with ${String(code)}: ${stderr}`)
+    return JSON.parse(stdout)
+  }
+
+  /** Resolves to what the command has printed when it says that the node runs, or when it exits. */
+  async launch(machine: string, args: readonly string[], input = '') {
+    const child = spawnCli(args, this.#options(machine))
+    this.#children.set(machine, child)
+    child.stdin.end(input)
+    const said = { stdout: '', stderr: '', code: null }
+    child.stdout.on('data', (data) => (said.stdout += data))
+    child.stderr.on('data', (data) => (said.stderr += data))
+    child.on('close', (code, signal) => (said.code = code ?? signal))
+    const isOver = () => said.code !== null || /until you press Ctrl-C|^next: .* status --url/m.test(said.stderr)
+    await waitFor(() => `${args[0]} on ${machine}: ${said.stderr}`, isOver, 120_000)
+    return said
+  }
+
+  async create(machine: string, ...flags: string[]) {
+    const port = String(await this.portOf(machine))
+    const said = await this.launch(machine, [
+      'create',
+      this.at(machine),
+      '--host',
+      '127.0.0.1',
+      '--port',
+      port,
+      ...flags,
+    ])
+    return { ...said, link: /quorate:\/\/\S+/.exec(said.stdout)?.[0] }
+  }
+
+  async join(machine: string, link: string, ...flags: string[]) {
+    return this.launch(machine, [
+      'join',
+      link,
+      this.at(machine),
+      '--port',
+      String(await this.portOf(machine)),
+      ...flags,
+    ])
+  }
+
+  start(machine: string) {
+    return this.launch(machine, ['start', '--config', this.at(machine, 'cluster.yaml')])
+  }
+
+  async stop(machine: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
+    const child = this.#children.get(machine)
+    this.#children.delete(machine)
+    if (child?.exitCode === null && child.kill(signal)) await once(child, 'exit')
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#children.keys()].map((machine) => this.stop(machine)))
+    rmSync(this.root, { recursive: true, force: true })
+  }
+
+  #options(machine: string) {
+    const home = path.join(this.root, machine)
+    mkdirSync(home, { recursive: true })
+    return { cwd: home, env: { PATH: process.env['PATH'], HOME: home } }
+  }
+}
+
+async function freePorts(): Promise<number> {
+  return Number((await roomyAddresses(1)).http.split(':').at(-1))
+}
