@@ -15,6 +15,7 @@ beforeAll(async () => {
   node.answers.set('GET /v1/members', { body: { members: [{ id: 'n1' }, { id: 'edge' }] } })
   node.answers.set('GET /v1/workflows', { body: { workflows: named('report') } })
   node.answers.set('GET /v1/groups', { body: { groups: named('support') } })
+  node.answers.set('GET /v1/settings', refuse(403, 'denied'))
   node.answers.set('GET /v1/keys', refuse(403, 'denied'))
 })
 afterAll(() => node.close())
@@ -66,6 +67,12 @@ it.each([
   ['workflow show Report', 'GET /v1/workflows/Report', 'Report', '; did you mean report?'],
   ['group show suport', 'GET /v1/groups/suport', 'suport', '; did you mean support?'],
   ['server show weather', 'GET /v1/servers/weather', 'weather', ''],
+  ['server remove memroy', 'DELETE /v1/servers/memroy', 'memroy', ''],
+  ['workflow delete Report', 'DELETE /v1/workflows/Report', 'Report', ''],
+  ['group delete suport', 'DELETE /v1/groups/suport', 'suport', ''],
+  ['node remove n3', 'DELETE /v1/nodes/n3', 'n3', ''],
+  ['node replace n3', 'POST /v1/nodes/n3/replace', 'n3', ''],
+  ['raft remove n3', 'DELETE /v1/raft/members/n3', 'n3', ''],
   ['key revoke ada', 'DELETE /v1/keys/ada', 'ada', ''],
 ])('suggests a name for: %s', async (line, route, typed, suggestion) => {
   node.answers.set(route, refuse(404, 'not-found', { message: `no ${typed}` }))

@@ -1,4 +1,7 @@
-/** Suggests existing names after a command has failed with `not-found`. */
+/**
+ * Suggests existing names after a command has failed with `not-found`. People paste a suggestion without reading it,
+ * so a command that removes, stops or changes the thing that it names never makes one.
+ */
 import type { Command } from 'commander'
 import { distance } from 'fastest-levenshtein'
 import type { NodeOptions } from '../command.ts'
@@ -8,8 +11,40 @@ import { clusterNames, kindOf } from './cluster-names.ts'
 const suggestionsMax = 3
 const nameCharsMax = 200
 
+/** The last words of the commands that only read or use the thing that they name. No other command suggests a name. */
+const suggestingVerbs: ReadonlySet<string> = new Set([
+  'list',
+  'show',
+  'get',
+  'search',
+  'logs',
+  'metrics',
+  'history',
+  'diff',
+  'credentials',
+  'usage',
+  'watch',
+  'export',
+  'read',
+  'gather',
+  'print',
+  'plan',
+  'draft',
+  'lint',
+  'validate',
+  'test',
+  'call',
+  'run',
+  'query',
+  'install',
+  'connect',
+  'stdio',
+  'offer',
+])
+
 /** A suffix for the error message, or ''. It covers the first of the command's names that the message quotes. */
 export async function suggestionFor(terminal: Terminal, command: Command, message: string): Promise<string> {
+  if (!suggestingVerbs.has(command.name())) return ''
   const given = [
     ...command.registeredArguments.map((each, index) => [each, command.args[index]] as const),
     ...command.options.map((each) => [each, command.getOptionValue(each.attributeName()) as unknown] as const),
