@@ -74,7 +74,11 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
           </div>
         </header>
         <main ref={main} tabIndex={-1} class={heartbeat.error ? 'stack stale' : 'stack'}>
-          <ConnectionBanner heartbeat={heartbeat} status={status.data} />
+          <ConnectionBanner
+            heartbeat={heartbeat}
+            status={status.data}
+            hasVerdict={section?.path === 'overview' && status.data?.verdict !== undefined}
+          />
           {path === '' && section?.path !== 'overview' && <AwaitedDecisions />}
           <Content key={link(path, id)} section={section} id={id} />
           <Toast />

@@ -252,6 +252,8 @@ export const levelOf = {
   dueFirings: 10,
   /** The cluster has a CA of its own, and gives a joining machine its id, certificate and settings. */
   enrolment: 10,
+  /** A list of sessions asks the other nodes for the time of each session's last request. */
+  lastRequests: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -22,6 +22,11 @@ import { handleNodeMetrics } from '../features/observability/status/node-metrics
 import { unappliedFiles } from './cluster/reload.ts'
 import { clockSkews, logTimeWarnings } from '../features/observability/alerts/core/clock-skew.ts'
 import { startAlerts } from './observability/alerts.ts'
+import { downSinceOf, healthFacts } from './observability/health.ts'
+import { healthVerdict } from '../features/observability/status/core/verdict.ts'
+import { shareLastRequests } from '../features/clients/sessions/last-requests.ts'
+import { levelOf } from '../model/feature-level.ts'
+import { serverViewParts } from './servers/servers.ts'
 import { wireMetrics } from './observability/metrics.ts'
 
 /** Registers the operations of the core features. */
@@ -83,12 +88,14 @@ export function wireOperations(
     'Requests that the node refused because it was overloaded.',
     () => parts.shedder.refusedTotal,
   )
+  const servers = serverViewParts(parts)
   const scrape = (): Promise<string> => metrics.scrape()
   const isMember = (other: string): boolean => cluster.state.members().some((member) => member.node === other)
 
   handleMonitoring(operations, {
     views,
     alerts,
+    verdict: (firing) => healthVerdict(healthFacts(parts, { views, servers, alerts: firing })),
     events,
     scrape,
     callers: () => parts.shedder.callers(),
@@ -97,7 +104,13 @@ export function wireOperations(
   handleNodeMetrics(operations, { self: node, rpc: parts.peers.rpc, isMember, scrape })
   handleMembership(operations, { ...parts, views, tokens, leadership: consensus.leadership })
   handleTools(operations, { catalog: (context) => access.inventory(context), toolCalls })
-  handleSessions(operations, parts.sessions)
+  const lastRequests = shareLastRequests({
+    rpc: parts.peers.rpc,
+    here: parts.sessions.requestedAt,
+    peers: () =>
+      cluster.state.featureLevel >= levelOf.lastRequests ? parts.peers.linked().map((peer) => peer.node) : [],
+  })
+  handleSessions(operations, parts.sessions, lastRequests)
   handleKv(operations, new KvStore(cluster, parts.storedLimits))
   wireBackup(parts)
   handleOpenApi(operations, parts.version)
@@ -162,6 +175,8 @@ function nodeStatus(
         : []),
     ],
     reachable: (other) => peers.reachable(other),
+    lastServers: (other) => parts.servers.placement.tables.absences.get(other)?.servers ?? [],
+    downSince: (other) => downSinceOf(parts, other),
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),
     sandboxLimitations: (other) => parts.servers.registry.sandboxLimitationsOf(other),
     caughtUp: () => catchUp.isDone && publisher.isDone,

@@ -17,3 +17,17 @@ const unitMs: Readonly<Record<string, number>> = {
   d: 86_400_000,
   w: 604_800_000,
 }
+
+/** A duration for a sentence, rounded down to its largest unit: `1 second`, `4 minutes`, `3 days`. */
+export function durationInWords(ms: number): string {
+  // "1 hour" would hide the difference between 60 and 119 minutes.
+  const [name, size] = namedUnits.find(([, each]) => ms >= 2 * each) ?? ['second', 1000]
+  const count = Math.max(1, Math.floor(ms / size))
+  return `${count} ${name}${count === 1 ? '' : 's'}`
+}
+
+const namedUnits = [
+  ['day', 86_400_000],
+  ['hour', 3_600_000],
+  ['minute', 60_000],
+] as const

@@ -77,7 +77,7 @@ it('keeps a dead voter that may have the only copy, and lets a lost blob block n
   expect(cluster.configuration.voters).toEqual(['n1', 'n3', 'n4'])
 })
 
-it('counts the copies that members lack or that are unreachable, and alerts for voters', async () => {
+it('counts the copies that members lack or that are unreachable, and alerts if one copy may be left', async () => {
   const cluster = await clusterOf(3)
   const node = (id) => cluster.nodes.get(id)
   const missing = new MissingCopies({
@@ -88,15 +88,23 @@ it('counts the copies that members lack or that are unreachable, and alerts for 
     published: (id) => new Map([[missingBlobsKey, encodeMissing(node(id).store.missing)]]),
     isReachable: (id) => !node(id).isDown,
   })
-  const alerted = () => dataAtRisk(missing.byNode()).map(({ subject }) => subject)
+  const alerted = () => dataAtRisk(missing.ofAllMembers()).map(({ subject }) => subject)
   for (const each of [node('n3'), cluster.addLearner('n4')]) each.isFull = true
   await cluster.run(Promise.all([cluster.write('n1'), cluster.write('n1'), cluster.sleep(3000)]))
-  expect([missing.total, alerted(), missing.isFetching('n4')]).toEqual([4, ['n3'], true])
+  expect([missing.total, alerted(), missing.isFetching('n4')]).toEqual([4, [], true])
+  node('n2').isDown = true
+  expect(alerted()).toEqual(['n2', 'n3'])
+  node('n2').isDown = false
   for (const id of ['n3', 'n4']) node(id).isFull = false
   await cluster.run(cluster.sleep(12_000))
   expect([missing.total, alerted(), missing.isFetching('n4')]).toEqual([0, [], false])
   node('n2').isDown = true
-  expect([missing.total, alerted()]).toEqual([2, ['n2']])
+  expect([missing.total, alerted()]).toEqual([2, []])
+  // The learner n4 still has a second copy.
+  node('n3').isDown = true
+  expect(alerted()).toEqual([])
+  node('n4').isDown = true
+  expect(alerted()).toEqual(['n2', 'n3'])
 })
 
 it('keeps an announced change when the withdrawal of an earlier attempt comes late', () => {

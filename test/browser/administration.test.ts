@@ -185,7 +185,7 @@ describe('nodes', () => {
   it('removes a dead node and a running one', { tags: ['soak'] }, async () => {
     await cluster.node('n3').kill('SIGKILL')
     const page = await visit('nodes/n3')
-    await expectText(page.locator('.page-header'), 'dead')
+    await expectText(page.locator('.page-header'), 'down')
     await act(page, 'Remove')
     await expect.poll(members).toEqual(['n1', 'n2'])
     await link(page, 'n2').click()

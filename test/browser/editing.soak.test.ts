@@ -205,7 +205,10 @@ describe('a workflow', () => {
     await api('servers', 'POST', { name: 'broken', command: 'no-such-program', placement: { replicas: 1 } })
     const page = await visit('overview')
     const attention = card(page, 'Needs attention')
-    await expectText(attention, /sql__query 1 call waiting for approval.*broken.*orders 1 run failed.*no such table/)
+    await expectText(
+      attention,
+      /broken is down.*sql__query 1 call waiting for approval.*orders 1 run failed.*no such table/,
+    )
     await expectText(attention, 'release 1 step waiting for approval')
     await expectAccessible(page, 'attention')
     await api('servers/broken', 'DELETE')

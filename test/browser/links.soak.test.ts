@@ -19,7 +19,7 @@ it('shows a relayed link at both of its ends, until it is direct again', async (
   for (const id of ['n2', 'n3'])
     await expectText(page.getByLabel(`Node ${id}`), /n2 cannot reach n3 on its peer port; n1 relays.*Raft port/)
   await expectText(stat(page, 'Failure tolerance'), '0 nodes')
-  await expectText(card(page, 'Firing alerts'), 'link_down n2/n3/peer')
+  await expectText(card(page, 'Needs attention'), /n2\/n3\/peer n2 cannot reach n3.*Check the firewall/)
   await expectAccessible(page, 'relayed-link')
   links.heal()
   await expectText(stat(page, 'Failure tolerance'), '1 node')

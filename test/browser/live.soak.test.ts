@@ -79,7 +79,6 @@ describe('refreshes', () => {
   it.each([
     ['servers', '/v1/servers', 'sql ready'],
     ['overview', '/v1/servers', /Servers up \d/],
-    ['overview', '/v1/alerts', /No alerts firing|Firing alerts/],
     ['servers/sql', '/v1/routing/servers/sql', 'Balancing'],
   ])('marks %s as outdated when only %s fails', async (route, failing, loaded) => {
     const page = await visit(route)

@@ -255,6 +255,58 @@ describe('views', () => {
     ])
   })
 
+  describe('with a verdict', () => {
+    const problem = {
+      kind: 'node',
+      subject: 'n2',
+      severity: 'critical',
+      message: 'n2 is down.',
+      advice: 'Start it.',
+      since: 0,
+    }
+    const verdict = { state: 'degraded', summary: 'Degraded: n2 is down.', problems: [problem] }
+    const stopped = { ...member, id: 'n2', status: 'left', raft: 'voter', downSince: Date.now() - 3.5 * 3_600_000 }
+    const autopilot = { voterTarget: 3, failureTolerance: 0, next: null, holds: ['no promotion needed'] }
+    const alerts = [{ rule: 'node_down', subject: 'n2', message: 'unreachable' }]
+    const short = { ...server, health: 'healthy', isServing: true, desiredReplicas: 3 }
+    const answer = () => {
+      node.answers.set('GET /v1/status', {
+        body: { ...status, verdict, autopilot, alerts, members: [member, stopped] },
+      })
+      node.answers.set('GET /v1/servers', { body: { servers: [short] } })
+    }
+
+    it("status begins with it on a terminal, and leaves out Raft's details", async () => {
+      answer()
+      const { code, stdout } = await run(['status'], { isTTY: true, env: { NO_COLOR: '1' } })
+      expect([code, ...stdout.split('\n').slice(0, 4)]).toEqual([
+        0,
+        verdict.summary,
+        '',
+        '- n2 is down.',
+        '  Start it.',
+      ])
+      expect(stdout).toMatch(/n2 +down for 3 hours +voter[^]*files +degraded/)
+      expect(stdout).not.toMatch(/autopilot|DISAGREES|committed|node_down/)
+    })
+
+    it('status adds it after the released lines in a pipe', async () => {
+      answer()
+      const { stdout } = await run(['status'])
+      expect(stdout).toMatch(/^node\tn1\n[^]*\nmember\tn2\tleft\t.*\nserver\tfiles\tready\t/)
+      expect(stdout.split('\n').slice(-3)).toEqual([
+        'verdict\tdegraded\tDegraded: n2 is down.',
+        'problem\tcritical\tnode\tn2\t1970-01-01T00:00:00.000Z\tn2 is down.\tStart it.',
+        '',
+      ])
+    })
+
+    it("raft status has autopilot's plan", async () => {
+      node.answers.set('GET /v1/raft', { body: { autopilot } })
+      expect((await run(['raft', 'status'])).stdout).toContain('autopilot\tno promotion needed\n')
+    })
+  })
+
   it('server list reports the entries that a name collision hides', async () => {
     const hidden = ['x', 'y'].map((name) => ({ path: '/mcp', list: 'tools', name, own: name, shown: 'sql' }))
     node.answers.set('GET /v1/servers', { body: { servers: [{ ...server, replicas: [], hidden }] } })

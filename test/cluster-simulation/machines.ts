@@ -123,7 +123,7 @@ export async function starve({ stage, random, meet }: EventContext) {
     machine.cpuWaitMs = () => before() + Math.min(ms, time.elapsed - beganAt) / 2
     machine.process?.starve(ms)
   }
-  await time.sleep(ms)
+  await stage.troubles.during('starve', [], () => time.sleep(ms))
 }
 
 /** Half of the jumps hit the leader, whose clock stamps the log. */

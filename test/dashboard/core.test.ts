@@ -1,7 +1,9 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { boxSize, layOut, stagesOf } from '../../src/dashboard/core/graph-layout.ts'
-import { quorumOf, serverState } from '../../src/dashboard/core/health.ts'
+import { allConcerns } from '../../src/dashboard/core/attention.ts'
+import { quorumOf } from '../../src/dashboard/core/health.ts'
+import { serverState } from '../../src/model/shown-states.ts'
 import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
 import { entriesOf, fieldsOf, plainFieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
 import { trendOf, weightedMean } from '../../src/dashboard/core/series.ts'
@@ -74,11 +76,37 @@ describe('runs', () => {
 })
 
 describe('summaries', () => {
-  it('counts only live voters toward the failure tolerance', () => {
+  it('counts only live voters toward the quorum', () => {
     const members = ['leader', 'voter', 'voter', 'learner', 'learner'].map((raft) => ({ raft, status: 'alive' }))
-    expect(quorumOf({ members, leader: 'a' }).tolerance).toBe(1)
-    expect(quorumOf({ members: members.with(1, { raft: 'voter', status: 'suspect' }), leader: 'a' }).tolerance).toBe(0)
-    expect(quorumOf({ members, leader: null }).tolerance).toBeNull()
+    expect(quorumOf({ members: members.with(1, { raft: 'voter', status: 'suspect' }) })).toMatchObject({
+      alive: 2,
+      voters: 3,
+      needed: 2,
+    })
+  })
+
+  it('lists a dead node first, and none of its alerts or replicas again', () => {
+    const problems = [{ kind: 'node', subject: 'n3', severity: 'critical', message: 'n3 is down', advice: 'Start it.' }]
+    const alerts = [
+      { rule: 'node_down', subject: 'n3', message: 'unreachable' },
+      { rule: 'clock_skew', subject: 'n2', message: 'a wrong clock' },
+      { rule: 'high_latency', subject: 'sql', message: 'slow' },
+    ]
+    const replicas = [{ status: 'failed', cause: 'unreachable' }]
+    const concerns = allConcerns({
+      status: { verdict: { problems }, alerts, warnings: ['a wrong clock'] },
+      servers: [{ name: 'sql', status: 'ready', rollout: {}, replicas }],
+      approvals: { approvals: [] },
+      failures: { runs: [] },
+    })
+    expect(concerns.map(({ message }) => message)).toEqual(['n3 is down', 'slow', 'a wrong clock'])
+  })
+
+  it('calls a server on every node ready while one node is down', () => {
+    const up = { status: 'ready', health: 'healthy', breaker: 'closed', isServing: true }
+    const replicas = [up, { status: 'failed', health: 'disconnected', cause: 'unreachable' }]
+    expect(serverState({ ...up, replicas, desiredReplicas: null })).toBe('ready')
+    expect(serverState({ ...up, replicas, desiredReplicas: 2 })).toBe('degraded')
   })
 
   it('calls a server degraded if a replica is missing or its breaker is open', () => {

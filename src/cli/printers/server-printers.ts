@@ -1,7 +1,13 @@
 /** Prints servers. The list and `show` read loosely, because an older node's answer lacks the newer fields. */
 import type { View } from '../../operations/operation.ts'
 import type { serverHeadroom } from '../../features/servers/placement/operations.ts'
-import { serves, type LogLine, type serverMatrix } from '../../features/servers/management/operations.ts'
+import {
+  serves,
+  type LogLine,
+  type serverMatrix,
+  type ServerView,
+} from '../../features/servers/management/operations.ts'
+import { serverState } from '../../model/shown-states.ts'
 import { isObject } from '../../std/is-object.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'
@@ -14,7 +20,8 @@ type Pair = readonly [string, string]
 export function printServers(terminal: Terminal, servers: readonly Row[]): void {
   // Scripts rely on the columns of piped output.
   const showsLoad = terminal.stdout.isTTY === true && servers.some((server) => 'load' in server)
-  printRows(terminal, servers, showsLoad ? serverColumns.toSpliced(-1, 0, ...loadColumns) : serverColumns)
+  const rows = servers.map((server) => withShownState(terminal, server))
+  printRows(terminal, rows, showsLoad ? serverColumns.toSpliced(-1, 0, ...loadColumns) : serverColumns)
   for (const server of servers) {
     const crashed = listOf(server, 'replicas').find((replica) => stderrOf(replica).length > 0)
     if (crashed === undefined) continue
@@ -23,11 +30,18 @@ export function printServers(terminal: Terminal, servers: readonly Row[]): void 
   }
 }
 
+/** A person reads the same word as on the dashboard. A script keeps getting `status`, which has fewer values. */
+export function withShownState({ stdout }: Terminal, server: Row): Row {
+  return stdout.isTTY === true && 'isServing' in server
+    ? { ...server, status: serverState(server as ServerView) }
+    : server
+}
+
 export function printServer(terminal: Terminal, server: Row): void {
   const fields = ['name', 'status', 'health', 'source', 'tools', 'resources', 'prompts']
   printPairs(terminal, [
     ...flatten('problem', typeof server['problem'] === 'string' ? oneLine(server['problem']) : null),
-    ...fields.map((field): Pair => [field, fieldText(server, field)]),
+    ...fields.map((field): Pair => [field, fieldText(withShownState(terminal, server), field)]),
     ...flatten('version', server['version']),
     ...rolloutPairs(objectOf(server['rollout'])),
     ...listOf(server, 'replicas').flatMap((replica): Pair[] => {
@@ -81,7 +95,12 @@ export function printHeadroom(terminal: Terminal, { nodes }: View<typeof serverH
     { title: 'FITS', text: ({ fits }) => (fits ? 'yes' : 'no') },
     {
       title: 'UNPLACED',
-      text: ({ unplaced }) => unplaced.map(({ server, reason }) => `${server}: ${reason}`).join('; ') || '-',
+      // A node of an older release does not report the majority.
+      text: ({ unplaced, keepsMajority }) =>
+        [
+          ...((keepsMajority as boolean | undefined) !== false ? [] : ['the cluster would lose its majority']),
+          ...unplaced.map(({ server, reason }) => `${server}: ${reason}`),
+        ].join('; ') || '-',
       max: 120,
     },
   ])

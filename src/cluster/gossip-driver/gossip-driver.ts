@@ -130,6 +130,11 @@ export class GossipDriver {
     return this.#core.members()
   }
 
+  /** How long the member has had its status. */
+  statusAgeMs({ sinceTick }: MemberView): number {
+    return (this.#core.tick - sinceTick) * tickMs
+  }
+
   /** The values that a node publishes. It may be this node. */
   published(node: NodeId): {
     readonly state: ReadonlyMap<string, string>

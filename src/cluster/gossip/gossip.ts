@@ -98,6 +98,11 @@ export class Gossip {
     return effects
   }
 
+  /** The ticks since this core was created. */
+  get tick(): number {
+    return this.#core.tick
+  }
+
   status(): GossipStatus {
     const { phase, health, incarnation, members, own } = this.#core
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 }

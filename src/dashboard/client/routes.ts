@@ -5,7 +5,7 @@ import type { promptGet, resourceRead } from '../../features/clients/resources/o
 import type { sessionClose, sessionList } from '../../features/clients/sessions/operations.ts'
 import type { promptList, resourceList, toolCall, toolList, toolSearch, toolShow } from '../../features/clients/tools/operations.ts'
 import type { snapshotSave } from '../../features/cluster/backup/operations.ts'
-import type { nodeDrain, nodeLeave, nodeRemove, nodeUndrain, raftTransfer, tokenCreate, tokenList, tokenRevoke } from '../../features/cluster/membership/operations.ts'
+import type { nodeDrain, nodeLeave, nodeRemove, nodeReplace, nodeUndrain, raftTransfer, tokenCreate, tokenList, tokenRevoke } from '../../features/cluster/membership/operations.ts'
 import type { changePreview } from '../../features/consequences/operations.ts'
 import type { kvDelete, kvList, kvPut } from '../../features/kv/operations.ts'
 import type { managedList } from '../../features/managed/operations.ts'
@@ -91,6 +91,7 @@ export const routes = {
   'node.leave': ['POST', '/v1/nodes/{id}/leave', { query: ['dryRun', 'force'] }] as Route<typeof nodeLeave>,
   'node.logs': ['GET', '/v1/nodes/{id}/logs'] as Route<typeof nodeLogs>,
   'node.remove': ['DELETE', '/v1/nodes/{id}'] as Route<typeof nodeRemove>,
+  'node.replace': ['POST', '/v1/nodes/{id}/replace'] as Route<typeof nodeReplace>,
   'node.undrain': ['DELETE', '/v1/nodes/{id}/drain'] as Route<typeof nodeUndrain>,
   'offer.show': ['GET', '/v1/offer'] as Route<typeof offerShow>,
   'person.list': ['GET', '/v1/people'] as Route<typeof personList>,

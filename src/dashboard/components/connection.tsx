@@ -18,7 +18,14 @@ export function connectionOf(
   return alive < needed ? 'No quorum' : 'No leader'
 }
 
-export function ConnectionBanner({ heartbeat, status }: { heartbeat: Query<unknown>; status?: Status }): VNode | null {
+type BannerProps = {
+  heartbeat: Query<unknown>
+  status?: Status
+  /** The page itself says that there is no leader. */
+  hasVerdict: boolean
+}
+
+export function ConnectionBanner({ heartbeat, status, hasVerdict }: BannerProps): VNode | null {
   const { error, updatedAt } = heartbeat
   if (error?.code === 'rate-limited')
     return (
@@ -40,7 +47,7 @@ export function ConnectionBanner({ heartbeat, status }: { heartbeat: Query<unkno
       </Notice>
     )
   }
-  if (status?.leader !== null) return null
+  if (hasVerdict || status?.leader !== null) return null
   const { alive, voters, needed } = quorumOf(status)
   return (
     <Notice tone="bad">

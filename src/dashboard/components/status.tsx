@@ -17,6 +17,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
     'warn',
     [
       'suspect',
+      'warning',
       'degraded',
       'half-open',
       'waiting',
@@ -35,7 +36,8 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
   [
     'bad',
     [
-      'dead',
+      'down',
+      'critical',
       'failed',
       'unhealthy',
       'disconnected',

@@ -168,9 +168,13 @@ function Headroom(): VNode {
                 </a>
               ),
               Hosts: ({ replicas }) => <span class="nowrap">{plural(replicas, 'placed replica')}</span>,
-              'Without it': ({ fits }) => (
-                <Badge tone={fits ? 'good' : 'warn'} state={fits ? 'all replicas fit' : 'some do not fit'} />
-              ),
+              // A node of an older release does not report the majority.
+              'Without it': ({ fits, isDown, keepsMajority }) => {
+                if (isDown) return <Badge tone="idle" state="already down" />
+                if ((keepsMajority as boolean | undefined) === false)
+                  return <Badge tone="bad" state="The cluster would lose its majority." />
+                return <Badge tone={fits ? 'good' : 'warn'} state={fits ? 'all replicas fit' : 'some do not fit'} />
+              },
               'Could not be replaced': ({ unplaced }) =>
                 unplaced.length === 0 ? (
                   missing

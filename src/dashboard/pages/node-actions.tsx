@@ -36,6 +36,12 @@ export function NodeActions({ member, status }: Props): VNode {
           The node accepts work again.
         </ActionButton>
       )}
+      {isGone && raft !== 'none' && (
+        <ActionButton {...target} operation="node.replace" label="Replace" variant="danger" done={`Start ${id} now`}>
+          Use this only if the disk of {id} is lost. The cluster forgets its data, and admits a new machine under the
+          same id. Start that one with the files of {id} and an empty data directory.
+        </ActionButton>
+      )}
       {status.members.length > 1 && <RemoveNode member={member} status={status} />}
     </>
   )

@@ -5,13 +5,14 @@ import { MetricCharts } from '../components/metric-charts.tsx'
 import { Badge, Empty, Loaded, Notice } from '../components/status.tsx'
 import { PagedTable } from '../components/table.tsx'
 import { formatBytes, formatDuration, formatPercent, formatTime, optional, plural } from '../core/format.ts'
-import { memberState } from '../core/health.ts'
+import { memberState } from '../../model/shown-states.ts'
 import { onClusterEvents, useCluster } from '../client/cluster.ts'
 import type { Member } from '../client/operations.ts'
 import { useQuery } from '../client/query.ts'
 import { link } from '../client/router.ts'
 import { may } from '../client/session.ts'
 import { DownloadBackup, NodeActions } from './node-actions.tsx'
+import { DownNode } from './node-down.tsx'
 import { DrainNotices } from './node-drain.tsx'
 import { ServerTable } from './servers/list.tsx'
 import { NodeLogs } from './calls/node-logs.tsx'
@@ -63,7 +64,6 @@ export function NodesPage(): VNode {
 
 export function NodePage({ id }: { id: string }): VNode {
   const { status } = useCluster()
-  const servers = useQuery('server.list', {}, onClusterEvents)
   const member = status.data?.members.find((each) => each.id === id)
   if (member === undefined)
     return (
@@ -71,7 +71,6 @@ export function NodePage({ id }: { id: string }): VNode {
         <Loaded query={status}>{() => <Empty title="Not found">The cluster has no such node.</Empty>}</Loaded>
       </Page>
     )
-  const gauges = gaugesOf(member)
   return (
     <Page
       title={id}
@@ -83,6 +82,17 @@ export function NodePage({ id }: { id: string }): VNode {
       }
       actions={status.data && <NodeActions member={member} status={status.data} />}
     >
+      {memberState(member) === 'down' ? <DownNode member={member} /> : <RunningNode member={member} />}
+    </Page>
+  )
+}
+
+function RunningNode({ member }: { member: Member }): VNode {
+  const { id } = member
+  const servers = useQuery('server.list', {}, onClusterEvents)
+  const gauges = gaugesOf(member)
+  return (
+    <>
       <DrainNotices member={member} />
       {member.disagrees && <Notice tone="warn">{member.disagrees}</Notice>}
       <div class="card padded">
@@ -110,6 +120,6 @@ export function NodePage({ id }: { id: string }): VNode {
         </Loaded>
       </Card>
       <NodeLogs id={id} />
-    </Page>
+    </>
   )
 }

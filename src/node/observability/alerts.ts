@@ -37,6 +37,7 @@ import { sharedVolumeView } from '../../features/servers/volumes/views.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
 import { levelOf } from '../../model/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { downSinceOf } from './health.ts'
 import { memberIds } from './history.ts'
 import { memberCertificates, watchClientCertificates } from '../security/https.ts'
 import type { Parts } from '../parts.ts'
@@ -197,11 +198,16 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | '
     }),
     ...nodesDown(
       node,
-      memberIds(parts).map((id) => ({ id, isReachable: reachable(id), isDrained: drains.has(id) })),
+      memberIds(parts).map((id) => ({
+        id,
+        isReachable: reachable(id),
+        isDrained: drains.has(id),
+        downSince: downSinceOf(parts, id),
+      })),
     ),
     ...linksDown(peers.linkReports.faults()),
     ...clockSkews(time?.skews ?? []),
-    ...dataAtRisk(parts.missingCopies.byNode().map((each) => ({ ...each, isDrained: drains.has(each.node) }))),
+    ...dataAtRisk(parts.missingCopies.ofAllMembers().map((each) => ({ ...each, isDrained: drains.has(each.node) }))),
   ]
 }
 

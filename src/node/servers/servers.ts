@@ -8,6 +8,8 @@ import { serverHeadroom } from '../../features/servers/placement/operations.ts'
 import type { PlanNode } from '../../features/servers/placement/core/model.ts'
 import { planNode } from '../../features/servers/placement/plan-input.ts'
 import { Scheduler } from '../../features/servers/scheduler.ts'
+import { hasMajority } from '../../features/observability/status/core/quorum.ts'
+import { quorumFacts } from '../observability/health.ts'
 import { headroomView } from '../../features/servers/placement/views.ts'
 import { RegistryChanges } from '../../features/servers/registry/changes.ts'
 import type { Revision } from '../../features/servers/registry/revisions.ts'
@@ -284,7 +286,13 @@ function serveOperations(
     hasAuthentication: () => parts.access.isEnabled,
     clock,
   })
-  operations.register(serverHeadroom, () => headroomView(registry, nodes(), placements.entries()))
+  operations.register(serverHeadroom, () => {
+    const quorum = quorumFacts(parts)
+    return headroomView(registry, nodes(), placements.entries(), {
+      hasMajorityWithout: (lost) => hasMajority(quorum, lost),
+      isDown: (node) => quorum.members.some(({ id, contact }) => id === node && contact === 'down'),
+    })
+  })
   reportServers({
     registry,
     placement,

@@ -107,7 +107,10 @@ const views: Scripted = {
 
 describe('the views', () => {
   it.each([
-    ['/v1/status', { ...status, members: [member], alerts: [], callers: [] }],
+    [
+      '/v1/status',
+      { verdict: expect.objectContaining({ state: 'healthy' }), ...status, members: [member], alerts: [], callers: [] },
+    ],
     ['/v1/raft', raft],
     ['/v1/members', { members: [member] }],
     ['/v1/servers', { servers: [server] }],

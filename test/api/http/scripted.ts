@@ -82,6 +82,12 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
   const lists = ['tools', 'prompts', 'resources', 'resourceTemplates']
   handleMonitoring(operations, {
     alerts: { current: [] },
+    verdict: () => ({
+      summary: 'Healthy: n1 is up, and is the only node.',
+      state: 'healthy',
+      failureTolerance: 0,
+      problems: [],
+    }),
     callers: () => [],
     views: scripted,
     events: { open: scripted.events },

@@ -30,6 +30,12 @@ async function require(stage: Stage, probe: () => Promise<string | undefined> | 
 /** Each client ends with a read, which shows the safety checks what has survived. */
 const isPlainRead = (call): boolean => call.tool === 'get' && !call.error && !call.isNotice
 
+/** Whether the server has clients, and the last call of each has succeeded. */
+function isAnswering({ clients }: Stage, server: string): boolean {
+  const last = clients.filter((each) => each?.server === server).map(({ calls }) => calls.at(-1))
+  return last.length > 0 && last.every((call) => call !== undefined && !call.error)
+}
+
 const get = async (stage: Stage, path: string) => (await stage.send(adminKey, `GET ${path}`)).body
 
 /** Before any fault, an update and a revocation must take effect soon. A later change would hide that they have not. */
@@ -76,7 +82,11 @@ export async function checkRecovery(stage: Stage): Promise<void> {
   await Promise.all([...nodes, ...servers, schedule])
   await require(stage, () => needlessProcess(stage) ?? outdatedProcess(stage) ?? revokedSession(stage))
   await require(stage, async () => {
-    const { alerts } = await get(stage, '/status')
+    const { alerts, verdict } = await get(stage, '/status')
+    const problem = verdict?.problems.find(
+      ({ kind, subject, severity }) => severity === 'critical' && (kind !== 'server' || isAnswering(stage, subject)),
+    )
+    if (problem) return `the verdict still says: ${problem.message}`
     const alert = alerts?.find(({ rule }) => passingAlerts.has(rule))
     return alert && `the alert ${alert.rule} does not end: ${alert.message}`
   })

@@ -1,12 +1,14 @@
 /**
  * No status is false. Before any fault, a server that claims to serve answers, and one that does not says why. An alert
- * or a warning never comes before its cause. `liveness.ts` checks that the alerts end after the faults.
+ * or a warning never comes before its cause. `health.ts` checks the verdict, and `liveness.ts` that alerts and problems end
+ * after the faults.
  */
 import { stopsFirst } from '../options.ts'
 import type { Stage } from '../stage.ts'
-import { outages, replacements } from '../troubles.ts'
+import { moves, outages, replacements } from '../troubles.ts'
 import { adminKey } from '../world/cluster.ts'
 import { isExempt } from './exemptions.ts'
+import { falseVerdicts, MachineRecord, type Truth } from './health.ts'
 import { isLossNotice } from './promises.ts'
 
 /** How long a status may lag behind the truth. */
@@ -16,6 +18,15 @@ const lagMs = 20_000
 export function watchStatus(stage: Stage): () => Promise<void> {
   const state = { isOver: false }
   const explainedAt = new Map<string, number>()
+  const truth: Truth = {
+    cluster: stage.cluster,
+    machines: new MachineRecord(stage.cluster),
+    wasUnsettled: (id, since) =>
+      stage.inTransit.has(stage.cluster.machine(id)) ||
+      stage.troubles.between(since, Infinity, ['members'], id) ||
+      stage.troubles.between(since, Infinity, ['starve']),
+    mayHaveElected: (since) => stage.troubles.between(since, Infinity, moves),
+  }
   const watching = (async () => {
     for (; !state.isOver; await stage.cluster.time.sleep(3000)) {
       const options = { machine: stage.entrance(), timeoutMs: 1000 }
@@ -23,8 +34,11 @@ export function watchStatus(stage: Stage): () => Promise<void> {
         ? {}
         : (await stage.send(adminKey, 'GET /servers', undefined, options)).body
       for (const view of servers) if (stage.server(view.name)) checkServer(stage, view, explainedAt)
-      checkClaims(stage, (await stage.send(adminKey, 'GET /status', undefined, options)).body)
+      const { body } = await stage.send(adminKey, 'GET /status', undefined, options)
+      checkClaims(stage, body)
+      for (const detail of falseVerdicts(truth, body)) stage.cluster.violate('status', detail)
     }
+    truth.machines.stop()
   })()
   return () => ((state.isOver = true), watching)
 }

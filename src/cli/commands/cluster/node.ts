@@ -9,6 +9,7 @@ import type { CommandContext, NodeOptions } from '../../command.ts'
 import type { ServerEvent } from '../../../api/client/event-stream.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { addNodeLifecycle } from './node-lifecycle.ts'
+import { memberStateText } from '../../printers/member-printers.ts'
 import { printPairs, printRows, timeText, type Column } from '../../printers/printers.ts'
 import { oneLine, type Terminal } from '../../printers/terminal.ts'
 import { addNodeLogs } from './node-logs.ts'
@@ -36,8 +37,10 @@ async function list({ terminal, client, options }: Invocation<ListOptions>): Pro
 
 async function printMembers(terminal: Terminal, client: ApiClient, json: boolean): Promise<void> {
   const body = await client.call(nodeList, {})
+  const shown = (member: Row): Row =>
+    terminal.stdout.isTTY === true ? { ...member, status: memberStateText(member) } : member
   if (json) terminal.stdout.write(`${JSON.stringify(body)}\n`)
-  else printRows(terminal, body.members, columns)
+  else printRows(terminal, body.members.map(shown), columns)
 }
 
 /** Subscribes before it lists the members, so that no change is missed in between. */
@@ -64,6 +67,7 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
     printPairs(
       terminal,
       Object.entries(member).flatMap(([name, value]) => {
+        if (name === 'downSince') return [[name, timeText(value)] as const]
         const nested = Object.entries(objectOf(value))
         if (nested.length > 0) return nested.map(([key, text]) => [`${name}.${key}`, valueText(text)] as const)
         return [[name, typeof value === 'object' ? '-' : fieldText(member, name)] as const]
@@ -88,7 +92,8 @@ const columns: readonly Column<Row>[] = [
 
 function gauge(row: Row, name: string, text: (value: number) => string): string {
   const value = objectOf(row['metrics'])[name]
-  return typeof value === 'number' ? text(value) : '-'
+  // The last figures of a node that is down are no longer true.
+  return typeof value === 'number' && !('downSince' in row) ? text(value) : '-'
 }
 
 function valueText(value: unknown): string {

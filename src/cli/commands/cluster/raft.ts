@@ -12,6 +12,7 @@ import {
 import { fieldText, listOf, objectOf } from '../../client.ts'
 import { onward, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
+import { autopilotPairs } from '../../printers/member-printers.ts'
 import { printPairs, printRows, type Column } from '../../printers/printers.ts'
 import { addRecover } from './raft-recover.ts'
 import { say, type Terminal } from '../../printers/terminal.ts'
@@ -23,7 +24,7 @@ type LearnerOptions = NodeOptions & { readonly address?: string; readonly promot
 export function addRaft(program: Command, context: CommandContext): void {
   const raft = program.command('raft').description('manage Raft leadership and voters')
   const verb = verbsOf(raft, context)
-  verb('status', "show a node's role, term, log and Raft configuration", status)
+  verb('status', "show a node's role, term, log, Raft configuration and autopilot's plan", status)
   verb('transfer [id]', 'transfer leadership (default: to the most up-to-date voter)', transfer)
   verb('add-learner <id>', 'add a non-voting member', addLearner)
     .option('--promote', 'promote the learner once it has caught up')
@@ -43,6 +44,7 @@ async function status({ terminal, client, report }: Invocation): Promise<void> {
     printPairs(terminal, [
       ...numbers.map((name) => [name, fieldText(view, name)] as const),
       ...idLists.map((name) => [name, ids(name)] as const),
+      ...autopilotPairs(view['autopilot']),
     ])
     const isTerminal = terminal.stdout.isTTY === true
     const progress = listOf(body, 'progress')

@@ -1,30 +1,31 @@
-/** What waits for a person: approvals, failed runs, and servers that cannot recover by themselves. */
+/** What needs a person: the cluster's problems with their next steps, then approvals, failed runs and other alerts. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { useCluster } from '../../client/cluster.ts'
-import type { Server } from '../../client/operations.ts'
+import type { Server, Status } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { Card } from '../../components/layout.tsx'
 import { Badge, RefreshFailure } from '../../components/status.tsx'
+import { WithCommands } from '../../components/with-commands.tsx'
 import { Table } from '../../components/table.tsx'
-import { approvalConcerns, failureConcerns, serverConcerns } from '../../core/attention.ts'
+import { allConcerns } from '../../core/attention.ts'
 import { formatTime, optional } from '../../core/format.ts'
 
-const rowsShown = 6
+const rowsShown = 4
 /** Each request scans all runs, so these do not follow the events of runs. */
 const options = { everyMs: 10_000 }
 
-export function Attention({ servers = [] }: { servers?: readonly Server[] }): VNode {
+export function Attention({ status, servers = [] }: { status: Status; servers?: readonly Server[] }): VNode {
   const waiting = useQuery('approval.list', { status: 'pending', limit: 100 }, { ...options, events: /^approval-/ })
   const failed = useQuery('run.list', { attention: 'failure', limit: 100, consistency: 'stale' }, options)
-  const hasLeader = useCluster().status.data?.leader !== null
+  const hasLeader = status.leader !== null
   const [isWhole, setWhole] = useState(false)
-  const concerns = [
-    ...approvalConcerns(waiting.data ?? { approvals: [] }),
-    ...serverConcerns(servers),
-    ...failureConcerns(failed.data ?? { runs: [] }),
-  ]
+  const concerns = allConcerns({
+    status,
+    servers,
+    approvals: waiting.data ?? { approvals: [] },
+    failures: failed.data ?? { runs: [] },
+  })
   const toggle = concerns.length > rowsShown && (
     <button type="button" class="link" onClick={() => setWhole(!isWhole)}>
       {isWhole ? 'Show fewer' : `Show all (${concerns.length})`}
@@ -39,7 +40,7 @@ export function Attention({ servers = [] }: { servers?: readonly Server[] }): VN
         <Card title="Needs attention" actions={toggle}>
           <Table
             rows={isWhole ? concerns : concerns.slice(0, rowsShown)}
-            keyOf={({ subject, target }) => `${target[0]} ${subject}`}
+            keyOf={({ subject, target, message, advice }) => `${target[0]} ${subject} ${advice ?? message}`}
             wraps
             numeric={['Since']}
             columns={{
@@ -49,7 +50,17 @@ export function Attention({ servers = [] }: { servers?: readonly Server[] }): VN
                   {subject}
                 </a>
               ),
-              Reason: ({ message }) => <span class="clamp">{message}</span>,
+              Reason: ({ message, advice, subject }) => (
+                <>
+                  {/* Only the cluster's own warnings have no page with their whole text. */}
+                  <span class={subject === 'cluster' ? undefined : 'clamp'}>{message}</span>
+                  {advice && (
+                    <small class="block">
+                      <WithCommands text={advice} />
+                    </small>
+                  )}
+                </>
+              ),
               Since: ({ since }) => optional(since, formatTime),
             }}
           />

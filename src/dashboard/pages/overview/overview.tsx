@@ -2,7 +2,7 @@
 import type { VNode } from 'preact'
 import { Card, Page, Stat } from '../../components/layout.tsx'
 import { ChartGrid, metricsOf } from '../../components/metric-charts.tsx'
-import { Badge, Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
+import { Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
 import { formatDuration, formatPercent, formatRate, missing, optional, plural } from '../../core/format.ts'
 import { isServing, quorumOf } from '../../core/health.ts'
@@ -14,21 +14,20 @@ import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
 import { basePath } from '../../client/storage.ts'
-import { AlertTable } from '../alerts.tsx'
 import { Attention } from './attention.tsx'
 import { Topology } from './topology.tsx'
 
 const charts = ['throughput', 'latency', 'errors'] as const
-const alertsShown = 5
+const verdictTones = { healthy: 'good', degraded: 'warn', unavailable: 'bad' } as const
 const mcpUrl = `${location.origin}${basePath}/mcp`
 
 export function OverviewPage(): VNode {
-  const { status, alerts } = useCluster()
+  const { status } = useCluster()
   const serverList = useQuery('server.list', {}, onClusterEvents)
   const servers = serverList.data?.servers
   const history = useHistory('5m', { metric: [...metricsOf(charts), 'latency_mean'] })
-  const firing = alerts.data?.alerts ?? []
-  const isQuiet = alerts.data && !alerts.error && !status.error && status.data?.leader && firing.length === 0
+  // An old verdict would be a false one.
+  const isCurrent = status.error === undefined
   return (
     <Page
       title="Overview"
@@ -37,28 +36,17 @@ export function OverviewPage(): VNode {
           MCP clients connect to <code>{mcpUrl}</code>. <a href={link('setup')}>Set one up</a>
         </>
       }
-      badge={isQuiet && <Badge tone="good" state="No alerts firing" />}
     >
       <Loaded query={status}>
         {(status) => (
           <>
-            {status.warnings.map((warning) => (
-              <Notice key={warning} tone="warn">
-                {warning}
-              </Notice>
-            ))}
+            {isCurrent && <Verdict status={status} />}
             <RefreshFailure query={serverList} subject="servers" />
-            <RefreshFailure query={alerts} subject="alerts" />
             <div class="stats">
               <ClusterStats status={status} servers={servers} />
               <TrafficStats history={history.data} />
             </div>
-            <Attention servers={servers} />
-            {firing.length > 0 && (
-              <Card title="Firing alerts" actions={<a href={link('alerts')}>View all ({firing.length})</a>}>
-                <AlertTable alerts={firing.slice(0, alertsShown)} />
-              </Card>
-            )}
+            <Attention status={status} servers={servers} />
             <Card title="Topology" actions={<small>As seen by {status.node}</small>}>
               <Topology status={status} servers={servers} />
             </Card>
@@ -68,6 +56,18 @@ export function OverviewPage(): VNode {
         )}
       </Loaded>
     </Page>
+  )
+}
+
+/** Behind a load balancer, a node of an older release may have answered. */
+function Verdict({ status: { verdict } }: { status: Partial<Status> }): VNode | null {
+  if (verdict === undefined) return null
+  return (
+    <section aria-label="Health">
+      <Notice tone={verdictTones[verdict.state]}>
+        <strong>{verdict.summary}</strong>
+      </Notice>
+    </section>
   )
 }
 
@@ -91,7 +91,8 @@ function Callers({ status: { node, callers = [] } }: { status: Partial<Status> }
 }
 
 function ClusterStats({ status, servers }: { status: Status; servers?: readonly Server[] }): VNode {
-  const { alive, drained, voters, tolerance } = quorumOf(status)
+  const { alive, drained, voters } = quorumOf(status)
+  const tolerance = (status as Partial<Status>).verdict?.failureTolerance
   const enabled = servers?.filter(({ disabled }) => !disabled) ?? []
   const serving = enabled.filter((server) => isServing(server) && server.health !== 'unhealthy')
   return (

@@ -3,7 +3,8 @@ import type { VNode } from 'preact'
 import { Facts } from '../../components/layout.tsx'
 import { Badge, Chip } from '../../components/status.tsx'
 import { formatBytes, formatPercent, optional } from '../../core/format.ts'
-import { isServing, memberState, replicaState } from '../../core/health.ts'
+import { isServing } from '../../core/health.ts'
+import { memberState, replicaState } from '../../../model/shown-states.ts'
 import type { Member, Server, Status } from '../../client/operations.ts'
 import { link } from '../../client/router.ts'
 
@@ -37,7 +38,7 @@ function NodeBox({
     )
     .sort((a, b) => Number(isServing(a)) - Number(isServing(b)))
   return (
-    <li class={`${raft} ${status}`} aria-label={`Node ${id}`}>
+    <li class={`${raft} ${memberState(member) === 'down' ? 'dead' : status}`} aria-label={`Node ${id}`}>
       <span class="tag role">{raft === 'none' ? 'not in Raft' : raft}</span>
       <div class="card stack padded">
         <div class="row">

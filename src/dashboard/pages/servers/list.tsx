@@ -4,7 +4,8 @@ import { Card, Page, Tags } from '../../components/layout.tsx'
 import { Badge, Chip, Empty, Loaded } from '../../components/status.tsx'
 import { PagedTable, SearchFilter, SelectFilter } from '../../components/table.tsx'
 import { formatBytes, missing, plural } from '../../core/format.ts'
-import { isServing, replicaState, serverState, wantedReplicas } from '../../core/health.ts'
+import { hasBreaker, isServing } from '../../core/health.ts'
+import { replicaState, serverState, wantedReplicas } from '../../../model/shown-states.ts'
 import { onClusterEvents } from '../../client/cluster.ts'
 import type { Server } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
@@ -83,7 +84,8 @@ export function ServerTable({ servers, empty }: { servers: readonly Server[]; em
             ))}
           </div>
         ),
-        Breakers: ({ replicas }) => {
+        Breakers: (server) => {
+          const replicas = server.replicas.filter(hasBreaker)
           const tripped = replicas.filter(({ breaker }) => breaker !== 'closed').length
           if (tripped > 0) return <Badge tone="bad" state={`${tripped} tripped`} />
           return replicas.length === 0 ? missing : 'closed'

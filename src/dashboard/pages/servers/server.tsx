@@ -7,7 +7,8 @@ import { MetricCharts } from '../../components/metric-charts.tsx'
 import { Badge, Empty, Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
 import { formatBytes, formatDuration, optional, plural } from '../../core/format.ts'
-import { isServing, replicaState, serverState, wantedReplicas } from '../../core/health.ts'
+import { hasBreaker, isServing } from '../../core/health.ts'
+import { replicaState, serverState, wantedReplicas } from '../../../model/shown-states.ts'
 import { onClusterEvents } from '../../client/cluster.ts'
 import type { ServerDetail } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
@@ -145,7 +146,7 @@ function Replicas({ server }: { server: ServerDetail }): VNode {
                 <small class="block">{replica.reason}</small>
               </>
             ),
-            Breaker: ({ breaker }) => <Badge state={breaker} />,
+            Breaker: (replica) => (hasBreaker(replica) ? <Badge state={replica.breaker} /> : optional(null)),
             Placement: ({ placement }) => placement,
             'In flight': ({ node }) => optional(observed.get(node)?.active),
             Latency: ({ node }) => <Latency {...observed.get(node)} />,

@@ -32,6 +32,7 @@ export class ClientSessions implements ClusterSessions {
   readonly #options: ClientSessionsOptions
   readonly #touches: SessionTouches
   readonly #expiry: SessionExpiry
+  readonly #requestedAt = new Map<SessionId, number>()
   readonly #openListeners: OpenListener[] = []
   readonly #listeners = new Set<(ids: readonly SessionId[]) => void>()
   /** Attempts that are waiting to be retried. */
@@ -136,8 +137,14 @@ export class ClientSessions implements ClusterSessions {
     return (await this.#change({ kind: 'session-close', id })).kind === 'done' || wasKnown
   }
 
-  touch(id: SessionId): void {
+  touch(id: SessionId, cause: 'request' | 'still-open' = 'request'): void {
+    if (cause === 'request' && this.find(id) !== undefined) this.#requestedAt.set(id, this.#options.clock.now())
     this.#touches.touch(id)
+  }
+
+  /** When this node last handled a request of each session. */
+  get requestedAt(): ReadonlyMap<SessionId, number> {
+    return this.#requestedAt
   }
 
   async setLevel(id: SessionId, level: LogLevel): Promise<void> {
@@ -209,6 +216,7 @@ export class ClientSessions implements ClusterSessions {
 
   #ended(ids: readonly SessionId[]): void {
     this.#touches.forget(ids)
+    for (const id of ids) this.#requestedAt.delete(id)
     for (const listener of this.#listeners) listener(ids)
   }
 

@@ -11,13 +11,14 @@ import type { SessionSettings } from './session-settings.ts'
 export function handleSessions(
   operations: OperationRegistry,
   sessions: Pick<ClientSessions, 'all' | 'close' | 'principalOf'>,
+  lastRequests?: () => Promise<ReadonlyMap<SessionId, number>>,
 ): void {
   operations.defineOwners('session', { isOwnedBy: isSessionOf, notFound })
-  operations.register(sessionList, (_, { isVisible }) => ({
-    sessions: sessionViews(sessions.all(), (id) => sessions.principalOf(id)).filter(
-      ({ id }) => isVisible?.(id) !== false,
-    ),
-  }))
+  operations.register(sessionList, async (_, { isVisible }) => {
+    const requests = await lastRequests?.()
+    const views = sessionViews(sessions.all(), (id) => sessions.principalOf(id), requests)
+    return { sessions: views.filter(({ id }) => isVisible?.(id) !== false) }
+  })
   operations.register(
     sessionClose,
     async ({ id }) => {

@@ -10,7 +10,9 @@ const session = z.object({
   protocolVersion: z.string(),
   path: z.string().describe('`/mcp`, `/mcp/{server}` or `/mcp/group/{group}`.'),
   startedAt: timestamp,
-  lastUsedAt: timestamp.describe('May be off by up to a quarter of the idle timeout.'),
+  lastUsedAt: timestamp.describe(
+    'Its last request. If no running node has handled one, it may be off by a quarter of the idle timeout.',
+  ),
   principal: z
     .string()
     .optional()

@@ -8,6 +8,7 @@ import type { SessionRecord } from '../../../model/client-session.ts'
 export function sessionViews(
   sessions: readonly SessionRecord[],
   principalOf: (id: SessionId) => string | null,
+  lastRequests: ReadonlyMap<SessionId, number> = new Map(),
 ): readonly SessionView[] {
   return sessions
     .map(({ id, clientInfo, protocolVersion, path, openedAt, usedAt }) => ({
@@ -16,7 +17,7 @@ export function sessionViews(
       protocolVersion,
       path,
       startedAt: openedAt,
-      lastUsedAt: usedAt,
+      lastUsedAt: Math.max(openedAt, Math.floor(lastRequests.get(id) ?? usedAt)),
       principal: principalOf(id) ?? undefined,
     }))
     .sort((a, b) => a.startedAt - b.startedAt || compareIds(a.id, b.id))

@@ -21,13 +21,15 @@ export function memberViews(sources: MemberSources): MemberView[] {
   const ids = new Set([self, ...listed.keys(), ...gossiped.keys(), ...voters, ...votersOutgoing, ...learners])
   const views = [...ids].sort(compareIds).map((id): MemberView & { readonly id: NodeId } => {
     const seen = gossiped.get(id)
-    const status = id === self ? 'alive' : (seen?.status ?? 'unknown')
+    const downSince = sources.downSince?.(id) ?? null
+    const status = id === self ? 'alive' : (seen?.status ?? (downSince === null ? 'unknown' : 'dead'))
     const role = roleOf(id, raft)
     const says = gossip.published(id).state.get('role') ?? null
     const isSilent = id !== self && raft?.progress?.find(({ node }) => node === id)?.isActive === false
     return {
       id,
       status,
+      ...(downSince !== null && { downSince }),
       raft: role,
       disagrees: disagreement({ status, role, says, isSilent, isFormed: raft !== null }),
       draining: drainingOf(id, sources),
@@ -46,6 +48,7 @@ export type MemberSources = {
   /** The drains and leaves that operators have requested. */
   readonly drains: ReadonlyMap<NodeId, Drain>
   readonly drainCancelledAt: (node: NodeId) => number
+  readonly downSince?: (node: NodeId) => number | null
   /** Null before the cluster has formed. */
   readonly raft: RaftStatus | null
   readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'status'>

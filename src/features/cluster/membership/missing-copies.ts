@@ -36,15 +36,20 @@ export class MissingCopies {
     return this.byNode().reduce((sum, { count }) => sum + count, 0)
   }
 
-  /** Nobody can tell whether an unreachable voter still has its disk, so all of its copies count as missing. */
+  /** The members that lack copies. */
   byNode(): Shortfall[] {
+    return this.ofAllMembers().filter(({ count }) => count > 0)
+  }
+
+  /** Nobody can tell whether an unreachable voter still has its disk, so all of its copies count as missing. */
+  ofAllMembers(): Shortfall[] {
     const { node: self, members, referencedCount } = this.#options
     const { voters, learners } = members()
-    return [...voters, ...learners].flatMap((node) => {
+    return [...voters, ...learners].map((node) => {
       const isVoter = voters.includes(node)
       const isReachable = node === self || this.#options.isReachable(node)
       const count = isReachable ? this.#reportOf(node).count : isVoter ? referencedCount() : 0
-      return count > 0 ? [{ node, count, isVoter, isReachable }] : []
+      return { node, count, isVoter, isReachable }
     })
   }
 

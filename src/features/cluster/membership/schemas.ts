@@ -27,6 +27,8 @@ export const memberSchema = z.object({
   id: z.string(),
   addresses: z.object({ http: z.string(), peer: z.string(), raft: z.string() }),
   status: z.enum(['alive', 'suspect', 'dead', 'left', 'unknown']).describe('Liveness according to gossip.'),
+  downSince: timestamp.optional().describe('When the node went down. Absent unless it is known to be down.'),
+  lastServers: ids.optional().describe('The servers that it ran when it went down. Absent unless it is down.'),
   incarnation: z.int().describe('Rises each time the process refutes a suspicion.'),
   generation: z.int().describe('Rises each time the node starts.'),
   draining: z
@@ -90,6 +92,9 @@ export const raftSchema = z.object({
   recovering,
   quarantine: quarantineSchema.nullable(),
   progress: z.array(followerProgress).describe('Empty except on the leader.'),
+  get autopilot() {
+    return autopilotSchema.nullable().describe("The leader's plan for the voters. Null if this node does not know it.")
+  },
 })
 export type RaftView = View<typeof raftSchema>
 

@@ -37,7 +37,7 @@ export const alertSchema = z.object({
   state: z.enum(['pending', 'firing', 'resolved']),
   severity: z.enum(['critical', 'warning']),
   message: z.string(),
-  since: timestamp.describe('When this node first saw the condition.'),
+  since: timestamp.describe('When this node first saw the condition. For `node_down`, when the node went down.'),
   resolvedAt: timestamp.nullable(),
 })
 export type Alert = View<typeof alertSchema>

@@ -1,25 +1,28 @@
 import { holderOf } from '../../../model/caller.ts'
 import type { Alerts } from '../alerts/alerts.ts'
+import type { Alert } from '../alerts/operations.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { EventStream } from '../../../operations/streams.ts'
 import type { ClusterEvents } from '../events/cluster-events.ts'
 import type { NodeStatus } from './node-status.ts'
-import { clusterEvents, clusterStatus, metricsScrape, nodeReady, type CallerView } from './operations.ts'
+import { clusterEvents, clusterStatus, metricsScrape, nodeReady, type CallerView, type Verdict } from './operations.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
 /** Handles status, readiness, metrics and events. None of them waits for another node. */
 export function handleMonitoring(
   operations: OperationRegistry,
-  { views, alerts, events, scrape, callers, warningsFor }: MonitoringParts,
+  { views, alerts, verdict, events, scrape, callers, warningsFor }: MonitoringParts,
 ): void {
   operations.register(clusterStatus, async (_input, { request }) => {
     const ownWarnings = (await warningsFor?.(request)) ?? []
     const status = views.status()
+    const firing = alerts.current
     return {
+      verdict: verdict(firing),
       ...status,
       warnings: [...status.warnings, ...ownWarnings],
       members: views.members(),
-      alerts: alerts.current,
+      alerts: firing,
       callers: callers(),
     }
   })
@@ -38,6 +41,7 @@ export function handleMonitoring(
 export type MonitoringParts = {
   readonly views: Pick<NodeStatus, 'status' | 'members' | 'readiness'>
   readonly alerts: Pick<Alerts, 'current'>
+  readonly verdict: (firing: readonly Alert[]) => Verdict
   readonly events: Pick<ClusterEvents, 'open'>
   readonly callers: () => readonly CallerView[]
   /** The warnings that depend on what the caller may read. */

@@ -24,8 +24,8 @@ export class NodeStatus {
   }
 
   status(): StatusView {
-    const { node, version, consensus, checks, autopilot, gossip } = this.#parts
-    const { leader, term, commitIndex, appliedIndex, quarantine } = this.raft()
+    const { node, version, consensus, checks, gossip } = this.#parts
+    const { leader, term, commitIndex, appliedIndex, quarantine, autopilot } = this.raft()
     const { isDiskFull: diskFull, raft } = consensus()
     const { index, agreed, diverged } = checks.outcome
     const shortfalls = this.#parts.missingCopies.byNode()
@@ -38,15 +38,13 @@ export class NodeStatus {
       appliedIndex,
       version,
       featureLevel: this.#parts.cluster.state.featureLevel,
-      waitingFor: this.#waitingFor(),
+      waitingFor: this.waitingFor(),
       stateCheck,
       quarantine,
       diskFull,
       blobs: { missingCopies: shortfalls.reduce((sum, { count }) => sum + count, 0) },
       sandbox: this.#sandbox(node),
-      autopilot:
-        autopilotView(autopilot.verdict) ??
-        (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
+      autopilot,
       links: this.#parts.linkFaults().map((fault) => ({ ...fault, message: describeLinkFault(fault) })),
       warnings: [
         ...voterWarnings(raft, (id) => mayVote(gossip.published(id).state)),
@@ -58,7 +56,7 @@ export class NodeStatus {
   }
 
   raft(): RaftView {
-    const { consensus, cluster, node } = this.#parts
+    const { consensus, cluster, node, autopilot, gossip } = this.#parts
     const { raft, clusterId, quarantine } = consensus()
     return {
       id: node,
@@ -86,6 +84,9 @@ export class NodeStatus {
         recovering: isRecovering,
         diskFull: isDiskFull,
       })),
+      autopilot:
+        autopilotView(autopilot.verdict) ??
+        (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
     }
   }
 
@@ -97,6 +98,7 @@ export class NodeStatus {
       directory: cluster.state.members(),
       drains: cluster.state.drains(),
       drainCancelledAt: (member) => cluster.state.drainCancelledAt(member),
+      downSince: this.#parts.downSince,
       raft: consensus().raft,
       gossip,
     }).map((member) => {
@@ -105,6 +107,7 @@ export class NodeStatus {
       const blocker = isLeaving ? gossip.published(member.id as NodeId).state.get(leaveBlockerKey) : undefined
       return {
         ...member,
+        ...(member.downSince !== undefined && { lastServers: this.#parts.lastServers(member.id) }),
         ...(holds.length > 0 && { drainWaitsFor: holds }),
         ...(blocker ? { leaveWaitsFor: blocker } : {}),
         sandbox: this.#sandbox(member.id),
@@ -136,7 +139,7 @@ export class NodeStatus {
     const { node, consensus, caughtUp, isStopping, draining } = this.#parts
     if (isStopping()) return notReady('this node is stopping')
     const { raft, isDiskFull } = consensus()
-    const waitingFor = this.#waitingFor()
+    const waitingFor = this.waitingFor()
     if (raft === null) return notReady(waitingFor ?? 'the cluster has not formed yet')
     if (waitingFor !== null && !isMember(raft.configuration, node)) return notReady(waitingFor)
     if (draining.reason !== null) return notReady(draining.reason)
@@ -155,7 +158,7 @@ export class NodeStatus {
   }
 
   /** A node that was removed while it was down may find no peer left that could tell it so. */
-  #waitingFor(): string | null {
+  waitingFor(): string | null {
     const { node, consensus, reachable } = this.#parts
     const { raft, waitingFor } = consensus()
     if (raft === null || waitingFor !== null) return waitingFor
@@ -184,6 +187,8 @@ export type StatusParts = {
   readonly linkFaults: () => readonly LinkFault[]
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus
+  readonly downSince: (node: NodeId) => number | null
+  readonly lastServers: (node: string) => readonly string[]
   readonly reachable: (node: NodeId) => boolean
   readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'status' | 'counters'>
   readonly sandboxProblem: (node: string) => string | null

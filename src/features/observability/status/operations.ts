@@ -9,7 +9,7 @@ import {
 import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
 import { eventStream } from '../../../operations/streams.ts'
-import { nodeId } from '../../../operations/fields.ts'
+import { nodeId, timestamp } from '../../../operations/fields.ts'
 import { alertSchema } from '../alerts/operations.ts'
 
 const stateCheck = z.object({
@@ -42,13 +42,38 @@ const status = z.object({
     missingCopies: z.int().describe('Copies of stored values that members lack, or that are on unreachable voters.'),
   }),
   sandbox: sandboxSupportSchema,
-  autopilot: autopilotSchema.nullable().describe("The leader's verdict. Null if this node does not know it."),
+  autopilot: autopilotSchema
+    .nullable()
+    .describe("The leader's plan for the voters. Null if this node does not know it."),
   links: z
     .array(link)
     .describe('The links between live members that cannot be made directly, once for each pair and port.'),
   warnings: z.array(z.string()),
 })
 export type StatusView = View<typeof status>
+
+const problem = z.object({
+  kind: z.enum(['node', 'link', 'cluster', 'server']),
+  subject: z.string().describe('A node id, FROM/TO/PORT, `cluster` or a server name.'),
+  severity: z.enum(['critical', 'warning']).describe('A cluster that has only warnings is healthy.'),
+  message: z.string(),
+  advice: z.string().describe('The next step.'),
+  since: timestamp.nullable().describe('Null if this node does not know when it began.'),
+})
+export type Problem = View<typeof problem>
+
+const verdict = z.object({
+  summary: z.string().describe('For people. It begins with `Healthy`, `Degraded` or `Unavailable`.'),
+  state: z
+    .enum(['healthy', 'degraded', 'unavailable'])
+    .describe('`unavailable`: this node knows no leader. `degraded`: a member, a link or a server is down.'),
+  failureTolerance: z
+    .int()
+    .nullable()
+    .describe('How many more nodes may fail before writes stop. Null without a leader.'),
+  problems: z.array(problem).describe('Up to 100. Critical ones come first, and causes before their consequences.'),
+})
+export type Verdict = View<typeof verdict>
 
 const caller = z.object({
   caller: z.string().describe('A principal, or the address of a client without one.'),
@@ -62,11 +87,13 @@ export type Readiness = View<typeof readiness>
 
 export const clusterStatus = defineOperation({
   name: 'cluster.status',
-  summary: 'Show the leader, members and warnings of the cluster',
+  summary: 'Show the health of the cluster, with its problems, leader and members',
   method: 'GET',
   path: '/v1/status',
   input: z.strictObject({}),
-  output: status.extend({
+  output: z.object({
+    verdict,
+    ...status.shape,
     members: z.array(memberSchema),
     alerts: z.array(alertSchema).describe('The firing alerts whose condition still holds.'),
     callers: z

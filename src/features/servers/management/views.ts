@@ -26,12 +26,26 @@ export function serverViews(
 
 /** The part of `serverViews` that alerts judge. A server with a healthy replica that serves is left out. */
 export function troubledServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
+  return serversUnless(parts, (name) => parts.routingOf(name).some(isSound))
+}
+
+/** Also the servers that serve with fewer replicas than they should. */
+export function impairedServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
+  return serversUnless(parts, (name) => {
+    const replicas = parts.routingOf(name)
+    return replicas.length > 0 && replicas.every(isSound) && !parts.placementOf(name)?.pending
+  })
+}
+
+function serversUnless(
+  parts: ServerViewParts,
+  isFine: (name: ServerName) => boolean,
+): (ServerView & { isNew: boolean })[] {
   const isNew = (name: string): boolean =>
     [...(parts.replicas().get(name)?.values() ?? [])].every(({ offer }) => offer === null)
-  const isTroubled = (name: ServerName): boolean =>
-    !parts.replicas().has(name) || !parts.routingOf(name).some(isSound) || parts.outageOf(name) !== undefined
-  const views = serverViews(parts, isTroubled)
-  return views.map((view) => Object.assign(view, { isNew: isNew(view.name) }))
+  const isWanted = (name: ServerName): boolean =>
+    !parts.replicas().has(name) || !isFine(name) || parts.outageOf(name) !== undefined
+  return serverViews(parts, isWanted).map((view) => Object.assign(view, { isNew: isNew(view.name) }))
 }
 
 const isSound = ({ isServing, health }: Pick<ReplicaView, 'isServing' | 'health'>): boolean =>

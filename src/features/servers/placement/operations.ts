@@ -8,15 +8,24 @@ const unplaced = z.object({
   reason: z.string(),
 })
 
+const node = z.object({
+  node: z.string(),
+  replicas: z.int(),
+  fits: z.boolean().describe('Whether the cluster would keep its majority, and could place all these replicas.'),
+  keepsMajority: z.boolean().describe('Without a majority, writes stop and no replica moves.'),
+  isDown: z.boolean().describe('The node is down already.'),
+  unplaced: z.array(unplaced),
+})
+
 export const serverHeadroom = defineOperation({
   name: 'server.headroom',
-  summary: 'For each node, tell whether its replicas would fit on the other nodes if it were lost',
+  summary: 'For each node, tell whether the cluster would keep its majority and its replicas if the node were lost',
   method: 'GET',
   path: '/v1/placement/headroom',
   input: z.strictObject({}),
   output: z.object({
     fits: z.boolean().describe('Whether the cluster can lose any one node.'),
-    nodes: z.array(z.object({ node: z.string(), replicas: z.int(), fits: z.boolean(), unplaced: z.array(unplaced) })),
+    nodes: z.array(node),
   }),
   permission: 'read',
   mutates: false,

@@ -10,6 +10,7 @@ export function headroomView(
   { entries }: Pick<Registry, 'entries'>,
   nodes: readonly PlanNode[],
   planned: Iterable<readonly [string, Placement]>,
+  members: { readonly hasMajorityWithout: (node: string) => boolean; readonly isDown: (node: string) => boolean },
 ): View<typeof serverHeadroom.output> {
   // During a rollout, the question is whether the new version fits.
   const registry = { entries: new Map([...entries].map(([name, entry]) => [name, entry.update?.next ?? entry])) }
@@ -24,6 +25,9 @@ export function headroomView(
     const assignment = { node: only.id, state: 'active', epoch: 0, leaseMs: 0, reason: '' } as const
     placements.set(name, { assignments: [assignment], failures: [], pending: null })
   }
-  const result = headroom({ nodes: withFixedReplicas(registry, nodes), servers, placements })
+  const result = headroom({ nodes: withFixedReplicas(registry, nodes), servers, placements }).map((each) => {
+    const keepsMajority = members.hasMajorityWithout(each.node)
+    return { ...each, fits: each.fits && keepsMajority, keepsMajority, isDown: members.isDown(each.node) }
+  })
   return { fits: result.every(({ fits }) => fits), nodes: result }
 }

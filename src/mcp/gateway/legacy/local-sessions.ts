@@ -86,7 +86,7 @@ export class LocalSessions {
     return clock.after(idleMs / touchesPerIdle, () => {
       for (const session of this.#byId.values())
         if (sessions.find(session.id) === undefined) this.#miss(session)
-        else if (session.isListening || session.requests > 0) sessions.touch(session.id)
+        else if (session.isListening || session.requests > 0) sessions.touch(session.id, 'still-open')
       this.#sweep = this.#armSweep()
     })
   }

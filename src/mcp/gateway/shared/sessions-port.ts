@@ -24,7 +24,7 @@ export type ClusterSessions = {
   /** Returns false if the session did not exist. */
   close(id: SessionId): Promise<boolean>
   /** Marks the session as active. This is cheap, because touches are replicated later in batches. */
-  touch(id: SessionId): void
+  touch(id: SessionId, cause?: 'request' | 'still-open'): void
   setLevel(id: SessionId, level: LogLevel): Promise<void>
   subscribe(id: SessionId, subscription: { readonly server: ServerName; readonly uri: string }): Promise<void>
   unsubscribe(id: SessionId, subscription: { readonly server: ServerName; readonly uri: string }): Promise<void>

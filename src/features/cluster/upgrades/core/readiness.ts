@@ -57,6 +57,6 @@ export function upgradeRequired(
 
 const remedies: Record<Exclude<UpgradeState, 'ready'>, (ids: string) => string> = {
   outdated: (ids) => `upgrade ${ids}`,
-  unreachable: (ids) => `start or remove ${ids} (unreachable)`,
+  unreachable: (ids) => `start or remove ${ids} (unreachable; see "quorate node remove")`,
   held: (ids) => `run "quorate upgrade finalize" to override cluster.featureLevelMax on ${ids}`,
 }

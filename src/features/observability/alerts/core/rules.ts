@@ -26,11 +26,16 @@ export type QuorumObservation = {
 /** A node that an operator has drained is expected to stop. */
 export function nodesDown(
   self: string,
-  nodes: readonly { id: string; isReachable: boolean; isDrained: boolean }[],
+  nodes: readonly { id: string; isReachable: boolean; isDrained: boolean; downSince?: number | null }[],
 ): Condition[] {
   return nodes
     .filter(({ isReachable, isDrained }) => !isReachable && !isDrained)
-    .map(({ id }) => ({ rule: 'node_down', subject: id, message: `node ${id} is unreachable from node ${self}` }))
+    .map(({ id, downSince = null }) => ({
+      rule: 'node_down',
+      subject: id,
+      message: `node ${id} is unreachable from node ${self}`,
+      ...(downSince !== null && { since: downSince }),
+    }))
 }
 
 export function linksDown(faults: readonly LinkFault[]): Condition[] {

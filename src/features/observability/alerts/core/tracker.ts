@@ -4,6 +4,8 @@ import type { Alert } from '../operations.ts'
 export type Condition = Pick<Alert, 'rule' | 'subject' | 'message'> & {
   /** Its observer has already waited, so it fires without the rule's `forMs`. */
   readonly isUrgent?: true
+  /** When it began, if that is known to be before this node saw it. */
+  readonly since?: number
   /** When its latest burst of events began. A later burst makes a firing alert fire anew. */
   readonly burstAt?: number
 }
@@ -58,6 +60,8 @@ export class AlertTracker {
       const fires = entry.firstMs !== null && monotonicMs - entry.firstMs >= forMs
       // The outbox announces an alert again when its start changes.
       if (fires && entry.alert.state === 'firing') entry.alert = pending(condition, now)
+      if (entry.alert.state === 'pending' && (condition.since ?? Infinity) < entry.alert.since)
+        entry.alert = pending(condition, condition.since ?? now)
       if (fires) entry.firstMs = null
       entry.alert = { ...entry.alert, message: condition.message, state: fires ? 'firing' : entry.alert.state }
       entry.lastMs = monotonicMs

@@ -1,0 +1,53 @@
+/** What one node knows when it evaluates the health of its cluster. */
+import type { RaftLinks } from '../../../../cluster/autopilot/failure-tolerance.ts'
+import type { LinkFault } from '../../../../model/links.ts'
+import type { Alert } from '../../alerts/operations.ts'
+
+export type MemberFacts = {
+  readonly id: string
+  /**
+   * - `up`: this node has a link to it, and gossip has no doubt.
+   * - `silent`: the link or gossip has lost it, but not both. It may just have failed, or be slow or cut off.
+   * - `down`: both have lost it.
+   * - `connecting`: this node has just started, and is still opening its link.
+   */
+  readonly contact: 'up' | 'silent' | 'down' | 'connecting'
+  readonly downSince: number | null
+  readonly isDrained: boolean
+  /** The API keys that its configuration file defines. */
+  readonly fileKeys: readonly { readonly name: string; readonly hash: string }[]
+}
+
+export type ServerFacts = {
+  readonly name: string
+  /** Whether it takes no calls. Otherwise it serves with a fault, such as a missing replica. */
+  readonly isDown: boolean
+  readonly reason: string
+  /** The unreachable nodes that have run it. */
+  readonly lostNodes: readonly string[]
+}
+
+export type HealthFacts = {
+  readonly self: string
+  readonly now: number
+  readonly leader: string | null
+  /** Why this node has no leader, if it can tell. */
+  readonly waitingFor: string | null
+  /** Until then, its members and servers may be outdated. */
+  readonly isCaughtUp: boolean
+  /** This node's own disk. */
+  readonly storage: 'working' | 'full' | 'damaged'
+  /** The voters and learners, and this node. */
+  readonly members: readonly MemberFacts[]
+  /** One set, or two while the voters change. None unless this node is a member. */
+  readonly voterSets: readonly (readonly string[])[]
+  /** The leader also knows which of the running voters cannot vote, for example with a full disk. */
+  readonly leaderTolerance: number | null
+  readonly links: readonly LinkFault[]
+  readonly usesRelays: RaftLinks['usesRelays']
+  /** Only those with a fault. */
+  readonly servers: readonly ServerFacts[]
+  /** The firing alerts whose condition still holds. */
+  readonly alerts: readonly Pick<Alert, 'rule' | 'subject' | 'message' | 'since'>[]
+  readonly featureLevel: { readonly current: number; readonly supported: number }
+}

@@ -1,0 +1,193 @@
+/** The problems of a cluster, each with its next step. `verdict.ts` puts them in order. */
+import { describeLinkFault } from '../../../../model/links.ts'
+import { durationInWords } from '../../../../std/duration.ts'
+import { namesInWords } from '../../../../std/short-list.ts'
+import type { Alert } from '../../alerts/operations.ts'
+import type { Problem } from '../operations.ts'
+import type { HealthFacts, MemberFacts } from './facts.ts'
+import { hasMajority } from './quorum.ts'
+
+/** The members that are down come first, and of those the longest outage. */
+export function memberProblems(facts: HealthFacts): Problem[] {
+  const rank = ({ contact, downSince }: MemberFacts): number => downSince ?? facts.now + (contact === 'down' ? 1 : 2)
+  return facts.members
+    .filter(({ contact }) => contact !== 'up')
+    .toSorted((a, b) => rank(a) - rank(b))
+    .map((member) => critical('node', member.id, describeAbsence(member, facts), member.downSince))
+}
+
+type Text = Pick<Problem, 'message' | 'advice'>
+
+function describeAbsence({ id, contact, downSince, isDrained }: MemberFacts, facts: HealthFacts): Text {
+  const { self, now, leader } = facts
+  if (contact === 'connecting')
+    return {
+      message: `${self} has just started, and cannot tell yet whether ${id} is up.`,
+      advice: 'Ask again in a few seconds.',
+    }
+  const check = `Check that Quorate runs on ${id}, and that the network between ${self} and ${id} works.`
+  if (contact === 'silent') return { message: `${id} is not responding to ${self}.`, advice: check }
+  const duration = downSince === null ? null : durationInWords(now - downSince)
+  const noContact = `${self} has ${duration === null ? `no contact with ${id}` : `had no contact with ${id} for ${duration}`}.`
+  // Without a leader, this node may be the one that is cut off. No member can be removed or replaced then either.
+  if (leader === null) return { message: noContact, advice: check }
+  const start = isDrained
+    ? `It was drained. Start Quorate on ${id}, and then run "quorate node drain ${id} --cancel".`
+    : `Start Quorate on ${id}, and it rejoins by itself.`
+  return {
+    message: duration === null ? noContact : `${id} has been down for ${duration}.`,
+    advice: `${start} If its disk is lost, run "quorate node replace ${id}". If it is gone for good, run "quorate node remove ${id}".`,
+  }
+}
+
+/** What stays as it is for as long as a member is down. */
+export function outageEffects({ members, leader, featureLevel: { current, supported } }: HealthFacts): Problem[] {
+  if (leader === null) return []
+  const elsewhere = new Set(
+    members.flatMap(({ contact, fileKeys }) => (contact === 'down' ? [] : fileKeys.map(({ hash }) => hash))),
+  )
+  return members.flatMap(({ id, contact, downSince, fileKeys }) => {
+    if (contact !== 'down') return []
+    const effects: Text[] = []
+    if (current < supported)
+      effects.push({
+        message: `The cluster stays at feature level ${current} of ${supported} while ${id} is down.`,
+        advice: `Start ${id} with this release, or run "quorate node remove ${id}".`,
+      })
+    const keys = fileKeys.filter(({ hash }) => !elsewhere.has(hash)).map(({ name }) => name)
+    if (keys.length > 0)
+      effects.push({
+        message: `The configuration file of ${id} defines API keys that no running node's file has: ${namesInWords(keys)}.`,
+        advice: `They stay valid until ${id} is removed. To keep one, add it to another node's file. To end one now, run "quorate key revoke NAME".`,
+      })
+    return effects.map((text) => warning('node', id, text, downSince))
+  })
+}
+
+export function storageProblems({ self, storage }: HealthFacts): Problem[] {
+  if (storage === 'working') return []
+  const text =
+    storage === 'full'
+      ? { message: `The disk of ${self} is full, so it cannot store writes.`, advice: `Free some space on ${self}.` }
+      : {
+          message: `The log of ${self} is damaged, so it does not vote.`,
+          advice: `The node repairs its log from the leader. Check its disk, and "quorate node logs ${self}".`,
+        }
+  return [critical('node', self, text, null)]
+}
+
+/** A link to a member that is not up says nothing more than that member's own problem. */
+export function linkProblems(facts: HealthFacts): Problem[] {
+  const isUp = (node: string): boolean => facts.members.some(({ id, contact }) => id === node && contact === 'up')
+  return facts.links
+    .filter(({ from, to }) => isUp(from) && isUp(to))
+    .map((link) => {
+      const { from, to, port } = link
+      const subject = `${from}/${to}/${port}`
+      const advice = `Check the firewall and the route between ${from} and ${to}. "quorate node show ${to}" has the address, as addresses.${port}.`
+      return critical(
+        'link',
+        subject,
+        { message: sentence(describeLinkFault(link)), advice },
+        alertSince(facts, 'link_down', subject),
+      )
+    })
+}
+
+export function quorumProblems(facts: HealthFacts): Problem[] {
+  if (facts.leader !== null) return []
+  return [critical('cluster', 'cluster', describeLeaderless(facts), alertSince(facts, 'no_quorum'))]
+}
+
+function describeLeaderless(facts: HealthFacts): Text {
+  const { self, members, voterSets, waitingFor } = facts
+  if (voterSets.length === 0)
+    return {
+      message: `${self} is not a member of a cluster.`,
+      advice: sentence(waitingFor ?? 'start the other nodes, and check cluster.join in their files'),
+    }
+  const reachedOf = (voters: readonly string[]): string[] =>
+    voters.filter((voter) => members.some(({ id, contact }) => id === voter && contact === 'up'))
+  const voters = voterSets.find((each) => reachedOf(each).length * 2 <= each.length)
+  if (voters === undefined)
+    return {
+      message: hasMajority(facts)
+        ? `${self} knows no leader, although it reaches a majority of the voters.`
+        : `${self} knows no leader, because too many links between the voters are broken.`,
+      advice: sentence(
+        waitingFor ??
+          'an election takes a few seconds. If this lasts, check the Raft ports, and the logs of the voters',
+      ),
+    }
+  const reached = reachedOf(voters)
+  const others = voters.filter((voter) => !reached.includes(voter))
+  const needed = Math.floor(voters.length / 2) + 1
+  return {
+    message: `${self} reaches ${reached.length} of ${voters.length} voters, and writes need ${needed}. It cannot tell whether ${namesInWords(others)} ${others.length === 1 ? 'is' : 'are'} down or only cut off from it.`,
+    advice: `Ask another node, because the rest of the cluster may be working, and see in the log of ${self} whether they refuse it. Otherwise start the voters that are down. If they are lost for good, see "quorate raft recover --help".`,
+  }
+}
+
+export function serverProblems(facts: HealthFacts): Problem[] {
+  return facts.servers.map(({ name, isDown, reason, lostNodes }) => {
+    const look = `"quorate server show ${name}" and "quorate server logs ${name}"`
+    const advice = lostNodes.length > 0 ? `Bring ${namesInWords(lostNodes)} back, or see ${look}.` : `See ${look}.`
+    const message = sentence(`server ${name} is ${isDown ? 'down' : 'degraded'} (${reason})`)
+    return isDown
+      ? critical('server', name, { message, advice }, alertSince(facts, 'server_down', name))
+      : warning('server', name, { message, advice }, null)
+  })
+}
+
+/**
+ * The alerts that describe the present state of a node or a server. The others are no problems of health: they report
+ * work that waits or has failed, or events of the last minutes, which may be over. Members, links, servers and the
+ * quorum are evaluated directly, so that their problems appear at once, and also while alerts are off.
+ */
+const alertProblems: Partial<Record<Alert['rule'], (subject: string, message: string, since: number) => Problem>> = {
+  data_at_risk: fromAlert(critical, 'node', (id) => `Check the disk of ${id}.`),
+  volume_failing: fromAlert(critical, 'server', (name) => `See "quorate server show ${name}".`),
+  volume_full: fromAlert(
+    warning,
+    'server',
+    (name) => `Delete files, or raise the limit. See "quorate server show ${name}".`,
+  ),
+  resource_exhaustion: fromAlert(warning, 'node', (id) => `Free that resource on ${id}, or add a node.`),
+  disk_slow: fromAlert(warning, 'node', (id) => `Check the disk of ${id}.`),
+}
+
+export function problemsOfAlerts({ alerts }: HealthFacts): Problem[] {
+  return alerts.flatMap(({ rule, subject, message, since }) => alertProblems[rule]?.(subject, message, since) ?? [])
+}
+
+function fromAlert(
+  make: typeof critical,
+  kind: Problem['kind'],
+  adviceFor: (subject: string) => string,
+): (subject: string, message: string, since: number) => Problem {
+  return (path, message, since) => {
+    const [subject = path] = path.split('/')
+    return make(kind, subject, { message: sentence(message), advice: adviceFor(subject) }, since)
+  }
+}
+
+function alertSince({ alerts }: HealthFacts, rule: Alert['rule'], subject?: string): number | null {
+  return alerts.find((alert) => alert.rule === rule && (subject ?? alert.subject) === alert.subject)?.since ?? null
+}
+
+function critical(kind: Problem['kind'], subject: string, text: Text, since: number | null): Problem {
+  return { kind, subject, severity: 'critical', ...text, since }
+}
+
+function warning(kind: Problem['kind'], subject: string, text: Text, since: number | null): Problem {
+  return { kind, subject, severity: 'warning', ...text, since }
+}
+
+/** A text that begins with a node's id keeps its case. */
+function sentence(text: string): string {
+  const start = text.replace(
+    /^(?:an|no|node|server|start|the|this|voter|waiting) /,
+    (word) => word.charAt(0).toUpperCase() + word.slice(1),
+  )
+  return /[.!?]$/.test(start) ? start : `${start}.`
+}

@@ -1,0 +1,37 @@
+/** How many more failures the cluster survives, and which ones it does not. */
+import { failureToleranceOf, hasLinkedQuorum, type RaftLinks } from '../../../../cluster/autopilot/failure-tolerance.ts'
+import type { NodeId } from '../../../../model/ids.ts'
+import type { HealthFacts } from './facts.ts'
+
+export type QuorumFacts = Pick<HealthFacts, 'members' | 'voterSets' | 'links' | 'usesRelays'>
+
+/** Whether the members that are up would form a majority, also without the `lost` one. */
+export function hasMajority(facts: QuorumFacts, lost?: string): boolean {
+  const running = runningMembers(facts).filter((id) => id !== lost)
+  const { voterSets } = facts
+  return (
+    voterSets.length > 0 && voterSets.every((voters) => hasLinkedQuorum(voters as NodeId[], running, raftLinks(facts)))
+  )
+}
+
+/** The number of further nodes that may fail, whichever they are. */
+export function failureTolerance(facts: QuorumFacts & Pick<HealthFacts, 'leaderTolerance'>): number {
+  const { members, voterSets, leaderTolerance } = facts
+  const running = runningMembers(facts)
+  // The leader's figure leaves out drained voters, although they still vote.
+  const drained = members.filter(
+    ({ id, contact, isDrained }) => isDrained && contact === 'up' && voterSets[0]?.includes(id),
+  )
+  return Math.min(
+    (leaderTolerance ?? Infinity) + drained.length,
+    ...voterSets.map((voters) => failureToleranceOf(voters as NodeId[], running, raftLinks(facts))),
+  )
+}
+
+function runningMembers({ members }: QuorumFacts): NodeId[] {
+  return members.flatMap(({ id, contact }) => (contact === 'up' ? [id as NodeId] : []))
+}
+
+function raftLinks({ links, usesRelays }: QuorumFacts): RaftLinks {
+  return { faults: links.filter(({ port }) => port === 'raft'), usesRelays }
+}

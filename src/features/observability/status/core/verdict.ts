@@ -1,0 +1,97 @@
+/**
+ * The health of the cluster, as one node sees it. `quorate status`, the dashboard and the built-in tool only display
+ * this verdict, so they cannot disagree.
+ *
+ * - Unavailable: this node knows no leader, so writes through it fail.
+ * - Degraded: a member, a link or a server is down, or stored data is in danger.
+ * - Healthy: none of these. There may be warnings.
+ */
+import { namesInWords } from '../../../../std/short-list.ts'
+import type { Problem, Verdict } from '../operations.ts'
+import type { HealthFacts } from './facts.ts'
+import {
+  linkProblems,
+  memberProblems,
+  outageEffects,
+  problemsOfAlerts,
+  quorumProblems,
+  serverProblems,
+  storageProblems,
+} from './problems.ts'
+import { failureTolerance, hasMajority } from './quorum.ts'
+
+const problemsMax = 100
+const namesShownMax = 5
+
+export function healthVerdict(facts: HealthFacts): Verdict {
+  // Causes come before their consequences: a dead node can end the quorum, and both can stop a server.
+  const all = [
+    ...memberProblems(facts),
+    ...storageProblems(facts),
+    ...linkProblems(facts),
+    ...quorumProblems(facts),
+    ...catchingUp(facts),
+    // A node that is still reading the log would report the servers of the past.
+    ...(facts.isCaughtUp ? [...serverProblems(facts), ...problemsOfAlerts(facts)] : []),
+    ...outageEffects(facts),
+  ]
+  const critical = all.filter(({ severity }) => severity === 'critical')
+  const problems = [...critical, ...all.filter(({ severity }) => severity === 'warning')].slice(0, problemsMax)
+  const [noLeader] = quorumProblems(facts)
+  if (noLeader !== undefined)
+    return { summary: `Unavailable: ${noLeader.message}`, state: 'unavailable', failureTolerance: null, problems }
+  const tolerance = failureTolerance(facts)
+  const [state, sentences] =
+    critical.length === 0
+      ? (['healthy', describeHealthy(facts, tolerance, all.length)] as const)
+      : (['degraded', describeDegraded(facts, tolerance, critical)] as const)
+  const summary = `${state === 'healthy' ? 'Healthy' : 'Degraded'}: ${sentences.filter(Boolean).join(' ')}`
+  return { summary, state, failureTolerance: tolerance, problems }
+}
+
+function catchingUp({ self, leader, isCaughtUp }: HealthFacts): Problem[] {
+  if (leader === null || isCaughtUp) return []
+  const message = `${self} is still catching up with the cluster, and cannot tell the state of its servers yet.`
+  const advice = 'Ask again in a few seconds, or ask another node.'
+  return [{ kind: 'node', subject: self, severity: 'critical', message, advice, since: null }]
+}
+
+function describeHealthy({ self, members }: HealthFacts, tolerance: number, warnings: number): string[] {
+  const attention =
+    warnings === 0 ? '' : `${counted(warnings, 'warning')} ${warnings === 1 ? 'needs' : 'need'} attention.`
+  if (members.length === 1) return [`${self} is up, and is the only node.`, attention]
+  return [
+    `${members.length === 2 ? 'both' : `all ${members.length}`} nodes are up.`,
+    tolerance === 0 ? 'One failure can stop writes.' : `The cluster survives ${counted(tolerance, 'failure')}.`,
+    attention,
+  ]
+}
+
+/** The first problem is the likely cause of the others, so the summary states it and only counts the rest. */
+function describeDegraded(facts: HealthFacts, tolerance: number, critical: readonly Problem[]): string[] {
+  const down = facts.members.filter(({ downSince }) => downSince !== null).map(({ id }) => id)
+  const servers = facts.isCaughtUp ? facts.servers.filter(({ isDown }) => isDown).map(({ name }) => name) : []
+  const [first] = critical
+  const lead = down.length > 1 ? `${namesInWords(down, namesShownMax)} are down.` : first?.message
+  const serversDown =
+    servers.length === 1
+      ? `Server ${servers.join()} is down.`
+      : `Servers ${namesInWords(servers, namesShownMax)} are down.`
+  const isServerFirst = first?.kind === 'server' && servers.length > 0
+  const sentences = isServerFirst ? [serversDown] : [lead ?? '', servers.length > 0 ? serversDown : '']
+  // Only these problems use up the cluster's tolerance.
+  const affectsQuorum =
+    facts.members.some(({ contact }) => contact === 'down' || contact === 'silent') || facts.links.length > 0
+  return [...sentences, affectsQuorum ? describeRemainingTolerance(facts, tolerance) : '']
+}
+
+function describeRemainingTolerance(facts: HealthFacts, tolerance: number): string {
+  if (!hasMajority(facts)) return `${facts.self} reaches no majority of the voters, so writes may fail.`
+  return tolerance === 0
+    ? 'One more failure stops writes.'
+    : `The cluster survives ${counted(tolerance, 'more failure')}.`
+}
+
+function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
