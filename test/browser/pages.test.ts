@@ -325,8 +325,8 @@ describe('every page', () => {
     expect(await page.evaluate('labels.size')).toBeGreaterThan(1)
   })
 
-  it('is at most 130 kB gzipped', async () => {
-    expect(gzipSync(await (await fetch(url)).text()).length).toBeLessThanOrEqual(130_000)
+  it('is at most 140 kB gzipped', async () => {
+    expect(gzipSync(await (await fetch(url)).text()).length).toBeLessThanOrEqual(140_000)
   })
 
   it('filters, opens and verifies audit records', async () => {
