@@ -74,6 +74,7 @@ const table: Record<string, Folder> = {
       ...base,
       'config',
       'net/identity',
+      'net/peers',
       'net/http-client',
       'mcp/protocol',
       'mcp/upstream',

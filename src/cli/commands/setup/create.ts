@@ -34,6 +34,7 @@ import { checkClock, holdPorts, ownHost } from './machine-checks.ts'
 import {
   dirHelp,
   launch,
+  localUrlOf,
   placeOf,
   portOption,
   redundancyText,
@@ -146,7 +147,7 @@ async function found(
   file: NodeFile,
   { aliases, secret, key }: { readonly aliases: readonly string[]; readonly secret: string; readonly key: string },
 ): Promise<{ readonly ca: string; readonly link: string }> {
-  const { host, port, dataDir, clusterName } = file
+  const { host, dataDir, clusterName } = file
   const staging = path.join(dataDir, stagingFolder)
   rmSync(staging, { recursive: true, force: true })
   const names = authorityNames(host, aliases)
@@ -162,7 +163,7 @@ async function found(
   const founding = { version, authority, names, signal: terminal.interrupted }
   const { clusterId, link = '' } = await foundCluster(config, founding, async (formed) => {
     const to = {
-      urls: [urlOf({ host: isLoopbackHost(host) ? host : '127.0.0.1', port })],
+      urls: [localUrlOf(file)],
       ca: authority.cert,
       apiKey: key,
     }

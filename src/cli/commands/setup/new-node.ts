@@ -1,11 +1,12 @@
 /** What `create` and `join` have in common: where the node's files go, and how it is started. */
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
-import type { IncomingMessage } from 'node:http'
 import path from 'node:path'
 import { Option } from 'commander'
+import { nodeReady } from '../../../features/observability/status/operations.ts'
 import { formatAddress, isLoopbackHost } from '../../../model/addresses.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
+import { clientAt } from '../../client.ts'
 import type { CommandContext } from '../../command.ts'
 import { usualFile } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
@@ -68,6 +69,11 @@ export function urlOf({ host, port }: Pick<NewNode, 'host' | 'port'>): string {
   return `https://${formatAddress({ host, port })}`
 }
 
+/** A machine behind NAT may not reach its own public address. */
+export function localUrlOf({ host, port }: Pick<NewNode, 'host' | 'port'>): string {
+  return urlOf({ host: isLoopbackHost(host) ? host : '127.0.0.1', port })
+}
+
 export function startCommand({ self }: Terminal, { isService, configFile }: Place): string {
   return isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}`
 }
@@ -111,7 +117,7 @@ export async function launch(
 async function becomesReady(terminal: Terminal, node: NewNode, stopped: AbortSignal): Promise<boolean> {
   const quietUntil = performance.now() + patienceMs
   for (let shown = ''; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
-    const reason = await whyNotReady(node).catch((error: unknown) => describeError(error))
+    const reason = await whyNotReady(terminal, node).catch((error: unknown) => describeError(error))
     if (reason === null) return true
     if (reason !== shown && performance.now() > quietUntil)
       warn(terminal, `the node is not ready yet: ${(shown = reason)}`)
@@ -119,16 +125,12 @@ async function becomesReady(terminal: Terminal, node: NewNode, stopped: AbortSig
   return false
 }
 
-/** It asks on loopback, because a machine behind NAT may not reach its own public address. */
-async function whyNotReady({ host, port, ca }: NewNode): Promise<string | null> {
-  const { get } = await import('node:https')
-  const local = isLoopbackHost(host) ? host : '127.0.0.1'
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    const options = { ca, agent: false, signal: AbortSignal.timeout(patienceMs) }
-    get(`${urlOf({ host: local, port })}/readyz`, options, resolve).on('error', reject)
-  })
-  const text = Buffer.concat(await response.toArray()).toString()
-  if (response.statusCode === 200) return null
-  const { reasons } = JSON.parse(text) as { reasons?: string[] }
-  return reasons?.join('; ') ?? text
+async function whyNotReady(terminal: Terminal, node: NewNode): Promise<string | null> {
+  const client = clientAt(terminal, { urls: [localUrlOf(node)], ca: node.ca })
+  try {
+    const { ready, reasons } = await client.call(nodeReady, {}, { acceptsFailingStatus: true })
+    return ready ? null : reasons.join('; ')
+  } finally {
+    await client.close()
+  }
 }
