@@ -1,11 +1,13 @@
 /** Selects a command's configuration: `--config`, else ./cluster.yaml if it exists, else the environment alone. */
-import { existsSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import path from 'node:path'
+import { hasCredentials } from '../config/check.ts'
 import { devSourceOf } from '../config/dev-recipe.ts'
 import { loadConfig, type LoadedConfig } from '../config/load.ts'
 import type { FlagOverride } from '../config/override.ts'
 import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
-import { warn, type Terminal } from './printers/terminal.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import { shellWord, warn, type Terminal } from './printers/terminal.ts'
 
 export const usualFile = 'cluster.yaml'
 
@@ -32,6 +34,7 @@ export function loadForNode(
   const dev = file === null ? null : devSourceOf(file, env)
   if (dev?.warning !== undefined) warn(terminal, dev.warning)
   if (!options.isJustGenerated) dev?.regenerate()
+  if (file === null) refuseWithoutFile(terminal, options.flags)
   const loaded = loadFor(terminal, options)
   if (file === null) return { loaded }
   const load = (): LoadedConfig => {
@@ -42,6 +45,28 @@ export function loadForNode(
     loaded,
     configSource: { file: dev?.baseFile ?? file, loaded, load },
     ...(dev && { devFolder: path.dirname(file) }),
+  }
+}
+
+/** Without this, a user who is in the wrong folder would be told to make a new secret, and so a new cluster. */
+function refuseWithoutFile({ env, self }: Terminal, flags: readonly FlagOverride[]): void {
+  if (hasCredentials(loadConfig({ file: null, env, flags, needsSecret: false }).config)) return
+  const found = filesNearby().map((file) => `\n  cd ${shellWord(path.dirname(file))} && ${self} start    # ${file}`)
+  if (found.length === 0) return
+  throw new OperatingError(
+    'bad-config',
+    `this folder has no ${usualFile}, but there is one nearby; start its node with:${found.join('')}`,
+  )
+}
+
+const nearbyFilesMax = 7
+
+function filesNearby(): string[] {
+  try {
+    const files = readdirSync('.').map((name) => path.join(name, usualFile))
+    return files.filter((file) => existsSync(file)).slice(0, nearbyFilesMax)
+  } catch {
+    return []
   }
 }
 

@@ -2,8 +2,9 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { isStderrJournal, withPriority } from '../std/journal.ts'
+import { ownName } from './own-name.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
-import { shellWord, type Output, type Terminal } from './printers/terminal.ts'
+import { type Output, type Terminal } from './printers/terminal.ts'
 
 /** A launcher forwards the signal that the terminal already sent, so a repeat within this time is ignored. */
 const sameSignalMs = 500
@@ -56,7 +57,7 @@ export async function withProcessTerminal(
       unreadIsUsed = true
       return unread.signal
     },
-    self: ownName(process.argv[1]),
+    self: ownName(process.argv[1], process.env),
     interrupted: interrupt.signal,
     insisted: insistence.signal,
     onHangup: (listener) => void (hangup = listener),
@@ -76,12 +77,4 @@ export function ownVersion(): string {
   const file = path.resolve(import.meta.dirname, '../../package.json')
   const { version } = JSON.parse(readFileSync(file, 'utf8')) as { version: string }
   return version
-}
-
-/** The command by which the user runs this program: a file path or an npx command in a clone, else its name. */
-function ownName(script: string | undefined): string {
-  if (script === undefined || !script.endsWith('.js'))
-    return process.env['npm_command'] === 'exec' ? 'npx quorate' : 'quorate'
-  const short = path.relative(process.cwd(), script)
-  return `node ${shellWord(short.startsWith('..') ? script : short)}`
 }

@@ -18,7 +18,7 @@ import { warnOfEqualPriorities } from './check-priorities.ts'
 export const exampleSecret = 'example-secret-that-everyone-knows-and-start-refuses'
 
 export const missingSecret =
-  'is not set; set cluster.secretFile or QUORATE_CLUSTER_SECRET (generate a secret with: openssl rand -hex 32), or join a cluster with cluster.tokenFile'
+  'is not set; set cluster.secretFile or QUORATE_CLUSTER_SECRET (generate a secret with: openssl rand -hex 32), or join a cluster with cluster.tokenFile; "quorate create" sets up a new cluster without any of this'
 
 export const listeners = ['http', 'peer', 'raft'] as const
 

@@ -129,7 +129,7 @@ describe('an invalid configuration is refused with key, line and remedy', () => 
     [
       'no secret',
       'log: { level: info }',
-      'cluster.yaml:1: cluster.secret: is not set; set cluster.secretFile or QUORATE_CLUSTER_SECRET (generate a secret with: openssl rand -hex 32), or join a cluster with cluster.tokenFile',
+      'cluster.yaml:1: cluster.secret: is not set; set cluster.secretFile or QUORATE_CLUSTER_SECRET (generate a secret with: openssl rand -hex 32), or join a cluster with cluster.tokenFile; "quorate create" sets up a new cluster without any of this',
     ],
     [
       'a join token for a node that forms a cluster',

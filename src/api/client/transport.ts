@@ -8,6 +8,7 @@ import { sendRequest } from '../../net/http-client/send-request.ts'
 import type { Sender } from '../../net/http-client/sender.ts'
 import { tlsHint, trusting } from '../../net/http-client/trust.ts'
 import { sharedLookup } from '../../std/shared-lookup.ts'
+import { notForClients } from '../../model/port-mixups.ts'
 import { missingOperation, parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
 import { localNetworkHint } from '../../std/platform.ts'
@@ -141,6 +142,11 @@ export class Transport {
     let isSent = false
     const failure = (cause: unknown): OperatingError => {
       if (signal?.aborted === true || this.#isClosed) return new OperatingError('cancelled', 'interrupted')
+      if (!isSent && isLinkListener(cause))
+        return new OperatingError(
+          'timeout',
+          `cannot connect to ${url}, which has refused the TLS handshake; if it is a Quorate node, ${wrongPort(url)}`,
+        )
       if (!isSent && cause instanceof Error)
         return new OperatingError(
           'timeout',
@@ -256,9 +262,19 @@ async function* mapErrors(body: Body, failure: (cause: unknown) => OperatingErro
 
 /** A 5xx that no node wrote comes from a proxy, which does not know whether the request was applied. */
 function throwForeign(url: string, status: number, request: TransportRequest): never {
+  if (status === 426) throw new OperatingError('internal', `${url} is not the HTTP API: ${wrongPort(url)}`)
   throw status >= 500
     ? noResponse(url, request, new Error(`HTTP ${status}`))
     : unexpectedResponse(url, `HTTP ${status}`)
+}
+
+/** The listeners for other nodes have no certificate, so they end a client's handshake with this alert. */
+function isLinkListener(cause: unknown): boolean {
+  return cause instanceof Error && /alert handshake failure/.test(cause.message)
+}
+
+function wrongPort(url: string): string {
+  return notForClients(Number(new URL(url).port))
 }
 
 function noResponse(url: string, { mutates }: TransportRequest, cause: unknown): OperatingError {

@@ -8,12 +8,14 @@ import type { JoinKey } from '../identity/join-key.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import type { EnrolmentRequest, JoinGrant } from '../../model/join.ts'
+import { parseAddress } from '../../model/addresses.ts'
+import { notForNodes } from '../../model/port-mixups.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import { wireVersions } from '../wire/handshake-codec.ts'
 import { decodeJoinAnswer, decodeJoinGrant, encodeJoinBody, encodeJoinRequest } from '../wire/join-codec.ts'
 import { joinerKey } from '../identity/link-keys.ts'
-import { tlsFailureOf } from '../transport/link-tls.ts'
+import { hasSentCertificate, tlsFailureOf } from '../transport/link-tls.ts'
 import type { HttpResponse, postJoin } from './join-post.ts'
 
 /**
@@ -81,6 +83,7 @@ const finalCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'wiped-node',
   'clock-skew',
   'incompatible-version',
+  'bad-config',
 ])
 
 type Outcome =
@@ -112,10 +115,10 @@ async function tryJoin(address: string, options: JoiningOptions): Promise<Outcom
       return post(address, { body, signal, key: null })
     })
   } catch (error) {
-    return failed(describeError(error))
+    return hasSentCertificate(error) ? wrongPort(address) : failed(describeError(error))
   }
   const answer = decodeJoinAnswer(response.body)
-  if ('malformed' in answer) return failed(describeUnexpected(response))
+  if ('malformed' in answer) return isFromHttpApi(response) ? wrongPort(address) : failed(describeUnexpected(response))
   const outcome = attempt.read(answer, { key: token.key, sent })
   if (outcome.kind === 'not-believed')
     return failed("the responder could not prove that it belongs to the token's cluster")
@@ -127,6 +130,19 @@ async function tryJoin(address: string, options: JoiningOptions): Promise<Outcom
   const grant = decodeJoinGrant(outcome.grant)
   if ('malformed' in grant) return failed(`invalid response: ${grant.malformed}`)
   return { kind: 'welcome', grant }
+}
+
+function wrongPort(address: string): Outcome {
+  const why = notForNodes(parseAddress(address)?.port ?? 0)
+  return {
+    kind: 'refused',
+    isFinal: false,
+    error: new OperatingError('bad-config', `cannot join through ${address}: ${why}`),
+  }
+}
+
+function isFromHttpApi({ status, body }: HttpResponse): boolean {
+  return status < 500 && Buffer.from(body).toString().startsWith('{"error":{"code":')
 }
 
 /** Explains a response that did not come from the join endpoint. */

@@ -22,6 +22,8 @@ const settings: SecureContextOptions = {
 /** Holds no key, so all outgoing links can share it. */
 const secureContext = createSecureContext(settings)
 
+const unprovenKey = 'the server did not prove the pre-shared key'
+
 /** `to` is an address, or a tunnel to a listener. */
 export function connectLink(to: string | Socket, key: LinkKey): TLSSocket {
   return connect({
@@ -31,7 +33,7 @@ export function connectLink(to: string | Socket, key: LinkKey): TLSSocket {
     pskCallback: () => key,
     rejectUnauthorized: true,
     // Called only if the server ignored the key and sent a certificate.
-    checkServerIdentity: () => new Error('the server did not prove the pre-shared key'),
+    checkServerIdentity: () => new Error(unprovenKey),
   }).setNoDelay(true)
 }
 
@@ -59,4 +61,12 @@ export function tlsFailureOf(error: unknown): 'wrong-key' | 'no-tls' | 'other' {
   const text = `${(error as NodeJS.ErrnoException).code} ${error.message}`
   if (text.includes('SSL alert number')) return 'wrong-key'
   return /^(?:ECONNRESET|EPIPE|EPROTO|ERR_SSL_)/.test(text) ? 'no-tls' : 'other'
+}
+
+/** Whether the server has answered with a certificate, as the listener for clients does. */
+export function hasSentCertificate(error: unknown): boolean {
+  if (!(error instanceof Error)) return false
+  return (
+    error.message === unprovenKey || /SELF_SIGNED|^UNABLE_TO_|^CERT_/.test((error as NodeJS.ErrnoException).code ?? '')
+  )
 }

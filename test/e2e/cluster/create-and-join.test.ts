@@ -57,6 +57,22 @@ it('a link admits nobody after it was revoked or has expired, and none is spent 
   expect(await usesOf(usable)).toEqual([])
 })
 
+it('names the right port, file or command after a mix-up', async () => {
+  const port = await cluster.portOf('a')
+  const token = path.join(cluster.root, 'join.token')
+  await cluster.json('token', 'create', '--out', token)
+  const own = await cluster.portOf('x')
+  const listen = ['http', 'peer', 'raft'].flatMap((name, at) => [`--listen-${name}`, `127.0.0.1:${own + at}`])
+  const wrong = await cluster.run(['start', '--join', `127.0.0.1:${port}`, '--token-file', token, ...listen], 'x')
+  expect(wrong).toMatchObject({ code: 2, stderr: expect.stringContaining('this is the port for clients') })
+  for (const scheme of ['https', 'http'])
+    expect((await cluster.run(['status', '--url', `${scheme}://127.0.0.1:${port + 1}`])).stderr).toContain(
+      'a port for other nodes',
+    )
+  expect((await cluster.run(['start'])).stderr).toContain('node/cluster.yaml')
+  expect((await cluster.run(['join'])).stderr).toContain('token create" prints another')
+})
+
 it('a join whose response is lost is repeated without another use of the link', async () => {
   const link = await newLink()
   const [, address] = /^quorate:\/\/([^,/]+)/.exec(link)

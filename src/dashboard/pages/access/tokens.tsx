@@ -21,11 +21,7 @@ export function TokensPage(): VNode {
       summary="A token admits new nodes to the cluster, and gives them its secret."
       actions={created === null && <CreateToken onDone={setCreated} />}
     >
-      {created && (
-        <NewSecret title={`New token ${created.id}`} secret={created.token} onDismiss={() => setCreated(null)}>
-          <JoinCommand />
-        </NewSecret>
-      )}
+      {created && <NewToken token={created} onDismiss={() => setCreated(null)} />}
       <Card title="Tokens">
         <Loaded query={query}>
           {({ tokens }) => (
@@ -50,6 +46,21 @@ export function TokensPage(): VNode {
         </Loaded>
       </Card>
     </Page>
+  )
+}
+
+function NewToken({ token, onDismiss }: { token: Output<'token.create'>; onDismiss: () => void }): VNode {
+  const { id, link } = token
+  // Its addresses come from other nodes, and this text is pasted into a shell.
+  const command = link !== undefined && /^[\w.:/,[\]-]+$/.test(link) && `sudo quorate join '${link}' --service`
+  return command ? (
+    <NewSecret title={`New token ${id}`} label="Run this on the new machine" secret={command} onDismiss={onDismiss}>
+      <p class="muted">The link gives the whole cluster, so keep it secret.</p>
+    </NewSecret>
+  ) : (
+    <NewSecret title={`New token ${id}`} secret={token.token} onDismiss={onDismiss}>
+      <JoinCommand />
+    </NewSecret>
   )
 }
 
@@ -100,15 +111,15 @@ function JoinCommand(): VNode {
       .join(',') || 'HOST:PORT'
   return (
     <>
+      <p>
+        For a cluster from <code>quorate init</code>, add a node with <code>quorate init DIR --add-node HOST</code>. For
+        one from <code>quorate dev</code>, use <code>quorate dev --join</code>. A node with only a token has no
+        certificate and none of the cluster's settings.
+      </p>
       <Code
-        label="Save it as join.token on the new machine, and run this with an ADDRESS that the other nodes can reach:"
+        label="To use the token, save it as join.token on the new machine, and run this with an ADDRESS that the other nodes can reach:"
         value={`quorate start --join '${join}' --token-file join.token --listen-peer ADDRESS:6271 --listen-raft ADDRESS:6272`}
       />
-      <p class="muted">
-        For a cluster from <code>quorate init</code>, use <code>quorate init --add-node HOST</code>, which also gives
-        the node a certificate and the cluster's settings. For one from <code>quorate dev</code>, use{' '}
-        <code>quorate dev --join</code>.
-      </p>
     </>
   )
 }
