@@ -11,8 +11,10 @@ import { devTerminals, listedNodes } from '../dev-terminals.ts'
 // registry has the published server. package.soak.test.ts runs the README's program.
 const read = (file: string) => readFileSync(path.join(repositoryRoot, file), 'utf8')
 const real = (name: string) => execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim()
+/** `test/deploy/hosts` runs the commands for three machines. */
+const onOneMachine = read('README.md').replace(/^## Run it on three machines\n[^]*?(?=^## )/m, '')
 const blocksOf = (language: string) =>
-  [...read('README.md').matchAll(/^```(\w+)\n([^]*?)^```/gm)].flatMap(([, given, text]) =>
+  [...onOneMachine.matchAll(/^```(\w+)\n([^]*?)^```/gm)].flatMap(([, given, text]) =>
     given === language ? [text] : [],
   )
 const commands = blocksOf('sh').flatMap((text) =>
@@ -79,14 +81,14 @@ it('starts, calls, joins, kills and restarts, then adds a server and runs a work
   await type(next('kill -9 PID').replace('PID', String(listedNodes(dev.output()).find(({ id }) => id === host).pid)))
   expect(await type(next('SELECT'))).toContain('Kite')
 
-  // A reader who is slow enough for the cluster to remove the killed node has the longer way back.
+  // The reader may be slow enough for the killed node to lose its vote.
   await expect
-    .poll(() => type('quorate node list'), { interval: 5000, timeout: 180_000 })
-    .not.toMatch(new RegExp(`^${host}\t`, 'm'))
+    .poll(() => type('quorate raft status --json').then(JSON.parse), { interval: 5000, timeout: 180_000 })
+    .toMatchObject({ learners: [host] })
   dev.child.kill('SIGINT')
   expect(await dev.ended).toBe(0)
-  const [, replace] = await (await start()).prints(/to replace it: (.*)/)
-  await open(replace, npm).prints(new RegExp(`node ${host} is ready`))
+  await start()
+  await expect.poll(() => type('quorate node list')).toMatch(new RegExp(`^${host}\t.*alive`, 'm'))
 
   await type(next('server add'))
   expect(await type(next('everything__echo'))).toContain('hello')
