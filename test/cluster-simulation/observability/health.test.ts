@@ -46,7 +46,7 @@ describe('the verdict', () => {
         await cluster.admin('POST /raft/transfer', { to: 'n1', forward: true })
       cluster.machine('n3').kill()
       await cluster.time.sleep(50)
-      expect((await get(cluster, '/status')).verdict.state).toBe('degraded')
+      expect((await get(cluster, '/status')).verdict.summary).toMatch(/^Degraded: n3 is not responding to n1/)
 
       await cluster.time.sleep(4.5 * minuteMs)
       const { verdict } = await get(cluster, '/status')
