@@ -56,7 +56,15 @@ it.each([
 it('lists the commands that start and change a cluster in the first group', async () => {
   const { stdout } = await runAgainst('', ['--help'])
   const [group] = stdout.split('Common commands:\n')[1].split('\n\n')
-  expect(group.match(/(?<=^ {2})\w+/gm).slice(0, 5)).toEqual(['dev', 'init', 'start', 'status', 'node'])
+  expect(group.match(/(?<=^ {2})\w+/gm).slice(0, 7)).toEqual([
+    'dev',
+    'create',
+    'join',
+    'init',
+    'start',
+    'status',
+    'node',
+  ])
 })
 
 it('prints the version for "quorate version"', async () => {
