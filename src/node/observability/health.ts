@@ -17,7 +17,7 @@ import { memberIds } from './history.ts'
 type MemberParts = Parts<'consensus' | 'cluster' | 'peers'>
 
 export function healthFacts(
-  parts: MemberParts & Parts<'catchUp'>,
+  parts: MemberParts & Parts<'catchUp' | 'authority'>,
   { views, servers, alerts }: { views: NodeStatus; servers: ServerViewParts; alerts: readonly Alert[] },
 ): HealthFacts {
   const { leader, quarantine, autopilot } = views.raft()
@@ -33,6 +33,7 @@ export function healthFacts(
     self: parts.node,
     now: parts.clock.now(),
     waitingFor: views.waitingFor(),
+    hasJoinLinks: parts.authority.stored !== undefined,
     isCaughtUp: parts.catchUp.isDone,
     storage: quarantine?.over === false ? 'damaged' : parts.consensus.status().isDiskFull ? 'full' : 'working',
     leaderTolerance: autopilot?.failureTolerance ?? null,

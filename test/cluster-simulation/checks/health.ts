@@ -84,7 +84,8 @@ export function falseVerdicts(truth: Truth, { node: observer, verdict, members, 
     if (verdict.state === 'healthy') found.push(`${id} is down`)
     else if (!critical.some(({ kind, subject }) => kind === 'node' && subject === id)) found.push(`it omits ${id}`)
   }
-  if (isWatchful && down.length === ids.length - 1 && ids.length > 2 && verdict.state !== 'unavailable')
+  const hasOtherVoter = members.some(({ id, raft }) => id !== observer && ['leader', 'voter'].includes(raft))
+  if (isWatchful && down.length === ids.length - 1 && ids.length > 2 && hasOtherVoter && verdict.state !== 'unavailable')
     found.push('all other nodes are down')
 
   for (const { kind, subject, message } of critical) {

@@ -1,11 +1,13 @@
 /**
  * Clusters of one to seven machines, which reboot, sleep and die for good while clients write values and files. Outages
  * overlap, so the quorum is sometimes lost. Nobody runs a command, except to add the machine that replaces a dead one.
+ * Meanwhile, the health verdict must stay true.
  * `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
 import { byTier } from '../../suite.ts'
+import { falseVerdicts, MachineRecord } from '../checks/health.ts'
 import { adminKey, leaderOf, onEveryRun, runningMachines, simulate } from '../world/cluster.ts'
 
 const deadVoterMs = 10_000
@@ -37,6 +39,22 @@ async function startWriter(cluster) {
   return writer
 }
 
+/** Asks a node for its verdict every two seconds, and compares it with what has happened to the machines. */
+function watchVerdicts(cluster, joinedAt) {
+  const machines = new MachineRecord(cluster)
+  const truth = { cluster, machines, wasUnsettled: (id, since) => (joinedAt.get(id) ?? -Infinity) > since }
+  const watch = { isOn: true, done: null }
+  const loop = async () => {
+    for (; watch.isOn; await cluster.time.sleep(2000)) {
+      const { status, body } = await cluster.send(adminKey, 'GET /status', undefined, { timeoutMs: 1000 })
+      for (const detail of status === 200 ? falseVerdicts(truth, body) : []) cluster.violate('verdict', detail)
+    }
+    machines.stop()
+  }
+  watch.done = loop()
+  return watch
+}
+
 function play(seed) {
   const size = 1 + (seed % 7)
   const config = { autopilot: { deadVoterMs, removeAfterMs } }
@@ -44,13 +62,16 @@ function play(seed) {
     const { random, time } = cluster
     let hasReplaced = false
     const away = new Set()
+    const joinedAt = new Map()
     const configuration = () => leaderOf(cluster)?.parts.consensus.status().raft.configuration
     const add = async (voter) => {
       const machine = cluster.addMachine({})
       machine.config.node.voter = voter
+      joinedAt.set(machine.id, Infinity)
       // The creation of the token has an unknown outcome if the leader changes.
       await cluster.waitFor('a join', () => cluster.join(machine).catch(() => null), 120_000)
       await cluster.waitFor(`${machine.id} to be ready`, () => cluster.isReady(machine))
+      joinedAt.set(machine.id, time.elapsed)
     }
     while (cluster.machines.length < size) await add(random.below(3) > 0)
 
@@ -93,6 +114,7 @@ function play(seed) {
     // A slow sync makes a joint configuration last long enough to be seen.
     for (const machine of cluster.machines) machine.syncMsMax = 40
     const writer = await startWriter(cluster)
+    const watch = watchVerdicts(cluster, joinedAt)
     for (let events = random.between(4, 8); events > 0; events -= 1) {
       const machine = random.pick(cluster.machines)
       const kind = random.pick(['terminate', 'kill', 'cutPower', 'freeze', 'freeze', 'replace'])
@@ -125,6 +147,12 @@ function play(seed) {
     await cluster.serverWhen('s', ({ isServing }) => isServing)
     const { result } = await cluster.admin('POST /tools/s__missing/call', { arguments: { names: writer.files } })
     expect(result.content[0].text).toBe('missing: ')
+    for (const machine of cluster.machines) {
+      const verdictOf = async () => (await cluster.admin('GET /status', undefined, { machine })).verdict
+      await cluster.waitFor(`${machine.id} to say Healthy`, async () => (await verdictOf()).state === 'healthy')
+    }
+    watch.isOn = false
+    await watch.done
     expect(Math.min(writer.values.length, writer.files.length)).toBeGreaterThan(0)
   })
 }

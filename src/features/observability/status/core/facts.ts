@@ -33,6 +33,8 @@ export type HealthFacts = {
   readonly leader: string | null
   /** Why this node has no leader, if it can tell. */
   readonly waitingFor: string | null
+  /** The cluster is from `quorate create`. */
+  readonly hasJoinLinks: boolean
   /** Until then, its members and servers may be outdated. */
   readonly isCaughtUp: boolean
   /** This node's own disk. */

@@ -31,12 +31,13 @@ function describeAbsence({ id, contact, downSince, isDrained }: MemberFacts, fac
   const noContact = `${self} has ${duration === null ? `no contact with ${id}` : `had no contact with ${id} for ${duration}`}.`
   // Without a leader, this node may be the one that is cut off. No member can be removed or replaced then either.
   if (leader === null) return { message: noContact, advice: check }
+  const replace = facts.hasJoinLinks ? `quorate token create --replace ${id}` : `quorate node replace ${id}`
   const start = isDrained
     ? `It was drained. Start Quorate on ${id}, and then run "quorate node drain ${id} --cancel".`
     : `Start Quorate on ${id}, and it rejoins by itself.`
   return {
     message: duration === null ? noContact : `${id} has been down for ${duration}.`,
-    advice: `${start} If its disk is lost, run "quorate node replace ${id}". If it is gone for good, run "quorate node remove ${id}".`,
+    advice: `${start} If its disk is lost, run "${replace}". If it is gone for good, run "quorate node remove ${id}".`,
   }
 }
 
