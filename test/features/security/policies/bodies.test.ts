@@ -177,10 +177,18 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
 it.each([
   typed('text/csv', 'tax amount,amount\n500,5'),
   typed('text/csv', 'id;"tax amount";amount (net)\n1;500;500'),
+  typed('text/csv', 'tax amount\n500.5'),
+  typed('text/csv', 'id,tax amount\n1,500 EUR'),
   typed('text/xml', '<p><tax-amount>500</tax-amount></p>'),
 ])('matches a column or an element only by its whole name: %j', (given) =>
   expect(verdict(large, given)).toBe('allowed'),
 )
+
+it.each([' ', '   ', ':', '^', '~', '\u0001'])('denies a table with the field and the delimiter %j', (delimiter) => {
+  const table = (header) => typed('text/csv', `${header}\n1\n2 500 x`.replaceAll(' ', delimiter))
+  expect(verdict(large, table('id amount note'))).not.toBe('allowed')
+  expect(verdict(large, table('id weight note'))).toBe('allowed')
+})
 
 it.each([
   ['text/csv', (amounts) => `amount\n${amounts.join('\n')}`],

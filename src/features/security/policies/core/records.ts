@@ -20,6 +20,8 @@ export type Records = {
   readonly outer: readonly Part[]
   /** The other parts with members. They count only if they have one of the fields. */
   readonly others: readonly Part[]
+  /** For a table of one column: its header, and the columns that it has if its delimiter is an unusual one. */
+  readonly header?: { readonly whole: string; readonly split: readonly string[] }
 }
 
 const isXml = (type: string): boolean => /^[^;]*[/+]xml\s*(?:;|$)/.test(type)
@@ -73,12 +75,26 @@ function csvRecords(text: string, type: string): Records | null {
   const columns = labels.map(looseName)
   const cellOf = (cell: string, at: number): Part => ({ name: columns[at] ?? '', text: cell, members: [] })
   const filled = (cells: readonly string[]): Part[] => cells.map(cellOf).filter((cell) => cell.text !== '')
-  return { outer: rows.map((cells) => ({ name: '', text: null, members: filled(cells) })), others: [] }
+  const outer = rows.map((cells) => ({ name: '', text: null, members: filled(cells) }))
+  if (labels.length > 1) return { outer, others: [] }
+  const [label = ''] = labels
+  return { outer, others: [], header: { whole: looseName(label), split: splitLike(label, rows).map(looseName) } }
+}
+
+/** Splits the header at each symbol that the rows have too. `id amount` above `1 500` may be two columns. */
+function splitLike(header: string, rows: readonly (readonly string[])[]): string[] {
+  const symbols = /[^\p{L}\p{N}_.-]/gu
+  const inRows = new Set<string>()
+  for (const [cell = ''] of rows) for (const [symbol] of cell.matchAll(symbols)) inRows.add(symbol)
+  return header.replaceAll(symbols, (symbol) => (inRows.has(symbol) ? '\n' : symbol)).split('\n')
 }
 
 /** The condition must read only named fields. A column or an element is such a field only by its whole name. */
-export function* decodeRecords({ outer, others }: Records, use: FieldUse): Generator<Decoding> {
+export function* decodeRecords({ outer, others, header }: Records, use: FieldUse): Generator<Decoding> {
   const paths = use.paths.map((path) => ({ loose: path.map(looseName), name: bracketed(path) }))
+  const wholeNames = paths.map(({ loose }) => loose.join(''))
+  if (header && !wholeNames.includes(header.whole) && header.split.some((name) => wholeNames.includes(name)))
+    return yield unknown('its columns may be separated by something other than a comma, a semicolon, a tab or "|"')
   // Records that agree in the condition's fields get the same verdict.
   const found = new Set<string>()
   for (const [at, record] of [...outer, ...others].entries()) {
