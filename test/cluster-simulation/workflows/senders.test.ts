@@ -6,10 +6,10 @@ const secret = 'a+secret/of-this-test'
 const form = { 'content-type': 'application/x-www-form-urlencoded' }
 const mac = (text, encoding = 'hex') => createHmac('sha256', secret).update(text).digest(encoding)
 
-function withWebhook(webhook, scenario) {
+function withWebhook(webhook, scenario, more = {}) {
   const config = { audit: { arguments: true } }
   return withTeam({ config }, async ({ cluster, must, reach, runs }) => {
-    const { warnings } = await must('ana', 'PUT /workflows/w', { webhook, steps: { a: note('hello') } })
+    const { warnings } = await must('ana', 'PUT /workflows/w', { webhook, steps: { a: note('hello') }, ...more })
     await must('ana', 'POST /workflows/w/webhook-secret', { secret })
     await scenario({
       cluster,
@@ -167,8 +167,29 @@ it('refuses a field that cannot be decoded only if an expression reads it', () =
   })
 })
 
+it.each([
+  ['reads another input', { outputs: { order: '${{ inputs.order }}' } }, 202],
+  ['reads it in a block', { steps: { a: { steps: { b: { value: '${{ inputs.?name.orValue("") }}' } } } } }, 400],
+  ['tests for it', { steps: { a: { value: 1, when: 'has(inputs.name)' } } }, 400],
+  ['reads it in a concurrency key', { concurrency: { max: 1, key: '${{ inputs["name"] }}' } }, 400],
+  ['reads all inputs', { outputs: 'inputs' }, 400],
+  ['declares it', { inputs: { properties: { name: { default: 'nobody' } } } }, 400],
+])('answers a body with an undecodable field, without webhook.inputs, if the workflow %s', (_, definition, status) =>
+  withWebhook(
+    { verify: 'token' },
+    async ({ post, inputs }) => {
+      for (const body of ['order=7&name=M%FCller', multipartOf(['name', 'M\xFCller'], ['order', '7'])]) {
+        const answer = await sendingBytes(post)(body)
+        expect([answer.status, answer.text.includes('_charset_')]).toEqual([status, status === 400])
+      }
+      expect(await inputs()).toEqual(status === 202 ? [{ order: '7' }, { order: '7' }] : [])
+    },
+    definition,
+  ),
+)
+
 it('decodes a form in the charset that it names, and refuses bytes that fit none', () =>
-  withWebhook({ verify: 'token' }, async ({ post, inputs }) => {
+  withWebhook({ verify: 'token', inputs: 'body' }, async ({ post, inputs }) => {
     const send = (body, type = '') =>
       post(Buffer.from(body, 'latin1'), {
         authorization: `Bearer ${secret}`,

@@ -16,6 +16,8 @@ import { compileKey } from './key.ts'
 
 export type StepContext = {
   readonly needs: LevelNeeds
+  /** Receives the step's templates. */
+  readonly templates: Template[]
   readonly isFinally: boolean
   readonly remember: Definition['remember']
   /** The local names of the steps in scope. A block adds its own while it is compiled. */
@@ -74,6 +76,7 @@ export function compileStep(
       reportHere(path, `steps.${name} has no value before the last page; write output or text for the current page`)
     for (const other of compiled.steps) if (other !== name || !hasResult) dependencies.add(other)
     for (const other of compiled.steps) reads.add(other)
+    context.templates.push(compiled)
     return compiled
   }
 

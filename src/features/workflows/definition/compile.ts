@@ -63,6 +63,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
   const schedule = scheduleOf(definition)
   if (schedule !== null && hasOpenStep(schedule)) noteNeed(needs, `the schedule "${schedule.cron}"`, 3)
   const steps = new Map<string, Step>()
+  const templates: Template[] = []
   const blocks = new Map<string, Map<string, string[]>>()
   const edges = { steps: new Map<string, string[]>(), finally: new Map<string, string[]>() }
   for (const section of sections)
@@ -77,6 +78,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
         blocks,
         path: [section],
         needs,
+        templates,
       })
       for (const each of withParts(step)) steps.set(each.name, each)
       edges[section].set(
@@ -97,7 +99,8 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     )
   const concurrencyKey = compileKey(definition, report, needs)
   const checkInputs = compileTriggers(definition, report)
-  const webhook = compileWebhook(definition, report, needs)
+  const reads = [...templates, outputs, remember, concurrencyKey].flatMap((template) => template?.paths ?? [])
+  const webhook = compileWebhook(definition, reads, report, needs)
   problems.push(...cycleProblems({ edges, blocks }, 'dependency cycle'))
   if (problems.length > 0) throw new DefinitionError(problems)
   const all = [...steps.values()]

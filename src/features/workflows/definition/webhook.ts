@@ -1,6 +1,7 @@
 /** Compiles the expressions that turn the delivery of a webhook into the inputs of a run. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { isInterpolated } from '../../../expressions/template-syntax.ts'
+import { isObject } from '../../../std/is-object.ts'
 import { schemeLevels } from '../state/verification.ts'
 import { compileKey, type KeyTemplates } from './key.ts'
 import { noteNeed, type LevelNeeds } from './level-needs.ts'
@@ -8,9 +9,22 @@ import type { Report } from './problems.ts'
 import type { Definition } from './schema.ts'
 import { compileTemplate, type Template } from './template.ts'
 
-export type CompiledWebhook = { readonly when: Template; readonly key: KeyTemplates | null; readonly inputs: Template }
+export type CompiledWebhook = {
+  readonly when: Template
+  readonly key: KeyTemplates | null
+  readonly inputs: Template
+  /** If the body itself becomes the inputs: the fields that the workflow uses. Null if it may use any. */
+  readonly usedFields: ReadonlySet<string> | null
+}
 
-export function compileWebhook({ webhook }: Definition, report: Report, needs: LevelNeeds): CompiledWebhook | null {
+/** `reads` has the paths of all variables that the workflow's other expressions read. */
+export function compileWebhook(
+  definition: Definition,
+  reads: Template['paths'],
+  report: Report,
+  needs: LevelNeeds,
+): CompiledWebhook | null {
+  const { webhook } = definition
   if (webhook === undefined) return null
   const { verify, when = true, inputs = 'body' } = webhook
   if (typeof verify === 'string') noteNeed(needs, `"verify: ${verify}"`, schemeLevels[verify])
@@ -31,5 +45,21 @@ export function compileWebhook({ webhook }: Definition, report: Report, needs: L
     })
   }
   const key = webhook.key === undefined ? null : compileKey(webhook.key, (value) => compile('key', value))
-  return { when: compile('when', when), key, inputs: compile('inputs', inputs) }
+  const usedFields = webhook.inputs === undefined ? usedInputs(definition, reads) : null
+  return { when: compile('when', when), key, inputs: compile('inputs', inputs), usedFields }
+}
+
+/** The inputs that are read or declared. Null if an expression reads `inputs` as a whole. */
+function usedInputs({ inputs: schema = {} }: Definition, reads: Template['paths']): Set<string> | null {
+  const { properties, required } = schema
+  const names = new Set([
+    ...(isObject(properties) ? Object.keys(properties) : []),
+    ...(Array.isArray(required) ? required.map(String) : []),
+  ])
+  for (const [variable, name] of reads) {
+    if (variable !== 'inputs') continue
+    if (name === undefined) return null
+    names.add(name)
+  }
+  return names
 }

@@ -36,22 +36,37 @@ export function eventOf(webhook: CompiledWebhook, payload: Payload, now: number)
   const shown = Object.entries(request.headers).filter(
     ([name, value]) => !isCredentialHeader(name) && scheme.isSecretHeader?.(name, value) !== true,
   )
-  const body = reading('the body', () => bodyOf(payload))
+  const undecodable = new Set<string>()
+  const body = reading('the body', () => bodyOf(payload, undecodable))
   if (scheme.secretField !== undefined && isObject(body)) Reflect.deleteProperty(body, scheme.secretField)
-  const variables = { headers: Object.fromEntries(shown), body }
-  const evaluate = (field: string, template: Template): unknown =>
-    reading(`webhook.${field}`, () => template.render(variables, new CostBudget(costMax, { now: () => now })))
+  const headers = Object.fromEntries(shown)
+  const evaluate = (field: string, template: Template, given = body): unknown =>
+    reading(`webhook.${field}`, () =>
+      template.render({ headers, body: given }, new CostBudget(costMax, { now: () => now })),
+    )
   const isWanted = evaluate('when', webhook.when)
   if (typeof isWanted !== 'boolean') throw new OperatingError('bad-request', 'webhook.when must be true or false')
   if (!isWanted) return undefined
   const key = webhook.key === null ? undefined : evaluateKey(webhook.key, (template) => evaluate('key', template))
   if (key?.isValid === false) throw new OperatingError('bad-request', `webhook.key must be ${keyExpectation}`)
-  return { key: key && keyText(key.value), inputs: () => evaluate('inputs', webhook.inputs) }
+  const unused = [...undecodable].filter((name) => webhook.usedFields?.has(name) === false)
+  return { key: key && keyText(key.value), inputs: () => evaluate('inputs', webhook.inputs, without(body, unused)) }
 }
 
-/** JSON counts under any content type: no scheme signs that header, and `curl -d` calls everything a form. */
-function bodyOf({ scheme, request: { body, headers }, parts }: Payload): unknown {
-  if (parts !== undefined) return formOf(parts)
+/** Reads none of the fields, because those that cannot be decoded would throw. */
+function without(body: unknown, names: readonly string[]): unknown {
+  if (names.length === 0 || !isObject(body)) return body
+  const rest = Object.defineProperties({}, Object.getOwnPropertyDescriptors(body))
+  for (const name of names) Reflect.deleteProperty(rest, name)
+  return rest
+}
+
+/**
+ * JSON counts under any content type: no scheme signs that header, and `curl -d` calls everything a form. `undecodable`
+ * receives the names of the body's fields that cannot be decoded.
+ */
+function bodyOf({ scheme, request: { body, headers }, parts }: Payload, undecodable: Set<string>): unknown {
+  if (parts !== undefined) return formOf(parts, undecodable)
   const text = body.toString().replace(/^\uFEFF/, '')
   if (text.trim() === '') return {}
   const type = headers['content-type'] ?? ''
@@ -65,13 +80,15 @@ function bodyOf({ scheme, request: { body, headers }, parts }: Payload): unknown
       'unsupported-media-type',
       'send JSON, or a form as application/x-www-form-urlencoded or multipart/form-data',
     )
-  const form = formOf(urlEncodedFields(type, body, formFieldsMax))
+  const form = formOf(urlEncodedFields(type, body, formFieldsMax), undecodable)
   const payload = scheme.hasPayloadField ? form['payload'] : undefined
-  return typeof payload === 'string' && isJson(payload) ? new ValueReader().parse(payload) : form
+  if (typeof payload !== 'string' || !isJson(payload)) return form
+  undecodable.clear()
+  return new ValueReader().parse(payload)
 }
 
 /** A field that is repeated becomes a list. One that cannot be decoded fails only the expression that reads it. */
-function formOf(given: Fields): Record<string, unknown> {
+function formOf(given: Fields, undecodable: Set<string>): Record<string, unknown> {
   const fields = new Map<string, unknown[]>()
   for (const [name, value] of given) {
     if (!fields.has(name)) fields.set(name, [])
@@ -84,6 +101,7 @@ function formOf(given: Fields): Record<string, unknown> {
       throw value
     }
     Object.defineProperty(form, name, { get })
+    undecodable.add(name)
   }
   return form
 }
