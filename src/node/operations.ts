@@ -167,6 +167,7 @@ function nodeStatus(
         hasHook: parts.access.policies.hasHook,
         servers: [...parts.servers.registry.entries.values()].flatMap((entry) => (entry.disabled ? [] : entry.policy)),
         catalog: parts.catalog.current(),
+        sandboxProblem: parts.servers.registry.sandboxProblemOf(parts.node),
       }),
       ...auditWarnings(members(), stateOf),
       ...issuerWarnings(parts.access.policies.current, members().filter(isPresent), stateOf),

@@ -1,5 +1,5 @@
 /** Who may set a server's `roots`, and which servers `status` names because they have no sandbox. */
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { simulate } from '../world/cluster.ts'
 
 const scripts = { notes: () => ({ tools: { read: () => 'read' } }) }
@@ -48,4 +48,14 @@ it('names a command without a sandbox only while somebody other than an admin ca
     await keyFor(cluster, 'client')
     await cluster.admin('PATCH /servers/a', { disabled: true })
     expect(await named()).toBe('b, c')
+  }))
+
+it('says why the node cannot run a sandbox before it advises one', () =>
+  simulate({ nodes: 1, scripts }, async (cluster) => {
+    await add(cluster, 'a')
+    await keyFor(cluster, 'client')
+    vi.spyOn(cluster.machines[0].parts.servers.registry, 'sandboxProblemOf').mockReturnValue('bwrap is not in PATH')
+    expect((await cluster.admin('GET /status')).warnings).toContainEqual(
+      expect.stringMatching(/: a; this node cannot run a sandbox \(bwrap is not in PATH\).* roles$/),
+    )
   }))

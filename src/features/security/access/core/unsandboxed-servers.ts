@@ -15,9 +15,11 @@ export type Exposure = {
   /** The enabled servers. */
   readonly servers: readonly Pick<ServerPolicy, 'name' | 'transport' | 'sandbox'>[]
   readonly catalog: Catalog
+  /** Why this node cannot run a sandbox, or null. */
+  readonly sandboxProblem: string | null
 }
 
-export function unsandboxedWarnings({ policy, hasHook, servers, catalog }: Exposure): string[] {
+export function unsandboxedWarnings({ policy, hasHook, servers, catalog, sandboxProblem }: Exposure): string[] {
   const commands = servers.filter(({ transport, sandbox }) => transport === 'stdio' && !sandbox)
   if (!policy.isEnabled || commands.length === 0) return []
   const roles = userRoles(policy, hasHook).flatMap((name) => policy.roles.get(name) ?? [])
@@ -26,8 +28,13 @@ export function unsandboxedWarnings({ policy, hasHook, servers, catalog }: Expos
     .filter((name) => roles.some((role) => serversOpenTo(role, catalog).has(name)))
     .sort()
   if (names.length === 0) return []
+  // With `sandbox`, a server would stop running on a node that cannot create one.
+  const advice =
+    sandboxProblem === null
+      ? 'set sandbox in each entry, with the folders and hosts that the server needs'
+      : `this node cannot run a sandbox (${sandboxProblem}), so correct that before you set sandbox in each entry, or deny these servers in the users' roles`
   return [
-    `users can call these servers, which run without a sandbox and can read the node's files and secrets: ${shortList(names)}; set sandbox in each entry, with the folders and hosts that the server needs`,
+    `users can call these servers, which run without a sandbox and can read the node's files and secrets: ${shortList(names)}; ${advice}`,
   ]
 }
 
