@@ -60,6 +60,14 @@ it.each(['run.cancel', 'run.pause'])('does not send a delayed step after %s', as
   expect(nodesOfB()).toEqual([])
 })
 
+it('reports the keys of unsent items as failed when their run is terminated', async () => {
+  const { workflows, id } = await runIntoSilence({}, { forEach: [1, 2, 3], once: 'item' })
+  await workflows.call('run.terminate', { id })
+  const { workflow } = await workflows.reach(id)
+  const { keys, failed } = await workflows.call('workflow.memory', { name: workflow })
+  expect([keys, failed.length]).toEqual([3, 3])
+})
+
 it('frees the keys of items that were still unsent when their run was cancelled', async () => {
   const { workflows, id, host, nodesOfB } = await runIntoSilence({}, { forEach: [1, 2, 3], once: 'item' })
   await workflows.call('run.cancel', { id })
