@@ -45,12 +45,20 @@ const typeNames: Readonly<Record<string, string>> = {
 
 export function schemaFaults(schema: unknown, rules: SchemaRules): SchemaFault[] {
   const budget = new CostBudget()
+  return keywordFaults(schema, (keyword, value) => faultOf(keyword, value, rules, budget))
+}
+
+/** Applies `check` to each keyword of the schema and of its subschemas. It returns a message, or null. */
+export function keywordFaults(
+  schema: unknown,
+  check: (keyword: string, value: unknown) => string | null,
+): SchemaFault[] {
   const faultsIn = (part: unknown, path: Path): SchemaFault[] => {
     if (Array.isArray(part)) return part.flatMap((each, index) => faultsIn(each, [...path, index]))
     if (!isObject(part)) return []
     return Object.entries(part).flatMap(([keyword, value]) => {
       const here = [...path, keyword]
-      const message = faultOf(keyword, value, rules, budget)
+      const message = check(keyword, value)
       if (message !== null) return [{ path: here, message }]
       if (namedSchemas.includes(keyword) && isObject(value))
         return Object.entries(value).flatMap(([name, each]) => faultsIn(each, [...here, name]))

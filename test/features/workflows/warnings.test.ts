@@ -46,6 +46,30 @@ function warningsOf(step, inputs = '{ year: { type: integer }, name: { type: str
 }
 const query = (more) => `{ tool: db__query, arguments: { sql: x, ${more} } }`
 
+describe('a misspelt keyword in a JSON Schema', () => {
+  it.each([
+    ['{ Type: integer }', 'Type', 'type'],
+    ['{ tpye: integer }', 'tpye', 'type'],
+    ['{ type: string, max_length: 3 }', 'max_length', 'maxLength'],
+    ['{ type: string, writeonly: true }', 'writeonly', 'writeOnly'],
+    ['{ type: array, items: { minimun: 1 } }', 'items.minimun', 'minimum'],
+  ])('is reported in %s', (schema, place, meant) =>
+    expect(warningsOf('{ value: 1 }', `{ n: ${schema} }`)).toEqual([
+      expect.stringMatching(`^line 2: inputs.properties.n.${place}: .* did you mean "${meant}"`),
+    ]),
+  )
+
+  it("is reported in a step's schema", () =>
+    expect(warningsOf('{ signal: { schema: { properties: { n: { Enum: [1] } } } } }')).toEqual([
+      expect.stringContaining('steps.s.signal.schema.properties.n.Enum'),
+    ]))
+
+  it('is not confused with an annotation, the name of a property or data', () => {
+    const notes = 'example: 1, note: a, tag: b, unit: kg, label: c, name: d, x-type: e, $comment: f'
+    expect(warningsOf('{ value: 1 }', `{ Type: { ${notes} }, item: { default: { Type: 1 } } }`)).toEqual([])
+  })
+})
+
 describe('warnings of a definition', () => {
   it.each([
     [query("limit: '${{ inputs.yaer }}'"), 'arguments.limit: inputs has no field "yaer"; did you mean "year"?'],

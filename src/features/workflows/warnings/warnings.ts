@@ -21,6 +21,7 @@ import { checkUnexpanded } from './unexpanded.ts'
 import { checkApprovers, checkExposure } from './waits.ts'
 import { checkWebhookKey } from './webhook-key.ts'
 import { checkStreamedFiles } from './streamed-files.ts'
+import { checkKeywords } from './schema-keywords.ts'
 import { checkPrefill } from './prefill.ts'
 import { checkChildRetries, type RetrySurroundings } from './retries.ts'
 
@@ -84,12 +85,15 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   for (const use of stepsOf(definition)) {
     yield* checkReferences({ ...use.call, steps: null }, use.path, sourcesAt(use))
     yield* checkPrefill(use, contextAt(use))
+    for (const kind of ['approval', 'signal', 'model'] as const)
+      yield* checkKeywords(use.call[kind]?.schema, [...use.path, kind, 'schema'])
     if (use.call.model !== undefined && surroundings?.hasModel === false)
       yield { path: [...use.path, 'model'], message: 'no model is configured; set llm.baseUrl and llm.model' }
   }
   yield* checkReferences({ outputs, remember, concurrency }, [], sourcesAt())
   if (surroundings !== undefined) yield* checkSessions(definition, surroundings)
   if (surroundings !== undefined) yield* checkStreamedFiles(definition, surroundings.tool)
+  yield* checkKeywords(inputs, ['inputs'])
   if (inputs !== undefined) yield* checkDefaults(inputs, ['inputs'], context)
   if (inputs !== undefined && typeof schedule === 'object')
     yield* checkShape(schedule.inputs ?? {}, inputs, ['schedule', 'inputs'], context)
