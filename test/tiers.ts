@@ -41,6 +41,7 @@ export const pathsOf = {
     'expressions/json-schema',
     'features/clients/sessions/client-sessions',
     'features/cluster/backup/bootstrap-files',
+    'features/cluster/backup/replace',
     'features/security/policies/judge',
     'features/servers/placement/drain',
     'features/servers/registry/incremental-catalog',

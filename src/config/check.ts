@@ -10,6 +10,7 @@ import { hasClusterCertificate } from './cluster-certificate.ts'
 import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
 import { checkAuth, hasAuthentication } from './sections/auth.ts'
+import { checkBackup } from './sections/backup.ts'
 import { checkPolicies } from './sections/policies.ts'
 import { checkGroups } from './sections/groups.ts'
 import { warnOfEqualPriorities } from './check-priorities.ts'
@@ -36,6 +37,7 @@ export function checkConfig(config: Config, source: Source): void {
   if (config.mcp.planningTools && config.mcp.builtinTools === 'off')
     source.warn(['mcp', 'planningTools'], 'has no effect while mcp.builtinTools is off; set that to read or all')
   checkAuth(config.auth, source)
+  checkBackup(config.backup, config.node.dataDir, source)
   checkGroups(config.groups, source)
   checkPolicies(config.policies ?? [], config.auth, source)
   const { heartbeatMs, electionTimeoutMs } = config.consensus

@@ -7,6 +7,7 @@ import { noteOf, type KeyNote } from './keys.ts'
 import { auditSection } from './sections/audit.ts'
 import { authSection } from './sections/auth.ts'
 import { autopilotSection } from './sections/autopilot.ts'
+import { backupSection } from './sections/backup.ts'
 import { callsSection } from './sections/calls.ts'
 import { clusterSection } from './sections/cluster.ts'
 import { consensusSection } from './sections/consensus.ts'
@@ -36,6 +37,7 @@ export const configSchema = z.strictObject({
   auth: authSection.prefault({}),
   policies: policiesSection,
   audit: auditSection.prefault({}),
+  backup: backupSection.prefault({}),
   tls: tlsSection.prefault({}),
   consensus: consensusSection.prefault({}),
   gossip: gossipSection.prefault({}),

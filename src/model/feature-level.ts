@@ -254,6 +254,8 @@ export const levelOf = {
   enrolment: 10,
   /** A list of sessions asks the other nodes for the time of each session's last request. */
   lastRequests: 10,
+  /** Nodes tell each other of the alert `backup_failed`, and stored settings may name it. */
+  backupAlert: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -17,6 +17,7 @@ export async function startFeatures(parts: NodeParts): Promise<void> {
 }
 
 const features: readonly ((parts: NodeParts) => unknown)[] = [
+  ({ backups }) => backups.start(),
   startServers,
   wireRevocations,
   startReload,

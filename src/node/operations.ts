@@ -32,6 +32,7 @@ import { wireMetrics } from './observability/metrics.ts'
 /** Registers the operations of the core features. */
 export function wireOperations(
   parts: Parts<
+    | 'backups'
     | 'blobs'
     | 'consensus'
     | 'consequences'

@@ -1,3 +1,4 @@
+import type { Backups } from './cluster/backup.ts'
 import type { BlobParts } from './cluster/blobs.ts'
 import type { FetchJson } from '../features/security/access/issuer-metadata.ts'
 import type { PeopleDirectory } from '../features/security/people/directory.ts'
@@ -125,6 +126,7 @@ export type MembershipParts = {
 /** Everything that a feature can be wired to. */
 export type NodeParts = NodeNetwork &
   MembershipParts & {
+    readonly backups: Backups
     readonly calls: Dispatch
     readonly toolCalls: ToolCalls
     readonly listingLoader: ListingLoader

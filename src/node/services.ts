@@ -16,6 +16,7 @@ import { openPeerNetwork } from './cluster/peer-network.ts'
 import { Reloader } from '../features/cluster/reload/reloader.ts'
 import { ActiveWork } from '../features/cluster/drain/traffic.ts'
 import type { NodeBase, NodeNetwork, NodeParts } from './parts.ts'
+import { makeBackups } from './cluster/backup.ts'
 import { startBlobs } from './cluster/blobs.ts'
 import { makeEnrolments } from './cluster/enrolment.ts'
 import { ClusterAuthority } from '../features/cluster/enrolment/cluster-authority.ts'
@@ -283,7 +284,9 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const packages = wirePackages(network)
   const trust = wireTrust({ ...network, policies })
   const { fileInventory, erasures } = wireUserData(network, packages.layers)
+  const backups = makeBackups(network)
   const parts: NodeParts = {
+    backups,
     fileInventory,
     scaling,
     policies,

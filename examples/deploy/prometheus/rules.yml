@@ -70,7 +70,7 @@ groups:
           summary: 'The configuration file of a node is invalid or needs a restart; run quorate status'
 
       - alert: QuorateWarning
-        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|run_failed|webhook_run_failed|delivery_lost|schedule_skipped|items_failed|keys_failed|compensation_failed|volume_full|volume_failing"}) > 0
+        expr: max by (job, rule) (quorate_alerts_firing{rule=~"backup_failed|high_latency|resource_exhaustion|run_stuck|run_failed|webhook_run_failed|delivery_lost|schedule_skipped|items_failed|keys_failed|compensation_failed|volume_full|volume_failing"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -95,6 +95,7 @@ const rules = z.strictObject({
   reload_failed: z.strictObject(commonKeys(0)).prefault({}),
   clock_skew: z.strictObject(commonKeys(10_000)).prefault({}),
   disk_slow: z.strictObject(commonKeys(10_000)).prefault({}),
+  backup_failed: z.strictObject(commonKeys(0)).prefault({}),
   certificate_expiring: z
     .strictObject({
       ...commonKeys(0),

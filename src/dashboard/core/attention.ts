@@ -66,6 +66,7 @@ const alertSections: Readonly<Record<Alert['rule'], string>> = {
   node_overloaded: 'nodes',
   certificate_expiring: 'nodes',
   disk_slow: 'nodes',
+  backup_failed: 'nodes',
   clock_skew: 'nodes',
   resource_exhaustion: 'nodes',
   server_down: 'servers',

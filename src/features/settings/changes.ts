@@ -85,6 +85,8 @@ async function requireKnownRules(
   if (rule !== undefined) await stored.state.requireLevel(levelOf.workflowRecords, `alerts.rules.${rule}`, timeoutMs)
   if (isObject(rules) && 'link_down' in rules)
     await stored.state.requireLevel(levelOf.linkRelays, 'alerts.rules.link_down', timeoutMs)
+  if (isObject(rules) && 'backup_failed' in rules)
+    await stored.state.requireLevel(levelOf.backupAlert, 'alerts.rules.backup_failed', timeoutMs)
 }
 
 function differencesOf(

@@ -66,6 +66,7 @@ export function startAlerts(
     | 'shedder'
     | 'missingCopies'
     | 'settings'
+    | 'backups'
   >,
 ): Alerts {
   const { recorder, processes } = parts.history
@@ -131,6 +132,8 @@ export function startAlerts(
         counters,
       })
       const toldOfDisk = cluster.state.featureLevel >= levelOf.slowDiskAlert ? ofDisk : []
+      const ofBackups = parts.backups.conditions()
+      const toldOfBackups = cluster.state.featureLevel >= levelOf.backupAlert ? ofBackups : []
       const others = memberIds(parts).filter((id) => id !== node && peers.reachable(id))
       const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
       return [
@@ -155,10 +158,11 @@ export function startAlerts(
           ...each,
         })),
         ...workflowProblems(clock.now(), rules, open),
-        ...shared.exchange([...told, ...toldOfDisk], others, intervalMs),
+        ...shared.exchange([...told, ...toldOfDisk, ...toldOfBackups], others, intervalMs),
         ...own,
         ...newer,
         ...ofDisk,
+        ...ofBackups,
       ]
     },
   })

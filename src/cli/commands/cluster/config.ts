@@ -63,6 +63,8 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
   const { terminal } = context
   const { config } = loadFor(terminal, { file: options.config, flags: [], needsSecret: false })
   readServerCertificate(config.tls)
+  if (config.backup.dir !== null)
+    (await import('../../../features/cluster/backup/schedule.ts')).parseSchedule(config.backup.schedule, Date.now())
   if (config.cluster.secret === exampleSecret)
     warn(terminal, 'cluster.secret is the public example value, which `quorate start` rejects')
   if (!hasCredentials(config))

@@ -1,4 +1,4 @@
-import { mkdir, open, readFile, rename, rm, rmdir } from 'node:fs/promises'
+import { lchown, lstat, mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises'
 import path from 'node:path'
 import { realClock } from '../../../std/clock.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -13,7 +13,7 @@ import type { StateImage } from '../../cluster-state/snapshot.ts'
 import { firstGenerationNow, LevelLogStore } from '../../../cluster/storage/level-log-store.ts'
 import { SnapshotFileStore } from '../../../cluster/storage/snapshot-file-store.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
-import { readMembership, writeMembership } from '../membership/membership-file.ts'
+import { readMembership, writeMembership, type StoredMembership } from '../membership/membership-file.ts'
 import { BlobFiles } from '../../../blobs/files.ts'
 import { realFiles, syncFolder } from '../../../std/files.ts'
 import { moveAside } from './move-aside.ts'
@@ -30,7 +30,7 @@ import { secretsFileName } from '../../security/tls/held-secrets.ts'
  * Until then no node starts from it (see data-dir.ts).
  */
 export async function bootstrapCluster(options: Founding): Promise<Founded> {
-  const { dataDir, nodeId, clusterId, voters, image, term, aside } = options
+  const { dataDir, nodeId, clusterId, voters, image, term, aside, kept, membership } = options
   const index = image.appliedIndex + revisionGap
   const snapshot = { index, term, time: image.time, configuration: makeConfiguration(clusterId, voters) }
   const founded = { nodeId, clusterId, voters: snapshot.configuration.voters, index, aside }
@@ -43,8 +43,9 @@ export async function bootstrapCluster(options: Founding): Promise<Founded> {
       await writeNode(built, { nodeId, snapshot, image })
       await writeSynced(path.join(built, newDiskFileName), 'restored')
       await options.copyBlobs?.(new BlobFiles(realFiles, built))
+      if (membership !== undefined) await writeMembership(realFiles, built, membership)
       // The marker says that the staged files are complete, so write it fully before giving it its name.
-      await writeSynced(path.join(built, 'built'), JSON.stringify(founded))
+      await writeSynced(path.join(built, 'built'), JSON.stringify({ ...founded, kept }))
       await rename(path.join(built, 'built'), path.join(staging, 'built'))
     } catch (error) {
       await rm(built, { recursive: true, force: true })
@@ -53,7 +54,7 @@ export async function bootstrapCluster(options: Founding): Promise<Founded> {
     }
     await syncFolder(realFiles, staging)
     await syncFolder(realFiles, dataDir)
-    await finish(dataDir, founded)
+    await finish(dataDir, founded, kept)
   })
   return founded
 }
@@ -70,6 +71,10 @@ export type Founding = {
   readonly copyBlobs?: (target: BlobFiles) => Promise<unknown>
   /** The folder inside the data directory that receives the current contents. Null if there are none. */
   readonly aside: string | null
+  /** The entries that are not moved aside. By default, those that a recovered node still needs. */
+  readonly kept?: readonly string[] | undefined
+  /** Replaces the node's `cluster.json`. */
+  readonly membership?: StoredMembership | undefined
 }
 
 export type Founded = Pick<Founding, 'nodeId' | 'clusterId' | 'voters' | 'aside'> & {
@@ -90,8 +95,8 @@ export async function finishBootstrap(dataDir: string): Promise<Founded | null> 
   const staging = path.join(dataDir, stagingName)
   const text = (await readIfThere(path.join(staging, 'built'))) ?? (await readIfThere(path.join(staging, 'placing')))
   if (text === null) return null
-  const founded = JSON.parse(text) as Founded
-  await reporting(dataDir, () => finish(dataDir, founded))
+  const { kept, ...founded } = JSON.parse(text) as Founded & Pick<Founding, 'kept'>
+  await reporting(dataDir, () => finish(dataDir, founded, kept))
   return founded
 }
 
@@ -100,17 +105,7 @@ export async function finishBootstrap(dataDir: string): Promise<Founded | null> 
  * configured secret starts from. The recovered state also still needs its blobs. Usage, backups and certificates do not
  * depend on the log.
  */
-const keptNames = [
-  'children',
-  'blobs',
-  'answers',
-  'usage',
-  'backups',
-  'tls',
-  stagingName,
-  secretsFileName,
-  membershipFileName,
-]
+const keptNames = ['children', 'blobs', 'answers', 'usage', 'backups', 'tls', secretsFileName, membershipFileName]
 
 /** Removes the staging folder only if it is empty. An empty one does not block startup. */
 export async function removeStaging(dataDir: string): Promise<void> {
@@ -149,17 +144,26 @@ async function writeNode(
 }
 
 /** Two restartable phases: move the old contents out, then move the new ones in. */
-async function finish(dataDir: string, { clusterId, aside }: Founded): Promise<void> {
+async function finish(
+  dataDir: string,
+  { clusterId, aside }: Founded,
+  kept: readonly string[] = keptNames,
+): Promise<void> {
   const staging = path.join(dataDir, stagingName)
   const built = path.join(staging, 'new')
   if ((await namesIn(realFiles, staging)).includes('built')) {
-    if (aside !== null) await moveAside(dataDir, aside, keptNames)
+    if (aside !== null) {
+      await moveAside(dataDir, aside, [...kept, stagingName])
+      await giveToOwner(dataDir, path.join(dataDir, aside), { isDeep: false })
+    }
     await rename(path.join(staging, 'built'), path.join(staging, 'placing'))
     await syncFolder(realFiles, staging)
   }
+  await giveToOwner(dataDir, built)
   for (const name of await namesIn(realFiles, built)) await rename(path.join(built, name), path.join(dataDir, name))
   await syncFolder(realFiles, dataDir)
   await rebind(dataDir, clusterId)
+  await giveToOwner(dataDir, path.join(dataDir, membershipFileName))
   for (const name of await namesIn(realFiles, staging))
     if (name !== 'placing') await rm(path.join(staging, name), { recursive: true })
   await rm(path.join(staging, 'placing'))
@@ -173,6 +177,18 @@ async function rebind(dataDir: string, clusterId: ClusterId): Promise<void> {
   if (!kept?.joined) return
   const { tokenClusterId = kept.joined.clusterId } = kept
   await writeMembership(realFiles, dataDir, { ...kept, tokenClusterId, joined: { ...kept.joined, clusterId } })
+}
+
+/** Root may restore the directory of a service, whose user must then be able to read and write the new files. */
+async function giveToOwner(dataDir: string, at: string, { isDeep = true } = {}): Promise<void> {
+  if (process.geteuid?.() !== 0) return
+  const { uid, gid } = await stat(dataDir)
+  const found = await lstat(at).catch(() => null)
+  if (found === null || uid === 0) return
+  // A folder changes hands last, so that its new owner cannot redirect the walk with a link.
+  if (isDeep && found.isDirectory() && found.uid === 0)
+    for (const name of await readdir(at)) await giveToOwner(dataDir, path.join(at, name))
+  await lchown(at, uid, gid)
 }
 
 async function readIfThere(file: string): Promise<string | null> {

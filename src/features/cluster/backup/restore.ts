@@ -12,7 +12,8 @@ import { readBlobs } from '../../../blobs/backup.ts'
 import type { BlobFiles } from '../../../blobs/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { bootstrapCluster } from './bootstrap-files.ts'
-import type { Founded } from './bootstrap-files.ts'
+import type { Founded, Founding } from './bootstrap-files.ts'
+import { asidePrefix, outlastingNames } from './move-aside.ts'
 import { readSnapshotFile } from './snapshot-file.ts'
 import type { SnapshotFacts } from './snapshot-file.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
@@ -23,11 +24,27 @@ import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
  * Creates the data directory of one voter of a new cluster from a saved snapshot. The directory must be empty, because
- * its contents could be the last copy of something. Only an audit log, which is continued, and the node's copies of the
- * cluster secret may be there. Fails with `bad-request`, `not-found` or `storage-failed`, and then leaves nothing
+ * its contents could be the last copy of something. Only what does not depend on the log, such as the audit log and the
+ * node's copies of the cluster secret, may be there. Fails with `bad-request`, `not-found` or `storage-failed`, and then leaves nothing
  * behind.
  */
-export async function restoreSnapshot(options: {
+export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
+  const { dataDir, nodeId } = options
+  const found = (await namesIn(realFiles, dataDir)).filter(
+    (name) =>
+      ![...outlastingNames, membershipFileName, secretsFileName].includes(name) && !name.startsWith(asidePrefix),
+  )
+  if (found.length > 0)
+    throw new OperatingError(
+      'bad-request',
+      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): to move its data aside, stop the node and restore with --config FILE --replace; or choose another directory`,
+    )
+  const { founding, facts } = await prepareRestore(options)
+  await verifyKept(founding.image, dataDir, nodeId)
+  return { founded: await bootstrapCluster(founding), facts }
+}
+
+export type RestoreOptions = {
   readonly file: string
   readonly dataDir: string
   readonly nodeId: NodeId
@@ -38,22 +55,20 @@ export async function restoreSnapshot(options: {
   readonly secretFile?: string | undefined
   /** Drops the data key, so that the new cluster can use any secret. Sealed values must then be set again. */
   readonly discardSecrets?: boolean | undefined
-}): Promise<{ readonly founded: Founded; readonly facts: SnapshotFacts }> {
+}
+
+export type Restored = { readonly founded: Founded; readonly facts: SnapshotFacts }
+
+/** Reads the file and checks the options against it. It changes nothing. */
+export async function prepareRestore(
+  options: RestoreOptions,
+): Promise<{ readonly founding: Founding; readonly facts: SnapshotFacts }> {
   const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
-  const found = (await namesIn(realFiles, dataDir)).filter(
-    (name) => ![auditFolder, 'calls', 'usage', membershipFileName, secretsFileName].includes(name),
-  )
-  if (found.length > 0)
-    throw new OperatingError(
-      'bad-request',
-      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): choose another directory, or empty it except for the audit log (${auditFolder}), failed calls (calls) and usage (usage), which no backup holds, and the cluster secret (${membershipFileName}, ${secretsFileName})`,
-    )
   const { facts, snapshot, image: saved } = await readSnapshotFile(file)
   const image = discardSecrets ? { ...saved, rows: saved.rows.filter((row) => !isKeyringRow(row)) } : saved
   if (secretFile !== undefined) await verifySecret(image, secretFile)
-  await verifyKept(image, dataDir, nodeId)
   if (clusterId === facts.cluster)
     throw new OperatingError(
       'bad-request',
@@ -67,11 +82,8 @@ export async function restoreSnapshot(options: {
     )
   const copyBlobs = (target: BlobFiles): Promise<unknown> => readBlobs(file, blobsIn(image.rows), target)
   const founding = { dataDir, nodeId, voters, image, copyBlobs, term: snapshot.term, aside: null }
-  const founded = await bootstrapCluster({ ...founding, clusterId: clusterId ?? newClusterId(mark) })
-  return { founded, facts }
+  return { founding: { ...founding, clusterId: clusterId ?? newClusterId(mark) }, facts }
 }
-
-const auditFolder = 'audit'
 
 /** A node that joined with a token, or has seen a rotation, starts from the secret in its data directory. */
 async function verifyKept({ rows }: StateImage, dataDir: string, nodeId: NodeId): Promise<void> {
@@ -92,12 +104,16 @@ async function verifyKept({ rows }: StateImage, dataDir: string, nodeId: NodeId)
 
 /** Throws `wrong-secret` unless the file holds a secret that opens the sealed values. */
 export async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {
+  const { id } = ClusterSecret.from(await secretIn(secretFile))
+  const needed = secretIdsOf(rows)
+  if (needed.length > 0 && !needed.includes(id)) throw sealedByAnotherSecret(needed, id)
+}
+
+export async function secretIn(secretFile: string): Promise<string> {
   const text = await readFile(secretFile, 'utf8').catch((cause: unknown) => {
     throw new OperatingError('bad-request', `cannot read --secret-file ${secretFile}`, { cause })
   })
-  const { id } = ClusterSecret.from(text.trim())
-  const needed = secretIdsOf(rows)
-  if (needed.length > 0 && !needed.includes(id)) throw sealedByAnotherSecret(needed, id)
+  return text.trim()
 }
 
 /**

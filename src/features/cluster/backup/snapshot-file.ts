@@ -14,6 +14,7 @@ import type { Damage } from '../../../cluster/storage/log-record.ts'
 import { decodeHead, decodeSnapshot, headBytes, statedLength } from '../../../cluster/storage/snapshot-record.ts'
 import { snapshotBytesMax } from '../../../net/wire/limits.ts'
 import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
+import type { StoredBlob } from '../../../blobs/keys.ts'
 import { readRange, realFiles, syncFolder } from '../../../std/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { contentsOf, type BackupContents } from './core/contents.ts'
@@ -73,9 +74,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
     )
   }
   const listed = blobsIn(image.rows)
-  const expectedSize = bytes.length + encodedSize(listed)
-  if (size !== expectedSize)
-    throw refused(file, { damage: `it has ${size} bytes, and should have ${expectedSize}`, isForeign: false })
+  checkSize(file, size, bytes.length + encodedSize(listed))
   const blobsMissing = (await readBlobs(file, listed)).length
   const { clusterId, voters, learners } = snapshot.configuration
   const { index, term, time } = snapshot
@@ -102,6 +101,23 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
 }
 
 /**
+ * Verifies every byte of a file whose blobs are known, and returns those that it lacks. It does not decode the state,
+ * which would block a running node and double its memory.
+ */
+export async function verifyWritten(file: string, blobs: readonly StoredBlob[]): Promise<StoredBlob[]> {
+  const { bytes, size } = await readSnapshotPart(file)
+  const read = decodeSnapshot(bytes)
+  if (isDamage(read)) throw refused(file, read)
+  checkSize(file, size, bytes.length + encodedSize(blobs))
+  return readBlobs(file, blobs)
+}
+
+function checkSize(file: string, size: number, expected: number): void {
+  if (size !== expected)
+    throw refused(file, { damage: `it has ${size} bytes, and should have ${expected}`, isForeign: false })
+}
+
+/**
  * Writes the parts to a temporary file, syncs and verifies it, and then gives it its name. On any error, nothing is
  * left behind and an existing file is unchanged. Fails with `bad-request` if the file exists and may not be replaced.
  */
@@ -114,13 +130,7 @@ export async function writeSnapshotFile(options: {
   const temporary = `${file}.${process.pid}.tmp`
   await refuseTarget(file, replace)
   try {
-    const handle = await openNew(temporary)
-    try {
-      for await (const part of parts) await writeAll(handle, part)
-      await handle.sync()
-    } finally {
-      await handle.close()
-    }
+    await writeParts(temporary, parts)
     const { facts } = await readSnapshotFile(temporary)
     await refuseTarget(file, replace)
     replaceFile(temporary, file)
@@ -136,6 +146,17 @@ export async function writeSnapshotFile(options: {
         cause: error,
       },
     )
+  }
+}
+
+/** Writes and syncs a new file. */
+export async function writeParts(file: string, parts: AsyncIterable<Uint8Array>): Promise<void> {
+  const handle = await openNew(file)
+  try {
+    for await (const part of parts) await writeAll(handle, part)
+    await handle.sync()
+  } finally {
+    await handle.close()
   }
 }
 

@@ -1,6 +1,8 @@
 /** The `cluster.yaml` of a node from `quorate create` or `quorate join`. It has no secret, and cannot form a cluster. */
+import path from 'node:path'
 import { Document, parseDocument } from 'yaml'
 import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
+import { backupSection, backupsFolder } from '../../../config/sections/backup.ts'
 import { valueAt } from '../../../config/values.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
 import { nodeAddresses } from '../../security/tls/node-addresses.ts'
@@ -25,9 +27,10 @@ export function nodeFileText(file: NodeFile, earlier: string | null = null): str
   const { host, dataDir, labels, privatePaths } = file
   const { listen, advertise } = nodeAddresses(host, file.port)
   const certificate = clusterCertificateFile(dataDir)
+  const backup = backupSection.parse({ dir: path.join(dataDir, backupsFolder) })
   const document: Document =
     earlier === null
-      ? new Document({ cluster: {}, node: {}, listen, advertise, tls: {}, ...file.settings })
+      ? new Document({ cluster: {}, node: {}, listen, advertise, tls: {}, backup, ...file.settings })
       : parseDocument(earlier)
   if (earlier === null) document.commentBefore = ' docs/reference/configuration.md describes every key.'
   const set = (key: readonly string[], value: unknown): void => document.setIn(key, document.createNode(value))

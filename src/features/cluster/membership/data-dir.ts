@@ -12,7 +12,7 @@ export async function refuseUnfinished(files: Files, dataDir: string): Promise<v
   if ((await namesIn(files, path.join(dataDir, stagingName))).length === 0) return
   throw new OperatingError(
     'storage-failed',
-    `cannot start from ${dataDir}: a "snapshot restore" or "raft recover" is in progress or was interrupted: wait for it, run "raft recover" again, or empty the directory and run "snapshot restore" again`,
+    `cannot start from ${dataDir}: a "snapshot restore" or "raft recover" is in progress or was interrupted: wait for it, or run the same command again; a "snapshot restore" without --replace needs an empty directory`,
   )
 }
 

@@ -25,6 +25,7 @@ const rule = z.enum([
   'disk_slow',
   'link_down',
   ...workflowRules,
+  'backup_failed',
 ])
 
 export const alertSchema = z.object({

@@ -90,6 +90,12 @@ export async function rotatedSecretIn(files: Files, dataDir: string): Promise<st
   return (await readStored(files, path.join(dataDir, secretsFileName)))?.secret
 }
 
+/** The secret that `HeldSecrets.load` would choose. It changes nothing. */
+export async function secretAtStart(files: Files, dataDir: string, configured: string): Promise<string> {
+  const stored = await readStored(files, path.join(dataDir, secretsFileName))
+  return stored?.knownIds.includes(idOf(configured)) === true ? stored.secret : configured
+}
+
 export function idOf(secret: string): string {
   return ClusterSecret.from(secret).id
 }

@@ -35,7 +35,7 @@ export class NodeSandboxHost implements SandboxHost {
   }
 
   privatePaths(): string[] {
-    const { cluster, tls, node, mcpServers } = this.#options.registry().config
+    const { cluster, tls, node, backup, mcpServers } = this.#options.registry().config
     const ofServers = Object.values(mcpServers).flatMap((server) => [server.envFile, server.tls?.keyFile])
     const files = [
       this.#options.configFile,
@@ -43,6 +43,7 @@ export class NodeSandboxHost implements SandboxHost {
       cluster.tokenFile,
       cluster.serviceAccountDir,
       tls.keyFile,
+      backup.dir,
       ...ofServers,
     ]
     return [...files.filter((file) => typeof file === 'string'), ...node.privatePaths]

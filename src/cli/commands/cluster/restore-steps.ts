@@ -1,0 +1,91 @@
+/** The commands that make a whole cluster again, after `snapshot restore --replace` on one node. */
+import { X509Certificate } from 'node:crypto'
+import { existsSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
+import type { Config } from '../../../config/schema.ts'
+import type { Replaced } from '../../../features/cluster/backup/replace.ts'
+import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts'
+import { caFingerprint, rootOf } from '../../../features/security/invitations/certificates.ts'
+import { formatLink } from '../../../model/cluster-link.ts'
+import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
+
+type Outcome = RestoreOptions &
+  Replaced & {
+    readonly config: Config
+    readonly configFile: string
+    readonly isService: boolean
+    readonly givenDataDir: string | undefined
+  }
+
+type Step = readonly [what: string, ...commands: string[]]
+
+export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
+  const { self } = terminal
+  const { facts, isService, configFile, givenDataDir } = outcome
+  sayOfSecret(terminal, outcome)
+  const others = facts.voters.length + facts.learners.length - 1
+  const dataDir = givenDataDir === undefined ? '' : ` --data-dir ${shellWord(givenDataDir)}`
+  const start = isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}${dataDir}`
+  const stop: Step = isService
+    ? ['stop the node on each other machine, if it still runs:', 'sudo systemctl stop quorate']
+    : ['stop the node on each other machine, if it still runs']
+  const steps: Step[] = [
+    ...(others > 0 ? [stop] : []),
+    ['start this node:', start],
+    ...certificateSteps(terminal, outcome),
+    ...(others > 0 ? joinSteps(terminal, outcome, others) : []),
+    ['check the cluster:', `${self} status`],
+  ]
+  say(terminal, '\nnext:')
+  for (const [at, [what, ...commands]] of steps.entries())
+    say(terminal, [`${at + 1}. ${what}`, ...commands].join('\n     '))
+}
+
+function sayOfSecret(terminal: Terminal, { hasNewSecret, secretFile, configFile }: Outcome): void {
+  if (secretFile === undefined) return
+  if (hasNewSecret)
+    say(terminal, `the node now has the cluster secret from ${secretFile}; if that secret has leaked, rotate it again`)
+  // `create` leaves this copy for the admin, and no node reads it.
+  const copy = path.join(path.dirname(configFile), 'secret')
+  if (existsSync(copy) && readFileSync(copy, 'utf8').trim() !== readFileSync(secretFile, 'utf8').trim())
+    warn(terminal, `${copy} holds another secret, which does not open this cluster's backups; keep ${secretFile}`)
+}
+
+/** The node replaces a certificate that is not from the restored CA, and a saved login then no longer trusts it. */
+function certificateSteps({ self }: Terminal, { ca, config, dataDir, discardSecrets }: Outcome): Step[] {
+  if (ca === null) return []
+  if (discardSecrets === true)
+    return [
+      [
+        "make a new CA, because the old one's key was discarded; FILE receives a new cluster secret:",
+        `${self} secret rotate FILE --new-ca`,
+      ],
+    ]
+  const restored = new X509Certificate(ca).toString()
+  if (rootOf(readFileSync(clusterCertificateFile(dataDir), 'utf8')) === restored) return []
+  const urls = [`https://${config.advertise.http ?? config.listen.http}`]
+  const link = formatLink({ urls, token: null, pin: caFingerprint(restored), isPublic: false })
+  return [
+    [
+      'sign in again, because the node now gets a certificate from the CA in the backup:',
+      `${self} key print | ${self} connect ${link} --force --no-clients --key-file -`,
+    ],
+  ]
+}
+
+function joinSteps({ self }: Terminal, { ca, isService }: Outcome, others: number): Step[] {
+  if (ca === null)
+    return [
+      [
+        'for each other machine in turn, move its data directory aside, start its node, and run here:',
+        `${self} raft add-learner ID --promote`,
+      ],
+    ]
+  return [
+    ['get a link for the other machines:', `${self} token create --uses ${others}`],
+    isService
+      ? ['run on each of them, with that link:', 'sudo quorate join LINK --replace --service']
+      : ["run on each of them, with that link and its node's directory:", 'quorate join LINK DIR --replace'],
+  ]
+}

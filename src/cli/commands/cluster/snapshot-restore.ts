@@ -1,0 +1,223 @@
+/** `quorate snapshot restore`: makes a node of a new cluster from a backup, and says what to do next. */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
+import type { Command } from 'commander'
+import type { Config } from '../../../config/schema.ts'
+import type { Restored, RestoreOptions } from '../../../features/cluster/backup/restore.ts'
+import { isNodeId, type ClusterId, type NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { printsJson, type CommandContext } from '../../command.ts'
+import { loadFor, usualFile } from '../../config-file.ts'
+import { exitCodes, type ExitCode } from '../../exit-codes.ts'
+import { withExamples } from '../../help/examples.ts'
+import { itemsOf } from '../../lists.ts'
+import { printJson, printPairs } from '../../printers/printers.ts'
+import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+import { servicePlace } from '../setup/service.ts'
+
+type Options = Readonly<
+  Partial<Record<'config' | 'dataDir' | 'nodeId' | 'voters' | 'clusterId' | 'secretFile', string>> &
+    Partial<Record<'replace' | 'discardSecrets' | 'json', boolean>>
+>
+
+/** The node whose file `--config` names. */
+type Node = { readonly config: Config; readonly configFile: string; readonly isService: boolean }
+
+export function addRestore(snapshot: Command, context: CommandContext): void {
+  const command = printsJson(
+    snapshot.command('restore <file>').description('start a new cluster from a snapshot, on a stopped node'),
+  )
+    .option('--config <file>', "the node's configuration file, which gives its id and its data directory")
+    .option('--replace', "with --config: move the node's data aside; nothing is deleted")
+    .option(
+      '--data-dir <dir>',
+      'data directory to restore into (node.dataDir); without --replace, it must hold no data',
+    )
+    .option('--node-id <id>', 'id of the node (node.id)')
+    .option('--voters <id,...>', 'voters of the new cluster, identical on every node (default: this node only)')
+    .option('--cluster-id <id>', "cluster id printed by the first voter's restore; never reuse an old id")
+    .option(
+      '--secret-file <file>',
+      'the cluster secret of the snapshot, to verify it; with --replace, the node takes it',
+    )
+    .option('--discard-secrets', 'give up the stored secrets, to restore under a different cluster secret')
+    .action((file: string, options: Options) => context.run(() => restore(context.terminal, file, options)))
+  withExamples(
+    command,
+    'snapshot restore monday.snapshot --config /etc/quorate/cluster.yaml --replace # As root',
+    'snapshot restore monday.snapshot --data-dir empty --node-id n1',
+  )
+}
+
+async function restore(terminal: Terminal, file: string, options: Options): Promise<ExitCode> {
+  const node = options.config === undefined ? null : nodeOf(terminal, options.config, options)
+  if (node === null && options.replace === true)
+    throw new OperatingError('bad-request', "--replace needs --config with the node's file, such as cluster.yaml")
+  const dataDir = node?.config.node.dataDir ?? options.dataDir
+  if (dataDir === undefined)
+    throw new OperatingError('bad-request', "give the node's file with --config, or give --data-dir and --node-id")
+  if (options.replace === true) await finishEarlierAttempt(terminal, dataDir)
+  const nodeId = nodeIdOf('--node-id', options.nodeId ?? (await idOfNode(node)))
+  const { secretFile, discardSecrets = false } = options
+  const voters = votersOf(options.voters ?? nodeId)
+  const request = {
+    file,
+    dataDir,
+    nodeId,
+    voters,
+    clusterId: clusterIdOf(options.clusterId),
+    secretFile,
+    discardSecrets,
+  }
+  if (node !== null && options.replace === true) return replace(terminal, request, node, options)
+  const { restoreSnapshot } = await import('../../../features/cluster/backup/restore.ts')
+  const restored = await restoreSnapshot(request)
+  report(terminal, request, restored, options)
+  const { facts } = restored
+  if (facts.sealedSecrets && !discardSecrets && secretFile === undefined)
+    say(
+      terminal,
+      `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(file)} --secret-file FILE`,
+    )
+  say(terminal, 'a backup holds no audit log: keep the folder "audit" of each old data directory')
+  sayOfVoters(terminal, request, restored, (id) => `--data-dir DIR --node-id ${id}`)
+  return exitCodes.done
+}
+
+async function replace(terminal: Terminal, request: RestoreOptions, node: Node, options: Options): Promise<ExitCode> {
+  const { replaceWithSnapshot } = await import('../../../features/cluster/backup/replace.ts')
+  const { sayNextSteps } = await import('./restore-steps.ts')
+  const replaced = await replaceWithSnapshot({ ...request, ...node, now: Date.now() })
+  report(terminal, request, replaced, options)
+  const { aside } = replaced.founded
+  if (aside !== null)
+    say(terminal, `moved the old data to ${path.resolve(request.dataDir, aside)}; delete it when you no longer need it`)
+  if (request.voters.length > 1)
+    sayOfVoters(terminal, request, replaced, (id) => `--config FILE --replace --node-id ${id}`)
+  else sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir })
+  return exitCodes.done
+}
+
+/** It may have had another file or other options, so the restore that was asked for still follows. */
+async function finishEarlierAttempt(terminal: Terminal, dataDir: string): Promise<void> {
+  const { finishBootstrap } = await import('../../../features/cluster/backup/bootstrap-files.ts')
+  const aside = (await finishBootstrap(dataDir))?.aside
+  if (aside)
+    say(terminal, `an earlier attempt was interrupted; the data from before it is in ${path.resolve(dataDir, aside)}`)
+}
+
+/** Refuses where the node may keep its data elsewhere, because a restore beside its data would seem to succeed. */
+function nodeOf(terminal: Terminal, file: string, { dataDir, nodeId }: Options): Node {
+  const flags = dataDir === undefined ? [] : [{ key: 'node.dataDir', flag: '--data-dir', value: dataDir }]
+  const { config } = loadFor(terminal, { file, flags, needsSecret: false })
+  const configFile = path.resolve(file)
+  const { id, dataDir: named } = config.node
+  if (id !== null && nodeId !== undefined && nodeId !== id)
+    throw new OperatingError('bad-request', `${file} is the file of node ${id}; omit --node-id`)
+  const isServiceFile = configFile === path.join(servicePlace.dir, usualFile)
+  const isService = isServiceFile && path.resolve(named) === servicePlace.dataDir
+  if (dataDir === undefined && isServiceFile && !isService && existsSync(servicePlace.dataDir))
+    throw new OperatingError(
+      'bad-request',
+      `${file} names the data directory ${named}, but the systemd unit uses ${servicePlace.dataDir}; choose one with --data-dir`,
+    )
+  if (dataDir === undefined && !path.isAbsolute(named) && !existsSync(named))
+    throw new OperatingError(
+      'bad-request',
+      `${file} names the data directory ${named}, which is not in ${process.cwd()}; run this where you start the node, or add --data-dir`,
+    )
+  return { config, configFile, isService }
+}
+
+async function idOfNode(node: Node | null): Promise<string> {
+  if (node === null) throw new OperatingError('bad-request', 'give the id of the node with --node-id')
+  const { id, dataDir } = node.config.node
+  const { readMembership } = await import('../../../features/cluster/membership/membership-file.ts')
+  const { realFiles } = await import('../../../std/files.ts')
+  const found = id ?? (await readMembership(realFiles, dataDir))?.node
+  if (found !== undefined) return found
+  throw new OperatingError('bad-request', `${node.configFile} has no node.id; choose an id with --node-id`)
+}
+
+function report(
+  terminal: Terminal,
+  { file, dataDir }: RestoreOptions,
+  { founded, facts }: Restored,
+  { json }: Options,
+): void {
+  const { cluster, keys, idempotencyKeys, index } = facts
+  const { nodeId } = founded
+  const aside = founded.aside ?? undefined
+  if (json === true)
+    printJson(terminal, { ...founded, aside, dataDir, restoredFrom: { file, cluster, index }, keys, idempotencyKeys })
+  else
+    printPairs(terminal, [
+      ['node', nodeId],
+      ['cluster', founded.clusterId],
+      ['voters', founded.voters.join(' ')],
+      ['keys', String(keys)],
+      ['idempotencyKeys', String(idempotencyKeys)],
+      ['revisionsAbove', String(founded.index)],
+    ])
+  say(terminal, `${dataDir} is node ${nodeId} of a new cluster, restored from ${cluster} at index ${index}`)
+  say(
+    terminal,
+    'whoever was removed after the backup is admitted again, and keys and grants that were revoked or rotated since work again: before clients connect, repeat each "person remove", "key revoke", "key rotate" and "grant revoke"',
+  )
+  if (facts.workflows)
+    say(
+      terminal,
+      `webhooks, schedules and unfinished runs are restored paused; after the start, continue them with "workflow resume" and "run resume"`,
+    )
+}
+
+/** `placeOf` gives the options that say where another voter restores. */
+function sayOfVoters(
+  terminal: Terminal,
+  { file, clusterId: givenId, discardSecrets }: RestoreOptions,
+  { founded: { nodeId, clusterId, voters } }: Restored,
+  placeOf: (id: NodeId) => string,
+): void {
+  const others = voters.filter((id) => id !== nodeId)
+  if (others.length > 0 && givenId === null) {
+    say(terminal, 'next, run once on each other voter, with the same file:')
+    const same = `--voters ${voters.join(',')} --cluster-id ${clusterId}${discardSecrets ? ' --discard-secrets' : ''}`
+    for (const id of others)
+      say(terminal, `  ${terminal.self} snapshot restore ${shellWord(file)} ${placeOf(id)} ${same}`)
+  }
+  if (others.length > 0) {
+    say(
+      terminal,
+      'do not restore a voter again after the cluster has started: it would lose acknowledged writes; rejoin it with an empty data directory instead (quorate node replace ID)',
+    )
+  }
+  say(terminal, `then: ${terminal.self} start --config FILE${others.length > 0 ? ' on all of them' : ''}`)
+}
+
+function votersOf(text: string): readonly NodeId[] {
+  const voters = itemsOf(text).map((id) => nodeIdOf('--voters', id))
+  if (new Set(voters).size !== voters.length)
+    throw new OperatingError('bad-request', '--voters contains a duplicate node id')
+  if (voters.length <= votersMax) return voters
+  throw new OperatingError('bad-request', `--voters names ${voters.length} nodes; a cluster has at most ${votersMax}`)
+}
+
+/** The same limit as `cluster.bootstrapExpect`. */
+const votersMax = 7
+
+function nodeIdOf(option: string, text: string): NodeId {
+  if (isNodeId(text)) return text
+  throw new OperatingError(
+    'bad-request',
+    `${option}: ${JSON.stringify(text)} is not a valid node id: use 1 to 64 characters of A-Z a-z 0-9 . _ -`,
+  )
+}
+
+function clusterIdOf(text: string | undefined): ClusterId | null {
+  if (text === undefined) return null
+  if (/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/.test(text)) return text as ClusterId
+  throw new OperatingError(
+    'bad-request',
+    `--cluster-id ${JSON.stringify(text)} is not what "snapshot restore" prints, a UUID`,
+  )
+}

@@ -1,0 +1,170 @@
+/**
+ * Restores a backup into the data directory of a stopped node, and moves its data aside. Whatever can be refused is
+ * checked before anything moves. Call `finishBootstrap` first, because an earlier attempt may have been interrupted.
+ */
+import { existsSync } from 'node:fs'
+import { link, mkdir, realpath, rm } from 'node:fs/promises'
+import path from 'node:path'
+import { LevelRecords } from '../../../cluster/storage/level-records.ts'
+import { membershipFileName } from '../../../config/check.ts'
+import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
+import type { Config } from '../../../config/schema.ts'
+import { entryOf } from '../../../config/sections/backup.ts'
+import { parseAddress } from '../../../model/addresses.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { secretIdsOf } from '../../../state/machine/keyring.ts'
+import { realFiles } from '../../../std/files.ts'
+import { idOf, secretAtStart, secretsFileName } from '../../security/tls/held-secrets.ts'
+import { mayCertify } from '../enrolment/cluster-authority.ts'
+import { enrolmentState, type StoredAuthority } from '../enrolment/state.ts'
+import { namesIn, stagingName } from '../membership/data-dir.ts'
+import { readMembership } from '../membership/membership-file.ts'
+import { bootstrapCluster, removeStaging, type Founding } from './bootstrap-files.ts'
+import { asideName, asidePrefix, outlastingNames } from './move-aside.ts'
+import { prepareRestore, secretIn, type Restored, type RestoreOptions } from './restore.ts'
+
+export type ReplaceOptions = RestoreOptions & {
+  readonly config: Config
+  readonly configFile: string
+  readonly now: number
+}
+
+export type Replaced = Restored & {
+  /** The CA from which the node will get its certificate. Null unless node and backup are from `create` or `join`. */
+  readonly ca: string | null
+  /** The node starts with the secret from `secretFile`, instead of the one that it had. */
+  readonly hasNewSecret: boolean
+}
+
+/** Fails with `locked` while the node runs, with `wrong-secret`, and as `restoreSnapshot` does. */
+export async function replaceWithSnapshot(options: ReplaceOptions): Promise<Replaced> {
+  const { dataDir } = options
+  const release = await keepNodeStopped(dataDir)
+  try {
+    const { founding, facts } = await prepareRestore(options)
+    const ca = authorityFor(options, founding)
+    const { replacedFiles, membership } = await settleSecret(options, founding)
+    const secretFiles = [membershipFileName, secretsFileName].filter((name) => !replacedFiles.includes(name))
+    const kept = [...outlastingNames, ...secretFiles, ...(await ownFilesIn(options))]
+    const names = await namesIn(realFiles, dataDir)
+    const hasOldData = names.some((name) => ![...kept, stagingName].includes(name) && !name.startsWith(asidePrefix))
+    const aside = hasOldData ? unusedAsideName(names, options.now) : null
+    const founded = await bootstrapCluster({ ...founding, aside, kept, membership })
+    return { founded, facts, ca, hasNewSecret: replacedFiles.length > 0 }
+  } finally {
+    await release()
+  }
+}
+
+/**
+ * No node starts while the staging folder has contents. One that already runs holds the lock of its log. That lock
+ * belongs to the inode of LOCK, so it is tested through a hard link, and the old log is never opened.
+ */
+async function keepNodeStopped(dataDir: string): Promise<() => Promise<void>> {
+  const probe = path.join(dataDir, stagingName, 'stopped')
+  const lock = path.join(dataDir, 'raft', 'LOCK')
+  const release = async (): Promise<void> => {
+    await rm(probe, { recursive: true, force: true })
+    await removeStaging(dataDir)
+  }
+  try {
+    await rm(probe, { recursive: true, force: true })
+    await mkdir(path.join(probe, 'raft'), { recursive: true, mode: 0o700 })
+    if (existsSync(lock)) await link(lock, path.join(probe, 'raft', 'LOCK'))
+    const records = new LevelRecords(probe)
+    await records.open()
+    await records.close()
+    return release
+  } catch (cause) {
+    await release().catch(() => undefined)
+    if (cause instanceof OperatingError && cause.code === 'locked')
+      throw new OperatingError(
+        'locked',
+        `a running node is using ${dataDir}, so nothing was changed; stop it, then run this command again`,
+      )
+    throw new OperatingError(
+      'storage-failed',
+      `cannot write to ${dataDir}; run this as its owner or with sudo, on a file system that supports hard links`,
+      { cause },
+    )
+  }
+}
+
+function authorityFor({ config, dataDir, configFile }: ReplaceOptions, { image }: Founding): string | null {
+  if (!hasClusterCertificate(config)) return null
+  if (!existsSync(clusterCertificateFile(dataDir)))
+    throw new OperatingError(
+      'bad-request',
+      `${dataDir} has lost the certificate of this node; move ${path.dirname(configFile)} away, run "quorate create", stop the new node, and restore there with --secret-file`,
+    )
+  const row = image.rows.find(({ table }) => table === `${enrolmentState.name}.authority`)
+  if (row === undefined) return null
+  const authority = row.value as StoredAuthority
+  const host = parseAddress(config.advertise.http ?? config.listen.http)?.host ?? ''
+  if (mayCertify(authority, host)) return authority.cert
+  throw new OperatingError(
+    'bad-request',
+    `the CA in the backup may certify only ${authority.dnsNames.join(', ')} and IP addresses, not ${host}; put this machine's IP address under "advertise" in ${configFile}`,
+  )
+}
+
+/** Makes sure that the node will start with a secret that opens the backup. Says which files must go for that. */
+async function settleSecret(
+  { config: { cluster }, dataDir, nodeId, secretFile }: ReplaceOptions,
+  { image, clusterId }: Founding,
+): Promise<Pick<Founding, 'membership'> & { readonly replacedFiles: readonly string[] }> {
+  const stored = await readMembership(realFiles, dataDir)
+  if (stored !== null && stored.node !== nodeId)
+    throw new OperatingError('bad-request', `${dataDir} belongs to node ${stored.node}, not to ${nodeId}`)
+  const configured =
+    cluster.secret !== null && idOf(cluster.secret) !== stored?.outdatedSecretId ? cluster.secret : null
+  const first = configured ?? stored?.joined?.secret
+  const current = first === undefined ? undefined : await secretAtStart(realFiles, dataDir, first)
+  if (secretFile === undefined) {
+    const needed = secretIdsOf(image.rows)
+    if (current !== undefined && (needed.length === 0 || needed.includes(idOf(current)))) return { replacedFiles: [] }
+    const wanted = needed.length === 0 ? 'a cluster secret' : `the cluster secret ${needed.join(' or ')}`
+    throw new OperatingError(
+      'wrong-secret',
+      `the backup needs ${wanted}, but this node has ${current === undefined ? 'none' : idOf(current)}; add --secret-file with your copy of the secret from the time of the backup; if that is lost, --discard-secrets restores everything but the stored secrets`,
+    )
+  }
+  const secret = await secretIn(secretFile)
+  if (secret === current) return { replacedFiles: [] }
+  if (secret === configured) return { replacedFiles: [secretsFileName] }
+  if (configured !== null)
+    throw new OperatingError(
+      'wrong-secret',
+      `the configuration gives this node another secret than ${secretFile}; put that one in ${cluster.secretFile ?? 'cluster.secret'}, then run this command again`,
+    )
+  const joined = { clusterName: cluster.name, peers: [], ...stored?.joined, clusterId, secret }
+  const tokenClusterId = stored?.tokenClusterId ?? stored?.joined?.clusterId
+  const membership = { ...stored, node: nodeId, joined, tokenClusterId }
+  return { replacedFiles: [membershipFileName, secretsFileName], membership }
+}
+
+/** The entries of the data directory that hold the admin's files, which the node or a second attempt still needs. */
+async function ownFilesIn({ config, configFile, dataDir, file, secretFile }: ReplaceOptions): Promise<string[]> {
+  const { cluster, tls, node, mcpServers } = config
+  const files = [
+    file,
+    secretFile,
+    configFile,
+    cluster.secretFile,
+    cluster.tokenFile,
+    tls.certFile,
+    tls.keyFile,
+    ...node.privatePaths,
+    ...Object.values(mcpServers).map(({ envFile }) => envFile),
+  ].filter((each) => typeof each === 'string')
+  const root = await realpath(dataDir)
+  const real = await Promise.all(files.map((each) => realpath(each).catch(() => each)))
+  const entries = [...files.map((each) => entryOf(dataDir, each)), ...real.map((each) => entryOf(root, each))]
+  // The restored node has new folders of these names.
+  return entries.filter((entry) => entry !== null).filter((entry) => !['raft', 'snapshots', 'blobs'].includes(entry))
+}
+
+function unusedAsideName(taken: readonly string[], now: number): string {
+  const name = asideName('restore', now)
+  return taken.includes(name) ? unusedAsideName(taken, now + 1000) : name
+}

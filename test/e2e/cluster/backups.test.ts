@@ -1,0 +1,118 @@
+/** Scheduled backups and `snapshot restore --replace` on a cluster from `quorate create`. The tests build on each other. */
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { afterAll, expect, it } from 'vitest'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { waitFor } from '../../wait.ts'
+import { CreatedCluster } from '../created-cluster.ts'
+
+const cluster = new CreatedCluster()
+afterAll(() => cluster.close())
+
+const outside = (name: string) => path.join(cluster.root, name)
+const until = <Value>(what: string, probe: () => Value) => waitFor(what, probe, 90_000)
+const urlOf = async (machine: string) => `https://127.0.0.1:${await cluster.portOf(machine)}`
+const backupsOf = (machine: string) =>
+  readdirSync(cluster.at(machine, 'data/backups'))
+    .filter((name) => name.endsWith('.snapshot'))
+    .toSorted()
+const restore = (machine: string, file: string, ...flags: string[]) =>
+  cluster.run(
+    ['snapshot', 'restore', file, '--config', cluster.at(machine, 'cluster.yaml'), '--replace', ...flags],
+    machine,
+  )
+
+async function must(args: string[], machine = 'a'): Promise<string> {
+  const { code, stdout, stderr } = await cluster.run(args, machine)
+  expect(code, `${args.join(' ')}: ${stderr}`).toBe(0)
+  return stdout.trim()
+}
+
+const hasVoters = (ids: string, machine = 'a') =>
+  until(`the voters ${ids}`, async () => {
+    const { stdout } = await cluster.run(['raft', 'status', '--json'], machine)
+    return stdout !== '' && JSON.parse(stdout).voters.join(' ') === ids
+  })
+
+async function write(text: string): Promise<void> {
+  await must(['kv', 'put', 'day', JSON.stringify(text)])
+  const folder = mkdtempSync(outside('volume-'))
+  writeFileSync(path.join(folder, 'note'), text)
+  execFileSync('tar', ['-cf', outside('in.tar'), '-C', folder, 'note'])
+  await must(['server', 'volume', 'import', 'notes', outside('in.tar')])
+}
+
+async function dataAt(node: string, machine = 'a'): Promise<string[]> {
+  const url = ['--url', await urlOf(node)]
+  await must(['server', 'volume', 'export', 'notes', outside('out.tar'), '--force', ...url], machine)
+  const note = execFileSync('tar', ['-xOf', outside('out.tar'), 'note'], { encoding: 'utf8' })
+  return [JSON.parse(await must(['kv', 'get', 'day', ...url], machine)), note]
+}
+
+it('restores a scheduled backup with one command, and the other machines join again', async () => {
+  const { link } = await cluster.create('a')
+  for (const machine of ['b', 'c']) await cluster.join(machine, link)
+  await hasVoters('n1 n2 n3')
+  const args = [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')]
+  const servers = { notes: { command: process.execPath, args, volume: true } }
+  appendFileSync(cluster.at('a', 'cluster.yaml'), `mcpServers: ${JSON.stringify(servers)}\n`)
+  await must(['config', 'reload', '--node', 'n1'])
+  await until('the server', async () => (await must(['server', 'list'])).includes('notes'))
+  await write('monday')
+  await until('a first backup on each node', () => ['a', 'b', 'c'].every((machine) => backupsOf(machine).length > 0))
+
+  await must(['secret', 'rotate', outside('secret')])
+  const { secretIds } = await cluster.json('snapshot', 'save', outside('by-hand'))
+  const name = await until('a backup with the new secret', () =>
+    backupsOf('a').find((each) => each.includes(secretIds[0])),
+  )
+  const file = cluster.at('a', 'data/backups', name)
+  copyFileSync(file, outside('backup'))
+  await write('tuesday')
+  expect((await restore('a', file)).stderr).toContain('a running node is using')
+  expect(await dataAt('b')).toEqual(['tuesday', 'tuesday'])
+
+  for (const machine of ['a', 'b', 'c']) await cluster.stop(machine, 'SIGTERM')
+  const { code, stderr } = await restore('a', file)
+  expect([code, stderr]).toEqual([
+    0,
+    expect.stringMatching(/start --config[^]*token create --uses 2[^]*join LINK DIR --replace/),
+  ])
+  expect(stderr).not.toContain('sign in again')
+  await cluster.start('a')
+  await hasVoters('n1')
+  const again = (await cluster.json('token', 'create', '--uses', '2')).link
+  for (const machine of ['b', 'c'])
+    expect(await cluster.join(machine, again, '--replace')).toMatchObject({ code: null })
+  await hasVoters('n1 n2 n3')
+  for (const machine of ['a', 'b', 'c']) expect(await dataAt(machine)).toEqual(['monday', 'monday'])
+  expect(backupsOf('a')).toContain(name)
+}, 400_000)
+
+it('tells every node when the backup of one fails', async () => {
+  await cluster.stop('c', 'SIGTERM')
+  rmSync(cluster.at('c', 'data/backups'), { recursive: true })
+  writeFileSync(cluster.at('c', 'data/backups'), '')
+  await cluster.start('c')
+  const url = await urlOf('a')
+  const firing = async () => (await cluster.json('alert', 'list', '--rule', 'backup_failed', '--url', url)).alerts
+  await until('the alert', async () => (await firing()).length > 0)
+  expect(await firing()).toMatchObject([{ subject: 'n3', message: expect.stringContaining('cannot use') }])
+}, 200_000)
+
+it('restores on a new machine from only a backup and the secret', async () => {
+  for (const machine of ['a', 'b', 'c']) await cluster.stop(machine)
+  await cluster.create('d')
+  await cluster.stop('d', 'SIGTERM')
+  expect((await restore('d', outside('backup'))).stderr).toContain('add --secret-file')
+  const { code, stderr } = await restore('d', outside('backup'), '--secret-file', outside('secret'))
+  expect([code, stderr]).toEqual([0, expect.stringContaining(`${cluster.at('d', 'secret')} holds another secret`)])
+  await cluster.start('d')
+  const [, connect] = /key print \| .*?(connect .*) -$/m.exec(stderr)
+  writeFileSync(outside('key'), await must(['key', 'print'], 'd'))
+  await until('the sign-in', async () => (await cluster.run([...connect.split(' '), outside('key')], 'd')).code === 0)
+  const { link } = JSON.parse(await must(['token', 'create', '--json'], 'd'))
+  expect(await cluster.join('e', link)).toMatchObject({ code: null })
+  expect(await dataAt('d', 'd')).toEqual(['monday', 'monday'])
+}, 200_000)
