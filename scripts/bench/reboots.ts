@@ -77,7 +77,9 @@ async function isVoter(node: LocalNode, askedOf: LocalNode): Promise<boolean> {
 async function reboot(node: LocalNode): Promise<string[]> {
   const other = cluster.nodes.find((each) => each !== node) as LocalNode
   const [before, hasLed] = [{ ...state }, (await cluster.leader()) === node.id]
+  const signalledAt = performance.now()
   await node.kill(kill ? 'SIGKILL' : 'SIGTERM')
+  const stopMs = performance.now() - signalledAt
   await sleep(seconds * 1000)
   const hasKeptVote = await isVoter(node, other)
   const startedAt = performance.now()
@@ -85,7 +87,7 @@ async function reboot(node: LocalNode): Promise<string[]> {
   const readyMs = performance.now() - startedAt
   await waitFor(`${node.id} to vote`, () => isVoter(node, other), 60_000)
   const counts = (['calls', 'failedCalls', 'writes', 'failedWrites'] as const).map((key) => state[key] - before[key])
-  const times = [readyMs, performance.now() - startedAt].map((ms) => (ms / 1000).toFixed(1))
+  const times = [stopMs, readyMs, performance.now() - startedAt].map((ms) => (ms / 1000).toFixed(1))
   return [node.id, hasLed ? 'yes' : 'no', hasKeptVote ? 'no' : 'yes', ...times, ...counts.map(String)]
 }
 
@@ -100,7 +102,7 @@ try {
   for (const node of cluster.nodes) rows.push(await reboot(node))
   state.isOn = false
   await Promise.all(loops)
-  printTable(['node', 'led', 'demoted', 'ready s', 'votes s', 'calls', 'failed', 'writes', 'failed'], rows)
+  printTable(['node', 'led', 'demoted', 'stop s', 'ready s', 'votes s', 'calls', 'failed', 'writes', 'failed'], rows)
   let lost = 0
   for (const key of acknowledged)
     if ((await getJson(`${cluster.node('n1').url}/v1/kv/${key}`))?.['value'] !== 1) lost += 1

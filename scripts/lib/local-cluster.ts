@@ -14,7 +14,8 @@ import { waitFor } from '../../test/wait.ts'
 
 const leaderMs = 20_000
 /** How long a node has from SIGTERM until SIGKILL. */
-const stopMs = 15_000
+/** After SIGTERM, a node may drain for 30 s. */
+const stopMs = 45_000
 
 export type LocalClusterOptions = {
   nodes: number

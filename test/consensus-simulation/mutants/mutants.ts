@@ -2,6 +2,7 @@ import type { Mutant } from './mutant.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
+import { outageMutants } from './outage-mutants.ts'
 import { rightsMutants } from './rights-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 import { secretMutants } from './secret-mutants.ts'
@@ -509,4 +510,5 @@ export const mutants: readonly Mutant[] = [
   ...clusterMutants,
   ...rightsMutants,
   ...healthMutants,
+  ...outageMutants,
 ]
