@@ -63,6 +63,7 @@ const commandGroups: Readonly<Record<string, readonly CommandFile[]>> = {
     [['session'], async () => (await import('./commands/clients/session.ts')).addSession],
     [['routing'], async () => (await import('./commands/servers/routing.ts')).addRouting],
   ],
+  'This program': [[['precompile'], async () => (await import('./commands/setup/precompile.ts')).addPrecompile]],
 }
 
 export const commandFiles: readonly CommandFile[] = Object.values(commandGroups).flat()
@@ -85,7 +86,7 @@ export async function loadAllCommands(): Promise<Add> {
       program.commandsGroup(`${heading}:`)
       for (const add of adders) add(program, context, startNode)
     }
-    program.commandsGroup('This program:').helpCommand(true)
+    program.helpCommand(true)
     addGuidance(program, context)
   }
 }

@@ -21,6 +21,8 @@ const isPlainBridge =
 const script = path.resolve(import.meta.dirname, isPlainBridge ? 'stdio.script' : 'program.script')
 if (existsSync(script)) {
   // A node and a client command use different code.
-  const { exports, saveCache } = loadWithCodeCache(script, command === 'start' ? 'node' : 'client')
-  void (exports as { runProcess: typeof runProcess }).runProcess(saveCache)
+  const isSetup = command === 'create' || command === 'join'
+  const { exports, saveCache } = loadWithCodeCache(script, command === 'start' || isSetup ? 'node' : 'client')
+  // The first run decides what a cache holds, and a setup is typical of neither.
+  void (exports as { runProcess: typeof runProcess }).runProcess(isSetup ? undefined : saveCache)
 } else void import('./process.ts').then((source) => source.runProcess())

@@ -1,12 +1,21 @@
 /**
  * Runs an ASCII CommonJS bundle in `scriptWrapper` with V8's compiled code from an earlier run, which Node 20 offers
- * only for scripts. The cache lies beside the bundle, so whoever can replace it can replace the bundle too. In a
- * read-only folder there is no cache.
+ * only for scripts. The cache lies beside the bundle, so whoever can replace it can replace the bundle too. A
+ * process that cannot write there uses the cache that `quorate precompile` has left, if there is one.
  */
-import { accessSync, constants, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  accessSync,
+  closeSync,
+  constants,
+  fchmodSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import Module from 'node:module'
 import path from 'node:path'
-import { cachedDataVersionTag } from 'node:v8'
 import { Script } from 'node:vm'
 import { crc32 } from 'node:zlib'
 
@@ -26,19 +35,12 @@ type Wrapper = (module: { exports: unknown }, require: NodeJS.Require, file: str
 export const scriptWrapper = { start: '(function (module, require, __filename, __dirname) {', end: '})' }
 
 const checksumBytes = 4
+/** V8's data begins with a magic number and the hashes of its version, the source's length and its flags. */
+const headerBytes = 16
 
 /** Runs that use different parts of the bundle keep separate caches, by `purpose`. */
 export function loadWithCodeCache(file: string, purpose = 'all'): CachedModule {
-  const source = readFileSync(file)
-  // V8 checks only its own version and flags and the length of the source, and crashes on damaged data.
-  const sourceChecksum = crc32(source)
-  // Nor does it check the system that compiled the code, and WSL shares folders with Windows.
-  const cacheFile = `${file}.${process.platform}-${process.arch}.${purpose}.${cachedDataVersionTag()}.cache`
-  const data = attempt(() => {
-    const stored = readFileSync(cacheFile)
-    const code = stored.subarray(0, -checksumBytes)
-    return stored.readUInt32LE(code.length) === crc32(code, sourceChecksum) ? code : undefined
-  })
+  const { source, sourceChecksum, cacheFile, data } = read(file, purpose)
   const script = new Script(source.toString('latin1'), { filename: file, ...(data && { cachedData: data }) })
   const module = { exports: {} }
   ;(script.runInThisContext() as Wrapper)(module, Module.createRequire(file), file, path.dirname(file))
@@ -48,6 +50,30 @@ export function loadWithCodeCache(file: string, purpose = 'all'): CachedModule {
     isCached,
     saveCache: isCached ? () => undefined : saver(script, cacheFile, sourceChecksum),
   }
+}
+
+/** Whether a process like this one would find an intact cache. */
+export function hasCodeCache(file: string, purpose = 'all'): boolean {
+  return read(file, purpose).data !== undefined
+}
+
+type Stored = { source: Buffer; sourceChecksum: number; cacheFile: string; data: Buffer | undefined }
+
+function read(file: string, purpose: string): Stored {
+  const source = readFileSync(file)
+  // V8 checks only its own version and flags and the length of the source, and crashes on damaged data.
+  const sourceChecksum = crc32(source)
+  // `v8.cachedDataVersionTag()` also depends on the CPU's features, which bytecode does not. With that tag, an image
+  // would lose its cache on any other kind of machine than the one that built it.
+  const tag = crc32(new Script('').createCachedData().subarray(0, headerBytes))
+  // V8 does not check the system that compiled the code, and WSL shares folders with Windows.
+  const cacheFile = `${file}.${process.platform}-${process.arch}.${purpose}.${tag}.cache`
+  const data = attempt(() => {
+    const stored = readFileSync(cacheFile)
+    const code = stored.subarray(0, -checksumBytes)
+    return stored.readUInt32LE(code.length) === crc32(code, sourceChecksum) ? code : undefined
+  })
+  return { source, sourceChecksum, cacheFile, data }
 }
 
 function saver(script: Script, cacheFile: string, sourceChecksum: number): () => void {
@@ -62,7 +88,14 @@ function saver(script: Script, cacheFile: string, sourceChecksum: number): () =>
       const data = script.createCachedData()
       const checksum = Buffer.alloc(checksumBytes)
       checksum.writeUInt32LE(crc32(data, sourceChecksum))
-      writeFileSync(temporary, Buffer.concat([data, checksum]), { mode: 0o644, flag: 'wx' })
+      const descriptor = openSync(temporary, 'wx', 0o644)
+      try {
+        // Other users must be able to read what root has written, whatever its umask.
+        fchmodSync(descriptor, 0o644)
+        writeFileSync(descriptor, Buffer.concat([data, checksum]))
+      } finally {
+        closeSync(descriptor)
+      }
       renameSync(temporary, cacheFile)
     })
     attempt(() => rmSync(temporary, { force: true }))

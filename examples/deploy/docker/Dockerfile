@@ -27,6 +27,8 @@ COPY --from=build /opt/quorate/node_modules /opt/quorate/node_modules
 COPY --from=build /opt/quorate/dist /opt/quorate/dist
 # A new named volume inherits this mode, so any user can create its private data directory there.
 RUN ln -s /opt/quorate/dist/cli/main.js /usr/local/bin/quorate && install -d -m 1777 -o node -g node /var/lib/quorate
+# The node's user cannot store compiled code beside the program, so root does that here.
+RUN quorate precompile
 USER 1000:1000
 WORKDIR /var/lib/quorate
 EXPOSE 6270 6271 6272
