@@ -11,6 +11,7 @@ export const commandExamples = `
 init # Three nodes on this machine
 init prod --hosts n1.example.org,n2.example.org,n3.example.org
 start --config n1/cluster.yaml
+start --service # As root, after an upgrade of the package
 start --join n1.example.org:6271 --token-file join.token # Join a running cluster
 dev
 dev --join # Add a node to the running cluster

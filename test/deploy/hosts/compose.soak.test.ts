@@ -1,14 +1,12 @@
 /** The guide's steps for Docker Compose, as root on one host. */
-import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { addMemory, inviteColleague, expectUpgradeUnderCalls } from './colleague.ts'
-import { bootHost, forContainers, type Host } from './host.ts'
-import { cache, mirrorUrl } from './places.ts'
+import { bootDockerHost } from './docker-host.ts'
+import type { Host } from './host.ts'
+import { mirrorUrl } from './places.ts'
 import { guide, withVariables, type Shell } from './shell.ts'
 
 const address = '10.0.0.4'
-const baseImage = 'node:24-trixie-slim'
 const example = '/srv/current/package/examples/deploy/docker'
 const steps = guide('PUBLIC_HOST').replace('mcp.example.org', address)
 const askTime = `get_current_time --args '{"timezone": "UTC"}'`
@@ -23,26 +21,15 @@ async function removeCluster(): Promise<void> {
 }
 
 beforeAll(async () => {
-  // Docker's layers are kept for as long as the base image is.
-  host = await bootHost(address, [
-    ...forContainers(path.join(cache, 'base/docker'), '/var/lib/docker'),
-    `--bind-ro=${cache}/base/image.tar:/mnt/base.tar`,
-    `--bind-ro=${repositoryRoot}:/mnt/clone`,
-  ])
-  await host.sh(`systemctl start docker
-    docker image inspect ${baseImage} ||
-      docker import --change 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin' /mnt/base.tar ${baseImage}
-    mkdir cluster && cp ${example}/compose.yaml cluster/
+  host = await bootDockerHost(address)
+  await host.sh(`mkdir cluster && cp ${example}/compose.yaml cluster/
     npm install -g /srv/current/quorate-*.tgz`)
   // An interrupted run may have left one.
   await removeCluster()
   console.log(await host.sh('docker --version; docker compose version'))
 })
 
-afterAll(async () => {
-  await host?.sh('docker image prune --force; systemctl stop docker')
-  await host?.stop()
-})
+afterAll(() => host?.stop())
 
 describe('a new cluster, with an image from the clone', () => {
   beforeAll(async () => {

@@ -68,7 +68,7 @@ make_base() {
 }
 
 make_host() {
-  debian host --include=systemd,systemd-sysv,dbus,procps,iproute2,iptables,curl,ca-certificates \
+  debian host --include=systemd,systemd-sysv,dbus,procps,iproute2,iptables,curl,ca-certificates,sudo \
     --include=docker.io,docker-cli,docker-compose,docker-buildx
   # These would change settings of the kernel, which the hosts share with the machine.
   systemctl --root=host mask systemd-sysctl systemd-binfmt systemd-modules-load

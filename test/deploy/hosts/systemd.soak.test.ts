@@ -27,8 +27,8 @@ async function deploy(build: Build): Promise<void> {
     tar -C /usr/local -cf /srv/installed.tar bin/quorate lib/node_modules/quorate`)
   await Promise.all(hosts.slice(1).map(({ sh }) => sh('tar -C /usr/local -xf /srv/installed.tar')))
   // One after another, so that the first start must end without a quorum.
-  for (const [index, { sh }] of hosts.entries())
-    await sh(`cd ${prod}\n${guide('useradd').replace('n1', `n${index + 1}`)}`)
+  const steps = build === 'current' ? guide('useradd') : guide('useradd').replace('quorate precompile\n', '')
+  for (const [index, { sh }] of hosts.entries()) await sh(`cd ${prod}\n${steps.replace('n1', `n${index + 1}`)}`)
   const awaitReadiness = guide('/readyz').trim().split('\n').at(-1)
   for (const { sh } of hosts) await sh(awaitReadiness)
   await admin(addMemory)

@@ -1,28 +1,48 @@
 /** Saves the first admin's key as the CLI's login. Under sudo, it is saved for the user who ran the command. */
-import { execFileSync } from 'node:child_process'
+import { userInfo } from 'node:os'
+import { describeError } from '../../../model/operating-error.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
 import { keyFields, SavedLogins } from '../../saved-logins.ts'
-import type { Terminal } from '../../printers/terminal.ts'
 
 export type AdminLogin = { readonly url: string; readonly ca: string; readonly key: string }
 
 /** Returns the files that have the login. Root gets it too, so that commands work with and without sudo. */
-export async function saveAdminLogin({ env }: Terminal, login: AdminLogin): Promise<string[]> {
-  const files = [await save(SavedLogins.require(env), login)]
+export async function saveAdminLogin(terminal: Terminal, login: AdminLogin): Promise<string[]> {
+  const { env } = terminal
   const [uid, gid] = [Number(env['SUDO_UID']), Number(env['SUDO_GID'])]
-  if (process.getuid?.() !== 0 || !(uid > 0) || !(gid >= 0)) return files
-  const home = execFileSync('getent', ['passwd', String(uid)], { encoding: 'utf8' }).split(':')[5]
-  // As that user, so that the files are theirs, and no link in their home can redirect a write by root.
-  process.setegid?.(gid)
-  process.seteuid?.(uid)
+  if (process.getuid?.() !== 0 || !(uid > 0) || !(gid >= 0)) return [await save(env, login)]
+  // `sudo -E` keeps the user's HOME and XDG_CONFIG_HOME, where root must not leave files of its own.
+  const saveAtHome = (): Promise<string> => {
+    const { homedir } = userInfo()
+    const isOwn = env['HOME'] === homedir && (env['XDG_CONFIG_HOME'] ?? `${homedir}/`).startsWith(`${homedir}/`)
+    return save(isOwn ? env : { HOME: homedir }, login)
+  }
+  const ofRoot = await saveAtHome()
   try {
-    return [await save(SavedLogins.require({ HOME: home }), login), ...files]
-  } finally {
-    process.seteuid?.(0)
-    process.setegid?.(0)
+    return [await asUser(uid, gid, saveAtHome), ofRoot]
+  } catch (error) {
+    warn(terminal, `only root has the login, so run commands with sudo: ${describeError(error)}`)
+    return [ofRoot]
   }
 }
 
-async function save(store: SavedLogins, { url, ca, key }: AdminLogin): Promise<string> {
+/** The files then belong to that user, and no link in their home can redirect a write by root. */
+async function asUser<Result>(uid: number, gid: number, work: () => Promise<Result>): Promise<Result> {
+  const [groups, group] = [process.getgroups?.() ?? [], process.getegid?.() ?? 0]
+  try {
+    process.setgroups?.([gid])
+    process.setegid?.(gid)
+    process.seteuid?.(uid)
+    return await work()
+  } finally {
+    process.seteuid?.(0)
+    process.setegid?.(group)
+    process.setgroups?.(groups)
+  }
+}
+
+async function save(env: Terminal['env'], { url, ca, key }: AdminLogin): Promise<string> {
+  const store = SavedLogins.require(env)
   const login = { urls: [url], members: [], principal: 'key:admin', isDefault: true, followsMembers: true }
   await store.update(url, () => ({ ...login, ...store.saveCa(ca), ...keyFields(key) }))
   return store.file

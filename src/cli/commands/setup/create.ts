@@ -44,6 +44,7 @@ import {
   writePrivateFile,
   type Place,
 } from './new-node.ts'
+import { checkServicePort } from './service.ts'
 import { badUsage, checkedClusterName, firstPort, hostList, oneHost, usualPort } from './setup-options.ts'
 import type { StartNode } from './start.ts'
 
@@ -81,6 +82,7 @@ async function create(
   const clusterName = checkedClusterName(options.name)
   const port = options.port === undefined ? usualPort : firstPort(options.port)
   const place = placeOf(terminal, dir, options.service === true)
+  if (place.isService) checkServicePort(port)
   await refuseExistingNode(terminal, place)
   const host = options.host === undefined ? ownHost() : oneHost(options.host)
   checkClock(Date.now())
@@ -108,7 +110,7 @@ async function create(
   say(terminal, `wrote ${place.configFile}`)
   await keepLogin(terminal, { url: urlOf(file), ca, key })
   const sayNext = (): void => sayHowToGrow(terminal, { place, host, link, secretFile })
-  return launch(context, startNode, { place, node: { ...file, ca }, sayNext })
+  return launch(context, startNode, { place, node: file, sayNext })
 }
 
 async function refuseExistingNode(terminal: Terminal, place: Place): Promise<void> {

@@ -17,7 +17,6 @@ import { writeCertificate } from '../../../features/cluster/enrolment/certificat
 import { isOfSameCluster, nodeFileText } from '../../../features/cluster/enrolment/node-file.ts'
 import { namesIn } from '../../../features/cluster/membership/data-dir.ts'
 import { readMembership, writeMembership } from '../../../features/cluster/membership/membership-file.ts'
-import { rootOf } from '../../../features/security/invitations/certificates.ts'
 import { parseAddress, type Address } from '../../../model/addresses.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Enrolment } from '../../../model/join.ts'
@@ -39,6 +38,7 @@ import {
   writePrivateFile,
   type Place,
 } from './new-node.ts'
+import { checkServicePort } from './service.ts'
 import { badUsage, checkedNodeId, firstPort, oneHost, usualPort } from './setup-options.ts'
 import type { StartNode } from './start.ts'
 
@@ -100,6 +100,7 @@ async function join(
   const host = chosen.host || earlierName || address
   const port = chosen.port || earlierAddress?.port || usualPort
   const mayVote = options.vote && earlier?.config.node.voter !== false
+  if (place.isService) checkServicePort(port)
   const release = await holdPorts(host, port)
   const key = pendingKey(place)
   const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' })
@@ -140,7 +141,7 @@ async function join(
     say(terminal, redundancyText(enrolment.possibleVoters + Number(mayVote)))
     say(terminal, `next: run "${terminal.self} status" where you are signed in, such as on the first machine`)
   }
-  return launch(context, startNode, { place, node: { ...file, ca: rootOf(enrolment.certificate) ?? '' }, sayNext })
+  return launch(context, startNode, { place, node: file, sayNext })
 }
 
 function wantedId({ replaces }: Link, given: string | undefined): NodeId | null {
@@ -187,10 +188,9 @@ function startAgain(
   earlier: LoadedConfig,
 ): Promise<ExitCode> {
   const { host = '', port = usualPort } = addressOf(earlier) ?? {}
-  const ca = rootOf(readFileSync(clusterCertificateFile(place.dataDir), 'utf8')) ?? ''
   const id = earlier.config.node.id ?? ''
   say(context.terminal, `this machine has already joined as ${id}`)
-  return launch(context, startNode, { place, node: { id, host, port, ca }, sayNext: () => undefined })
+  return launch(context, startNode, { place, node: { id, host, port }, sayNext: () => undefined })
 }
 
 async function oldDataIn({ dataDir }: Place): Promise<string[]> {

@@ -1,9 +1,11 @@
 /** What `create` and `join` have in common: where the node's files go, and how it is started. */
-import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { Option } from 'commander'
+import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
 import { nodeReady } from '../../../features/observability/status/operations.ts'
-import { formatAddress, isLoopbackHost } from '../../../model/addresses.ts'
+import { rootOf } from '../../../features/security/invitations/certificates.ts'
+import { formatAddress, isLoopbackHost, isWildcardHost, type Address } from '../../../model/addresses.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import { clientAt } from '../../client.ts'
@@ -12,7 +14,7 @@ import { usualFile } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { checkWritable, warnWithoutSandbox } from './machine-checks.ts'
-import { checkService, servicePlace, startService } from './service.ts'
+import { checkService, checkStillRunning, servicePlace, startService, startServiceCommand } from './service.ts'
 import { badUsage } from './setup-options.ts'
 import { runNode, type StartNode } from './start.ts'
 
@@ -27,8 +29,8 @@ export type NewNode = {
   readonly id: string
   readonly host: string
   readonly port: number
-  /** The certificates to trust at the node. */
-  readonly ca: string
+  /** Where it listens, if its file may have been edited. */
+  readonly listen?: Address
 }
 
 export const usualDir = 'quorate-node'
@@ -75,7 +77,7 @@ export function localUrlOf({ host, port }: Pick<NewNode, 'host' | 'port'>): stri
 }
 
 export function startCommand({ self }: Terminal, { isService, configFile }: Place): string {
-  return isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}`
+  return isService ? startServiceCommand : `${self} start --config ${shellWord(configFile)}`
 }
 
 /** `voters` counts the members that may vote. */
@@ -85,48 +87,65 @@ export function redundancyText(voters: number): string {
   return `the cluster is not redundant yet: add ${missing} more ${missing === 1 ? 'machine' : 'machines'} to survive the loss of one`
 }
 
+type Launch = { readonly place: Place; readonly node: NewNode; readonly sayNext: () => void }
+
 /** Starts the node, and calls `sayNext` when it is ready. In the foreground, it resolves when the node has stopped. */
-export async function launch(
-  context: CommandContext,
-  startNode: StartNode,
-  { place, node, sayNext }: { readonly place: Place; readonly node: NewNode; readonly sayNext: () => void },
-): Promise<ExitCode> {
+export async function launch(context: CommandContext, startNode: StartNode, launched: Launch): Promise<ExitCode> {
   const { terminal } = context
-  const announce = async (stopped: AbortSignal): Promise<boolean> => {
-    if (!(await becomesReady(terminal, node, stopped))) return false
-    say(terminal, `node ${node.id} is ready, and serves MCP at ${urlOf(node)}/mcp`)
-    sayNext()
-    return true
-  }
+  const { place } = launched
   if (place.isService) {
-    say(terminal, 'installing and starting the systemd service "quorate"')
-    await startService()
-    if (await announce(terminal.interrupted)) return exitCodes.done
-    say(terminal, 'the service goes on starting; see: journalctl -u quorate')
-    return exitCodes.failed
+    await startService(terminal)
+    return awaitService(terminal, launched)
   }
   // The arguments may hold a link, which other users could read for as long as the node runs.
   process.title = 'quorate start'
   return runNode(context, { config: place.configFile, logLevel: 'error' }, startNode, async (stopped) => {
-    if (await announce(stopped))
+    if (await announce(terminal, launched, stopped))
       say(terminal, `the node runs until you press Ctrl-C; to start it again: ${startCommand(terminal, place)}`)
   })
 }
 
-/** False if the wait is interrupted. Catching up with a large cluster has no time limit. */
-async function becomesReady(terminal: Terminal, node: NewNode, stopped: AbortSignal): Promise<boolean> {
+/** Waits for the node of a service that has started. */
+export async function awaitService(terminal: Terminal, launched: Launch): Promise<ExitCode> {
+  const since = Date.now()
+  if (await announce(terminal, launched, terminal.interrupted, () => checkStillRunning(since))) return exitCodes.done
+  say(terminal, `stopped waiting for the node; to go on: ${startServiceCommand}`)
+  return exitCodes.failed
+}
+
+/**
+ * False if the wait is interrupted. Catching up with a large cluster has no time limit. `onNoAnswer` may end the wait by
+ * throwing.
+ */
+async function announce(
+  terminal: Terminal,
+  { place, node, sayNext }: Launch,
+  stopped: AbortSignal,
+  onNoAnswer?: () => Promise<void>,
+): Promise<boolean> {
   const quietUntil = performance.now() + patienceMs
   for (let shown = ''; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
-    const reason = await whyNotReady(terminal, node).catch((error: unknown) => describeError(error))
-    if (reason === null) return true
+    const reason = await whyNotReady(terminal, place, node).catch(async (error: unknown) => {
+      await onNoAnswer?.()
+      return describeError(error)
+    })
+    if (reason === null) {
+      say(terminal, `node ${node.id} is ready, and serves MCP at ${urlOf(node)}/mcp`)
+      sayNext()
+      return true
+    }
     if (reason !== shown && performance.now() > quietUntil)
       warn(terminal, `the node is not ready yet: ${(shown = reason)}`)
   }
   return false
 }
 
-async function whyNotReady(terminal: Terminal, node: NewNode): Promise<string | null> {
-  const client = clientAt(terminal, { urls: [localUrlOf(node)], ca: node.ca })
+async function whyNotReady(terminal: Terminal, { dataDir }: Place, node: NewNode): Promise<string | null> {
+  const { listen } = node
+  const url = listen === undefined || isWildcardHost(listen.host) ? localUrlOf(listen ?? node) : urlOf(listen)
+  // A node that has missed a replacement of the CA changes its certificate while it catches up.
+  const ca = rootOf(readFileSync(clusterCertificateFile(dataDir), 'utf8'))
+  const client = clientAt(terminal, { urls: [url], ca })
   try {
     const { ready, reasons } = await client.call(nodeReady, {}, { acceptsFailingStatus: true })
     return ready ? null : reasons.join('; ')

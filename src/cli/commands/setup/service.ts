@@ -1,17 +1,40 @@
-/** `--service` of `create` and `join`: runs the node under systemd, with the unit that the package ships. */
-import { execFile } from 'node:child_process'
-import { existsSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
+/**
+ * `--service` of `create`, `join` and `start`: runs the node under systemd, with the unit that the package ships.
+ *
+ * Every step can be repeated, so `start --service` finishes an installation that has failed, and updates one after an
+ * upgrade of the package.
+ */
+import { execFile, type ExecFileOptions } from 'node:child_process'
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { cacheFolders, precompile } from './precompile.ts'
+import { isUneditedUnit, unitText, type Program } from './service-unit.ts'
 import { badUsage } from './setup-options.ts'
 
 export const servicePlace = { dir: '/etc/quorate', dataDir: '/var/lib/quorate' } as const
+export const startServiceCommand = 'sudo quorate start --service'
 
-const user = 'quorate'
-const unitFile = '/etc/systemd/system/quorate.service'
+type Account = { readonly uid: number; readonly gid: number }
+
+/** Of the unit, its user and its group. */
+const name = 'quorate'
+const unitFile = `/etc/systemd/system/${name}.service`
 /** The unit hides these from the node. */
 const hiddenFolders = /^\/(?:home|root|run\/user|tmp|var\/tmp)\//
+const firstPersonalUid = 1000
+const journalLines = 5
 
 export function checkService(): void {
   if (!existsSync('/run/systemd/system'))
@@ -19,49 +42,172 @@ export function checkService(): void {
       '--service needs systemd, which does not run on this machine; omit it to run the node in the foreground',
     )
   if (process.getuid?.() !== 0) throw badUsage('--service installs a systemd unit, so run this command with sudo')
-  const hidden = program().find((file) => hiddenFolders.test(file))
+  const hidden = Object.values(program()).find((file) => hiddenFolders.test(file))
   if (hidden !== undefined)
     throw badUsage(
       `the service cannot read ${hidden}, because its unit hides home and temporary directories; install Node.js and Quorate for all users, for example under /usr/local`,
     )
 }
 
-/** Resolves once the node has opened its ports and data. Repeating it is harmless. */
-export async function startService(): Promise<void> {
-  const hasUser = await run('id', user).then(
+/** Root can listen on any port, so trying it would not show that the service cannot. */
+export function checkServicePort(port: number): void {
+  const setting = '/proc/sys/net/ipv4/ip_unprivileged_port_start'
+  const lowest = existsSync(setting) ? Number(readFileSync(setting, 'utf8')) : 1024
+  if (port < lowest)
+    throw badUsage(
+      `the service does not run as root, so it cannot listen on port ${port}; choose a --port from ${lowest}`,
+    )
+}
+
+/** Resolves once the node has opened its ports and data, or at an interrupt. A node that runs is left running. */
+export async function startService(terminal: Terminal): Promise<void> {
+  say(terminal, `installing and starting the systemd service "${name}"`)
+  const wasRunning = await isRunning()
+  const account = await ensureAccount(terminal)
+  if (!wasRunning) await handOverFiles()
+  writeUnit(terminal)
+  await run('systemctl', ['daemon-reload'])
+  await run('systemctl', ['enable', name])
+  await storeCompiledCode(terminal, account)
+  if (wasRunning)
+    return say(
+      terminal,
+      `the service was already running; to load a new version or unit: sudo systemctl restart ${name}`,
+    )
+  const since = Date.now()
+  if (
+    !(await succeeds('systemctl', ['start', name], { signal: terminal.interrupted })) &&
+    !terminal.interrupted.aborted
+  )
+    throw await serviceFailure(since)
+}
+
+/** Throws if the node has exited. `since` is the time from which the journal may say why. */
+export async function checkStillRunning(since: number): Promise<void> {
+  if (!(await isRunning())) throw await serviceFailure(since)
+}
+
+/** The variables of the running node, which its file may refer to. */
+export async function serviceEnvironment(): Promise<Record<string, string>> {
+  const pid = await run('systemctl', ['show', name, '--property=MainPID', '--value'])
+  const pairs = readFileSync(`/proc/${pid}/environ`, 'utf8').matchAll(/([^\0=]+)=([^\0]*)/g)
+  return Object.fromEntries(Array.from(pairs, ([, key = '', value = '']) => [key, value]))
+}
+
+function isRunning(): Promise<boolean> {
+  return succeeds('systemctl', ['is-active', name])
+}
+
+/** The PATH of systemd may have neither. */
+function program(): Program {
+  return { node: realpathSync(process.execPath), script: realpathSync(process.argv[1] ?? '') }
+}
+
+/** The user and the group may each exist already. */
+async function ensureAccount(terminal: Terminal): Promise<Account> {
+  if (!(await succeeds('getent', ['group', name]))) await run('groupadd', ['--system', name])
+  if (!(await succeeds('getent', ['passwd', name])))
+    await run('useradd', [
+      '--system',
+      '--gid',
+      name,
+      '--home-dir',
+      '/nonexistent',
+      '--shell',
+      '/usr/sbin/nologin',
+      name,
+    ])
+  const idIn = async (database: string): Promise<number> =>
+    Number((await run('getent', [database, name])).split(':')[2])
+  const account = { uid: await idIn('passwd'), gid: await idIn('group') }
+  if (account.uid >= firstPersonalUid)
+    warn(
+      terminal,
+      `the service runs as the existing user "${name}"; whoever can sign in as that user can read the cluster's secret`,
+    )
+  return account
+}
+
+/** Root has written them, in `create`, `join` or a restore. Folders in /etc/quorate may be another program's. */
+async function handOverFiles(): Promise<void> {
+  const { dir, dataDir } = servicePlace
+  const files = readdirSync(dir, { withFileTypes: true }).flatMap((each) =>
+    each.isFile() ? path.join(dir, each.name) : [],
+  )
+  mkdirSync(dataDir, { recursive: true, mode: 0o700 })
+  // The final slash follows a folder that is a link to another disk. No other link is followed.
+  await run('chown', ['-h', `${name}:${name}`, `${dir}/`, ...files])
+  await run('chown', ['-hR', `${name}:${name}`, `${dataDir}/`])
+}
+
+function writeUnit(terminal: Terminal): void {
+  const shippedFile = path.resolve(program().script, `../../../examples/deploy/systemd/${name}.service`)
+  const shipped = readFileSync(shippedFile, 'utf8')
+  const present = existsSync(unitFile) ? readFileSync(unitFile, 'utf8') : shipped
+  if (present !== shipped && !isUneditedUnit(present))
+    return warn(
+      terminal,
+      `kept ${unitFile}, because it was written or changed by hand; to get the unit of this version, move your settings to "systemctl edit ${name}", delete the file, and run: ${startServiceCommand}`,
+    )
+  const temporary = `${unitFile}.new`
+  writeFileSync(temporary, unitText(shipped, program()), { flush: true })
+  chmodSync(temporary, 0o644)
+  renameSync(temporary, unitFile)
+}
+
+/** Without it the node only starts more slowly, so a failure is a warning. */
+async function storeCompiledCode(terminal: Terminal, account: Account): Promise<void> {
+  try {
+    for (const folder of cacheFolders())
+      if (await succeeds('test', ['-w', folder], account))
+        throw badUsage(`the user "${name}" can change the program in ${folder}; give the installation to root`)
+    await precompile(terminal)
+  } catch (error) {
+    if (!terminal.interrupted.aborted)
+      warn(terminal, `the node will start more slowly, because its code was not precompiled: ${describeError(error)}`)
+  }
+}
+
+async function serviceFailure(since: number): Promise<OperatingError> {
+  const options = [
+    `--unit=${name}`,
+    `--since=@${(since / 1000).toFixed(3)}`,
+    '--priority=warning',
+    `--lines=${journalLines}`,
+  ]
+  await succeeds('journalctl', ['--sync'])
+  const said = await run('journalctl', [...options, '--output=cat', '--quiet']).catch(() => '')
+  return new OperatingError(
+    'internal',
+    [
+      'the node is set up, but its service has failed',
+      ...said.split('\n').flatMap((line) => (line === '' ? [] : `  ${line}`)),
+      `see "journalctl -u ${name}", remove the cause, and run: ${startServiceCommand}`,
+    ].join('\n'),
+  )
+}
+
+/** `su` without a dash leaves the folders of `useradd` out of PATH. */
+function execute(command: string, args: readonly string[], options: ExecFileOptions = {}): Promise<{ stdout: string }> {
+  const env = { ...process.env, PATH: `${process.env['PATH'] ?? '/usr/bin:/bin'}:/usr/sbin:/sbin` }
+  return promisify(execFile)(command, args, { ...options, env, encoding: 'utf8' })
+}
+
+function succeeds(command: string, args: readonly string[], options?: ExecFileOptions): Promise<boolean> {
+  return execute(command, args, options).then(
     () => true,
     () => false,
   )
-  if (!hasUser) await run('useradd', '--system', '--user-group', user)
-  await run('chown', '-hR', `${user}:`, servicePlace.dir, servicePlace.dataDir)
-  writeFileSync(unitFile, unitText(), { mode: 0o644, flush: true })
-  await run('systemctl', 'daemon-reload')
-  await run('systemctl', 'enable', '--now', 'quorate')
 }
 
-/** Node.js and this program. The PATH of systemd may have neither. */
-function program(): [node: string, script: string] {
-  return [realpathSync(process.execPath), realpathSync(process.argv[1] ?? '')]
-}
-
-function unitText(): string {
-  const [node, script] = program()
-  const shipped = readFileSync(path.resolve(script, '../../../examples/deploy/systemd/quorate.service'), 'utf8')
-  const command = [node, script].map((file) => JSON.stringify(file.replaceAll('%', '%%'))).join(' ')
-  return shipped.replaceAll('/usr/bin/env quorate', () => command)
-}
-
-async function run(command: string, ...args: string[]): Promise<void> {
+async function run(command: string, args: readonly string[]): Promise<string> {
   try {
-    await promisify(execFile)(command, args)
-  } catch (cause) {
-    const way = command === 'systemctl' ? '; see "journalctl -u quorate", and run this command again' : ''
+    return (await execute(command, args)).stdout.trim()
+  } catch (error) {
+    const reason = (error as { stderr?: string }).stderr?.trim() || describeError(error)
     throw new OperatingError(
       'internal',
-      `cannot install the service: "${command} ${args.join(' ')}" has failed${way}`,
-      {
-        cause,
-      },
+      `the node is set up, but "${command} ${args.join(' ')}" has failed: ${reason}\nremove the cause, and run: ${startServiceCommand}`,
     )
   }
 }

@@ -29,6 +29,7 @@ type StartOptions = Readonly<Record<string, string | boolean | undefined>> & {
   readonly vote?: boolean
   readonly stopWithStdin?: boolean
   readonly reloadSocket?: string
+  readonly service?: boolean
 }
 
 /** Flag, argument, configuration key and help text. */
@@ -57,7 +58,16 @@ export function addStart(program: Command, context: CommandContext, startNode: S
     .option('--insecure', 'allow a non-loopback listen.http without authentication or TLS')
     .addOption(new Option('--stop-with-stdin', 'stop when stdin closes').hideHelp())
     .addOption(new Option('--reload-socket <file>', 'answer "config reload --socket" at this path').hideHelp())
-    .action((options: StartOptions) => context.run(() => runNode(context, options, startNode)))
+  const service = new Option('--service', 'install or update the systemd service of /etc/quorate, and start it')
+  start
+    .addOption(service.conflicts(start.options.map((each) => each.attributeName())))
+    .action((options: StartOptions) =>
+      context.run(async () =>
+        options.service === true
+          ? (await import('./start-service.ts')).startAsService(context.terminal)
+          : runNode(context, options, startNode),
+      ),
+    )
 }
 
 /** `announce` replaces the lines that say where the node serves. It runs beside the node, and must not reject. */

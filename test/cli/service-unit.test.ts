@@ -1,0 +1,29 @@
+import { readFileSync } from 'node:fs'
+import { expect, it } from 'vitest'
+import { isUneditedUnit, unitText } from '../../src/cli/commands/setup/service-unit.ts'
+
+const shipped = readFileSync('examples/deploy/systemd/quorate.service', 'utf8')
+const usual = unitText(shipped, { node: '/usr/bin/node', script: '/usr/lib/node_modules/quorate/dist/cli/main.js' })
+
+it("names Node.js and the program in the start and the reload, and leaves systemd's PATH alone", () => {
+  const program = '"/usr/bin/node" "/usr/lib/node_modules/quorate/dist/cli/main.js"'
+  expect(usual).toContain(`\nExecStart=${program} start --config`)
+  expect(usual).toContain(`\nExecReload=${program} config reload`)
+  expect(usual).not.toContain('PATH=')
+})
+
+it('adds the folder of another Node.js to PATH, and quotes spaces and specifiers', () => {
+  const text = unitText(shipped, { node: '/opt/my node/100%/node', script: '/opt/$&/main.js' })
+  expect(text).toContain('\nEnvironment="PATH=/opt/my node/100%%:/usr/local/sbin:')
+  expect(text).toContain('\nExecStart="/opt/my node/100%%/node" "/opt/$&/main.js" start')
+})
+
+it('tells a unit that it has written from an edited, a foreign and a masked one', () => {
+  const others = [
+    usual.replace('RestartSec=5', 'RestartSec=1'),
+    `${usual}# mine\n`,
+    '[Service]\nExecStart=/bin/true\n',
+    '',
+  ]
+  expect([usual, ...others].map(isUneditedUnit)).toEqual([true, false, false, false, false])
+})

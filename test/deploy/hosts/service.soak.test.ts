@@ -1,0 +1,170 @@
+/** `create --service` and `join --service` on three hosts, typed by an ordinary user with sudo. The tests build on each other. */
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { addMemory } from './colleague.ts'
+import { bootHost, type Host } from './host.ts'
+import { guide, type Shell } from './shell.ts'
+
+const unitFile = '/etc/systemd/system/quorate.service'
+const [packages, create, join] = guide('on each machine, for sandboxed servers')
+  .split('\n')
+  .map((line) => line.replace(/ +#.*/, ''))
+
+let hosts: Host[] = []
+let link = ''
+
+/** A login shell of the user, with both outputs. */
+const asAda =
+  (index: number): Shell =>
+  (script) =>
+    hosts[index].sh(`runuser --login ada -c 'bash -e' 2>&1 <<'END'\n${script}\nEND`)
+const [first, second, third] = [asAda(0), asAda(1), asAda(2)]
+const withOwnPath = (command: string): string =>
+  `export PATH=/opt/node/bin:$PATH\n${command.replace('sudo', 'sudo env "PATH=$PATH"')}`
+const joinCommand = (): string => join.replace('LINK', () => link)
+const property = (index: number, name: string): Promise<string> =>
+  hosts[index].sh(`systemctl show quorate --value --property ${name}`)
+const cachesOn = (index: number, prefix = '/usr/local'): Promise<string> =>
+  hosts[index].sh(`find ${prefix}/lib/node_modules/quorate/dist -name '*.cache' -printf '%u %m %f\\n' |
+    sed -E 's/script[.][^.]+[.](\\w+).*/\\1/' | sort`)
+const allCaches = ['program.client', 'program.node', 'stdio.client', 'thread.all']
+  .map((name) => `root 644 ${name}`)
+  .join('\n')
+const verdict = async (): Promise<string> =>
+  JSON.parse(await first('quorate status --json 2>/dev/null || true')).verdict.state
+const callMemory = (index: number): Promise<string> =>
+  first(`quorate tool call on-n${index + 1}__read_graph`).catch((error) => error.message)
+
+beforeAll(async () => {
+  hosts = await Promise.all([1, 2, 3].map((number) => bootHost(`10.0.0.${number}`)))
+  await hosts[0].sh(`npm install -g /srv/current/quorate-*.tgz
+    tar -C /usr/local -cf /srv/installed.tar bin/quorate lib/node_modules/quorate`)
+  await Promise.all(
+    hosts.map(async ({ sh }, index) => {
+      if (index > 0) await sh('tar -C /usr/local -xf /srv/installed.tar')
+      await sh(`useradd --create-home --shell /bin/bash ada
+        echo "127.0.0.1 $(hostname)" >>/etc/hosts
+        printf '%s\\n' 'ada ALL=(ALL) NOPASSWD: ALL' 'Defaults umask=077' >/etc/sudoers.d/ada`)
+      await asAda(index)(packages)
+    }),
+  )
+  // The second host has the user but not its group. The third has the group, and Node.js outside systemd's PATH.
+  await hosts[1].sh('useradd --system --no-user-group quorate')
+  await hosts[2].sh(`groupadd --system quorate
+    mkdir /opt/node && mv /usr/local/{bin,lib,etc} /opt/node/`)
+})
+afterAll(() => Promise.all(hosts.map((host) => host.stop())))
+
+it.each([
+  ['quorate create --service', 'run this command with sudo'],
+  ['sudo quorate create --service --port 443', 'cannot listen on port 443'],
+  ['sudo quorate start --service', '/etc/quorate/cluster.yaml does not exist'],
+  ['quorate precompile', 'run this as the owner of the installation'],
+])('refuses "%s", and changes nothing', async (command, reason) => {
+  await expect(first(command)).rejects.toThrow(reason)
+  await hosts[0].sh(`test ! -e /etc/quorate -a ! -e /var/lib/quorate -a ! -e ${unitFile}`)
+})
+
+it('creates a cluster, and signs in the user who ran sudo', async () => {
+  const said = await first(create)
+  console.log(said)
+  expect(said).not.toContain('warning')
+  link = /^sudo quorate join (\S+) --service$/m.exec(said)?.[1]
+  expect(await first('quorate whoami')).toContain('admin')
+  expect(await first('sudo quorate whoami')).toContain('admin')
+  expect(await hosts[0].sh('find /home/ada ! -user ada -o ! -group ada')).toBe('')
+  expect(await hosts[0].sh(`ps -o user= -p ${await property(0, 'MainPID')}`)).toBe('quorate')
+})
+
+it("leaves compiled code that belongs to root, and that the node's user loads", async () => {
+  expect(await cachesOn(0)).toBe(allCaches)
+  expect(await hosts[0].sh('find /tmp -maxdepth 1 -name "quorate-*"')).toBe('')
+  const spy = `const vm = require('vm'), { Script } = vm
+    vm.Script = class extends Script {
+      constructor(code, options) {
+        super(code, options)
+        if (options?.filename) require('fs').writeSync(2, require('path').basename(options.filename) + ' rejected: ' + this.cachedDataRejected + require('os').EOL)
+      }
+    }`
+  await hosts[0].sh(`cat >/etc/quorate/spy.cjs <<'END'\n${spy}\nEND
+    echo 'NODE_OPTIONS=--require=/etc/quorate/spy.cjs' >/etc/quorate/environment
+    systemctl restart quorate
+    rm /etc/quorate/environment`)
+  await expect
+    .poll(() => hosts[0].sh('journalctl -u quorate -o cat | grep rejected: || true'))
+    .toBe('program.script rejected: false\nthread.script rejected: false')
+  await first('sudo quorate start --service')
+})
+
+it('joins a host that has the user already', async () => {
+  const said = await second(joinCommand())
+  console.log(said)
+  expect(said).toContain('node n2 is ready')
+  expect(said).not.toContain('warning')
+})
+
+it('says why a service has failed to start, and succeeds at the second attempt', async () => {
+  await hosts[2].sh(
+    `mkdir ${unitFile}.d; printf '[Service]\\nEnvironment=QUORATE_LOG_LEVEL=loud\\n' >${unitFile}.d/own.conf`,
+  )
+  const said = await third(withOwnPath(joinCommand())).catch((error) => error.message)
+  console.log(said)
+  expect(said).toMatch(/its service has failed.*QUORATE_LOG_LEVEL.*sudo quorate start --service/s)
+  await hosts[2].sh(`rm -r ${unitFile}.d`)
+  expect(await third(withOwnPath('sudo quorate start --service'))).toContain('node n3 is ready')
+  expect(await cachesOn(2, '/opt/node')).toBe(allCaches)
+  await expect.poll(verdict).toBe('healthy')
+})
+
+it.each([0, 2])('runs an npx server in a sandbox on host %i', async (index) => {
+  const name = `on-n${index + 1}`
+  await first(addMemory.replace('memory --volume', `${name} --where node=n${index + 1}`))
+  expect(JSON.parse(await first(`quorate server show ${name} --json`)).definition.sandbox).toBeTruthy()
+  expect(await callMemory(index)).toContain('"entities"')
+})
+
+it('reloads', async () => {
+  await second('sudo systemctl reload quorate')
+  await expect.poll(() => hosts[1].sh('journalctl -u quorate')).toContain('config-reloaded')
+})
+
+it('leaves the node running at a repeated join, and keeps a unit that the admin has edited', async () => {
+  const pid = await property(1, 'MainPID')
+  const said = await second(joinCommand())
+  expect(said).toMatch(/already joined as n2.*node n2 is ready/s)
+  expect(said).not.toContain('warning')
+  await hosts[1].sh(`sed -i s/LimitNOFILE=.*/LimitNOFILE=9999/ ${unitFile}`)
+  expect(await second(joinCommand())).toContain(`warning: kept ${unitFile}`)
+  expect([await property(1, 'LimitNOFILE'), await property(1, 'MainPID')]).toEqual(['9999', pid])
+})
+
+it('returns by itself after a restart of the machine, with its server', async () => {
+  const boot = (): Promise<string> => property(2, 'InvocationID')
+  const before = await boot()
+  await hosts[2].restart()
+  expect(await property(2, 'ActiveState')).toBe('active')
+  expect(await boot()).not.toBe(before)
+  await expect.poll(() => callMemory(2)).toContain('"entities"')
+  await expect.poll(verdict).toBe('healthy')
+})
+
+it('rewrites its certificate for a new CA', async () => {
+  const issuers = (): Promise<string[]> =>
+    Promise.all(hosts.map(({ sh }) => sh('openssl x509 -noout -issuer -in /var/lib/quorate/tls/node.pem')))
+  const [before] = await issuers()
+  await first('quorate secret rotate new-secret --new-ca')
+  await expect.poll(issuers).not.toContain(before)
+  for (const number of [1, 2, 3])
+    await expect.poll(() => first(`quorate whoami --url https://10.0.0.${number}:6270 || true`)).toContain('key:admin')
+})
+
+it("has compiled code again after the guide's upgrade", async () => {
+  await hosts[0].sh("sed -i '/Defaults umask/d' /etc/sudoers.d/ada")
+  const [stop, install, start] = guide('sudo npm install -g ./quorate-*.tgz\nsudo quorate start').split('\n')
+  await first(`cp /srv/current/quorate-*.tgz .\n${stop}\n${install}`)
+  expect(await cachesOn(0)).toBe('')
+  const said = await first(start)
+  expect(said).toContain('node n1 is ready')
+  expect(said).not.toContain('warning')
+  expect(await cachesOn(0)).toBe(allCaches)
+  await expect.poll(verdict).toBe('healthy')
+})
