@@ -29,7 +29,10 @@ export async function foundCluster<Result>(
     version,
     isNameGiven: true,
     stopAsked: signal,
-    attach: (parts) => void attached.resolve(parts),
+    attach: (parts) => {
+      attached.resolve(parts)
+      return undefined
+    },
     onCaughtUp: () => caughtUp.resolve(),
     onFatal: (error) => caughtUp.reject(error),
     onLeft: () => undefined,

@@ -9,7 +9,7 @@ function membersOf(cluster) {
   return `${raft.configuration.voters.join(' ')} | ${raft.configuration.learners.join(' ')}`.trim()
 }
 
-const untilMembers = (cluster, wanted, withinMs = 180_000) =>
+const expectMembers = (cluster, wanted, withinMs = 180_000) =>
   cluster.waitFor(
     () => `${wanted}, not ${membersOf(cluster)}`,
     () => membersOf(cluster) === wanted,
@@ -36,13 +36,13 @@ it.each([
     const before = membersOf(cluster)
     const machine = cluster.machine('n4')
     await machine[stop]()
-    await untilMembers(cluster, nodes === 4 ? 'n1 n2 n3 | n4' : 'n1 n2 n3 n5 | n4')
+    await expectMembers(cluster, nodes === 4 ? 'n1 n2 n3 | n4' : 'n1 n2 n3 n5 | n4')
     await cluster.admin('PUT /kv/missed', 1)
     await cluster.time.sleep(60_000)
     await cluster.start()
     expect(await cluster.admin('GET /kv/missed', undefined, { machine })).toMatchObject({ value: 1 })
     // Four voters are no safer than three.
-    await untilMembers(cluster, nodes === 4 ? 'n1 n2 n3 | n4' : before)
+    await expectMembers(cluster, nodes === 4 ? 'n1 n2 n3 | n4' : before)
   }),
 )
 
@@ -54,7 +54,7 @@ it('a demoted node that returns after the log was compacted causes no election',
     for (let at = 0; at < 400; at += 1) await cluster.admin(`PUT /kv/k${at}`, at)
     const { term } = await cluster.admin('GET /raft')
     await cluster.start()
-    await untilMembers(cluster, 'n1 n2 n3 n4 n5 |')
+    await expectMembers(cluster, 'n1 n2 n3 n4 n5 |')
     expect(machine.parts.consensus.status().counters.snapshotsReceived).toBe(1)
     expect(await cluster.admin('GET /raft')).toMatchObject({ term })
   }))
@@ -76,8 +76,9 @@ it('the next leader finishes a demotion in which the leader has crashed', () =>
     away.kill()
     await cluster.waitFor('the crash', () => !leader.isRunning, 120_000)
     await cluster.waitFor('the demotion', () => membersOf(cluster)?.endsWith(`| ${away.id}`))
+    expect(hasCrashed).toBe(true)
     await cluster.start()
-    await untilMembers(cluster, 'n1 n2 n3 n4 n5 |')
+    await expectMembers(cluster, 'n1 n2 n3 n4 n5 |')
   }))
 
 it('removes a member after removeAfterMs, also if the leader has changed, and says when and why', () =>
@@ -88,7 +89,7 @@ it('removes a member after removeAfterMs, also if the leader has changed, and sa
     const leader = leaderOf(cluster)
     await leader.terminate()
     await leader.start()
-    await untilMembers(cluster, 'n1 n2 n3 n4 |')
+    await expectMembers(cluster, 'n1 n2 n3 n4 |')
     expect(cluster.time.elapsed - diedAt).toBeGreaterThan(300_000)
     expect(cluster.time.elapsed - diedAt).toBeLessThan(320_000)
     await cluster.time.sleep(2000)
@@ -97,7 +98,7 @@ it('removes a member after removeAfterMs, also if the leader has changed, and sa
     expect(message).toMatch(/^replace n5: autopilot removed it at \S+Z; it had been down since .*raft add-learner n5"/)
     await cluster.admin('POST /raft/learners', { id: 'n5' })
     await cluster.start()
-    await untilMembers(cluster, 'n1 n2 n3 n4 n5 |')
+    await expectMembers(cluster, 'n1 n2 n3 n4 n5 |')
   }))
 
 it('keeps the machine that boots last after the whole cluster was off for longer than removeAfterMs', () =>
@@ -139,9 +140,9 @@ it('a demoted node that has lost its disk returns with its file alone', () =>
     const machine = cluster.machine('n5')
     machine.cutPower()
     machine.wipe()
-    await untilMembers(cluster, 'n1 n2 n3 n4 | n5')
+    await expectMembers(cluster, 'n1 n2 n3 n4 | n5')
     await cluster.start()
-    await untilMembers(cluster, 'n1 n2 n3 n4 n5 |')
+    await expectMembers(cluster, 'n1 n2 n3 n4 n5 |')
     expect(await cluster.admin('GET /kv/kept?consistency=stale', undefined, { machine })).toMatchObject({ value: 1 })
   }))
 
@@ -158,7 +159,7 @@ it('a rotation of the secret does not wait for a demoted node', () =>
 it('below feature level 10, a dead voter is removed', () =>
   simulate({ nodes: 4, config: { cluster: { featureLevelMax: 9 } } }, async (cluster) => {
     cluster.machine('n4').kill()
-    await untilMembers(cluster, 'n1 n2 n3 |')
+    await expectMembers(cluster, 'n1 n2 n3 |')
   }))
 
 it('two laptops that cannot reach each other stay learners, and the server goes on while they sleep', () =>
@@ -183,7 +184,7 @@ it('prefers two servers to two laptops', () =>
       // An election makes all four learners stable at the same moment.
       await cluster.machine('n1').terminate()
       await cluster.start()
-      await untilMembers(cluster, 'n1 n4 n5 | n2 n3')
+      await expectMembers(cluster, 'n1 n4 n5 | n2 n3')
     },
   ))
 
@@ -209,7 +210,7 @@ it('a leader that restarts with node.voter: false gives up its vote once another
     expect(membersOf(cluster)).toBe('n1 n2 n3 |')
     const events = eventsOn(machine)
     await joinAs(cluster)
-    await untilMembers(cluster, 'n2 n3 n4 | n1')
+    await expectMembers(cluster, 'n2 n3 n4 | n1')
     await cluster.admin('PUT /kv/a', 1, { machine })
     expect(events).toContainEqual(expect.objectContaining({ kind: 'demoted', node: 'n1' }))
   }))
@@ -222,7 +223,7 @@ it('a laptop that wakes serves within ten seconds, although none of the voters t
     await founder.terminate()
     founder.config.node.voter = false
     await founder.start()
-    await untilMembers(cluster, 'n3 | n1 n2')
+    await expectMembers(cluster, 'n3 | n1 n2')
     await cluster.time.sleep(600_000)
     await cluster.admin('PUT /kv/a', 1, { machine: heir })
     reconnect()

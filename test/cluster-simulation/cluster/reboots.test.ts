@@ -15,7 +15,7 @@ const removeAfterMs = 240_000
 
 /** A client that writes a value and a file every second, and remembers what was acknowledged. */
 async function startWriter(cluster) {
-  const writer = { values: [], files: [], isOn: true, done: null }
+  const writer = { values: new Array<string>(), files: new Array<string>(), isOn: true, done: Promise.resolve() }
   cluster.scripts.files = ({ files }) => ({
     tools: {
       put: ({ name }) => (files.write(name, name), name),
@@ -43,7 +43,7 @@ async function startWriter(cluster) {
 function watchVerdicts(cluster, joinedAt) {
   const machines = new MachineRecord(cluster)
   const truth = { cluster, machines, wasUnsettled: (id, since) => (joinedAt.get(id) ?? -Infinity) > since }
-  const watch = { isOn: true, done: null }
+  const watch = { isOn: true, done: Promise.resolve() }
   const loop = async () => {
     for (; watch.isOn; await cluster.time.sleep(2000)) {
       const { status, body } = await cluster.send(adminKey, 'GET /status', undefined, { timeoutMs: 1000 })
@@ -96,8 +96,7 @@ function play(seed) {
         const demotion = `${term} ${now.voters.join()}`
         if (now.learnersNext === undefined || seen.has(demotion)) return
         seen.add(demotion)
-        if (random.below(2) === 0)
-          time.after(0, () => void outage(machine, 'cutPower', random.between(1, 20_000)))
+        if (random.below(2) === 0) time.after(0, () => void outage(machine, 'cutPower', random.between(1, 20_000)))
       }),
     )
 
@@ -134,10 +133,14 @@ function play(seed) {
       return (
         voters.length >= wanted &&
         votersOutgoing.length === 0 &&
-        String([...voters, ...learners].sort()) === String(ids)
+        String([...voters, ...learners].sort((a, b) => a.localeCompare(b))) === String(ids)
       )
     }
-    await cluster.waitFor(() => `${ids} to heal: ${JSON.stringify(configuration())}`, hasHealed, removeAfterMs + 60_000)
+    await cluster.waitFor(
+      () => `${ids.join()} to heal: ${JSON.stringify(configuration())}`,
+      hasHealed,
+      removeAfterMs + 60_000,
+    )
     expect(runningMachines(cluster)).toEqual(cluster.machines)
     for (const machine of cluster.machines) {
       await cluster.waitFor(`${machine.id} to be ready`, () => cluster.isReady(machine))

@@ -168,3 +168,19 @@ it("has compiled code again after the guide's upgrade", async () => {
   expect(await cachesOn(0)).toBe(allCaches)
   await expect.poll(verdict).toBe('healthy')
 })
+
+it('saves scheduled backups, and restores one with the steps that the restore prints', async () => {
+  await expect.poll(() => hosts[0].sh('ls /var/lib/quorate/backups || true')).toContain('.snapshot')
+  await first('quorate kv put kept 1\nquorate snapshot save saved.snapshot\nquorate kv put kept 2')
+  await Promise.all([first, second, third].map((shell) => shell('sudo systemctl stop quorate')))
+  const said = await first('sudo quorate snapshot restore saved.snapshot --config /etc/quorate/cluster.yaml --replace')
+  console.log(said)
+  expect(said).toMatch(/sudo systemctl start quorate.*quorate token create --uses 2.*join LINK --replace --service/s)
+  const offer = await first('sudo systemctl start quorate\nquorate token create --uses 2')
+  const again = `sudo quorate join ${/sudo quorate join (\S+) --service/.exec(offer)?.[1]} --replace --service`
+  expect(await second(again)).toContain('node n2 is ready')
+  expect(await third(withOwnPath(again))).toContain('node n3 is ready')
+  await expect.poll(verdict).toBe('healthy')
+  expect(JSON.parse(await first('quorate kv get kept --json --url https://10.0.0.3:6270')).value).toBe(1)
+  for (const { sh } of hosts) expect(await sh('ls -d /var/lib/quorate/before-*')).toContain('before-')
+})

@@ -65,7 +65,10 @@ export function addJoin(program: Command, context: CommandContext, startNode: St
     )
     .addOption(portOption())
     .option('--node-id <id>', 'permanent id of this node (default: the next of n1, n2, ...)')
-    .option('--label <name=value>', 'label for placement (repeatable)', (text, all: string[] = []) => [...all, text])
+    .option('--label <name=value>', 'label for placement (repeatable)', (text, all?: string[]) => [
+      ...(all ?? []),
+      text,
+    ])
     .option('--no-vote', 'never become a Raft voter, as on a laptop')
     .option('--replace', 'move the data of an earlier node aside, once the cluster has admitted this machine')
     .addOption(serviceOption())
@@ -106,7 +109,13 @@ async function join(
   const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' })
   const formerId = earlier?.config.node.id ?? null
   const request = { publicKey, host, address, ports: mayVote ? [port + 1, port + 2] : [], id, formerId }
-  const { enrolment, ...joined } = await askToJoin(context, link, request).finally(release)
+  let answer: Awaited<ReturnType<typeof askToJoin>>
+  try {
+    answer = await askToJoin(context, link, request)
+  } finally {
+    await release()
+  }
+  const { enrolment, ...joined } = answer
   say(terminal, `cluster "${joined.clusterName}" has admitted this machine as ${enrolment.node}`)
   warnOfDifferences(terminal, enrolment, { host, formerId })
 

@@ -88,15 +88,12 @@ export async function holdPorts(host: string, firstPort: number): Promise<() => 
 function portError(address: string, cause: unknown): OperatingError {
   const port = parseAddress(address)?.port
   const other = 'choose three other ports with --port'
-  switch ((cause as NodeJS.ErrnoException).code) {
-    case 'EADDRINUSE':
-      return new OperatingError(
-        'listen-failed',
-        `port ${port} is in use; if a node runs here, stop it first, or ${other}`,
-      )
-    case 'EACCES':
-      return new OperatingError('listen-failed', `only root may listen on port ${port}; ${other}`)
-    default:
-      return new OperatingError('listen-failed', `cannot listen on ${address}; check --host`, { cause })
-  }
+  const { code } = cause as NodeJS.ErrnoException
+  if (code === 'EADDRINUSE')
+    return new OperatingError(
+      'listen-failed',
+      `port ${port} is in use; if a node runs here, stop it first, or ${other}`,
+    )
+  if (code === 'EACCES') return new OperatingError('listen-failed', `only root may listen on port ${port}; ${other}`)
+  return new OperatingError('listen-failed', `cannot listen on ${address}; check --host`, { cause })
 }

@@ -89,7 +89,10 @@ export class Joins {
 
   async #enrolOrAdmit(request: JoinRequest): Promise<Enrolment | undefined> {
     const { enrol, tokenId } = request
-    if (enrol === undefined) return void (await this.#admit(request, false))
+    if (enrol === undefined) {
+      await this.#admit(request, false)
+      return undefined
+    }
     return this.#options.enrolments.enrol(enrol, tokenId, (node, isResumed) => {
       this.#refuseEarlier({ ...request, node })
       return this.#admit({ ...request, node }, isResumed)
