@@ -52,7 +52,7 @@ function command(index: number, what: Command): Entry {
 }
 
 /** Node n1 of three: n2 was at these addresses; entries 3 and 4 set keys, and the last is not known to be committed. */
-async function survivor({ peer = '', raft = '', isRecovering = false } = {}): Promise<void> {
+async function survivor({ peer = '', raft = '', isRecovering = false, learners = [] as NodeId[] } = {}): Promise<void> {
   const store = new LevelLogStore(dir)
   await store.open({ nodeId: 'n1' as NodeId })
   await store.writePromise({ clusterId: cluster, voters })
@@ -74,7 +74,7 @@ async function survivor({ peer = '', raft = '', isRecovering = false } = {}): Pr
       sync: true,
     })
   await write([
-    entry(1, 'configuration', encodeConfiguration(makeConfiguration(cluster, voters))),
+    entry(1, 'configuration', encodeConfiguration({ ...makeConfiguration(cluster, voters), learners })),
     command(2, { kind: 'member-set', member }),
     command(3, { kind: 'kv-set', key: 'a', value: asJsonText('1'), expect: null }),
   ])
@@ -210,6 +210,12 @@ describe('raft recover --force-new-cluster', () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: { ...leaderless, leader: 'n3', clusterId: 'another' } })
     expect((await recover(force)).code).toBe(0)
+  })
+
+  it('names the learners among the nodes that must rejoin', async () => {
+    await survivor({ learners: ['n4' as NodeId] })
+    node.answers.set('GET /v1/raft', { body: leaderless })
+    expect((await recover(['--force-new-cluster'])).stderr).toContain('other nodes (n2, n3, n4) must rejoin')
   })
 
   it('asks for confirmation, and changes nothing without it', async () => {

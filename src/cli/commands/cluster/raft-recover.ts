@@ -123,8 +123,8 @@ function unknownEntries({ committed, lastIndex }: SurvivorFacts): string {
 }
 
 function sayPlan(terminal: Terminal, place: Place, facts: SurvivorFacts): void {
-  const { nodeId, keys, lastIndex, lastTerm, voters, cluster, committed } = facts
-  const names = voters.filter((id) => id !== nodeId).join(', ') || 'none known'
+  const { nodeId, keys, lastIndex, lastTerm, voters, learners, cluster, committed } = facts
+  const names = [...voters, ...learners].filter((id) => id !== nodeId).join(', ') || 'none known'
   const lines = [
     `THIS ABANDONS CLUSTER ${cluster} and creates a cluster with a new id from the data of node ${nodeId} alone:`,
     `- kept: ${keys} keys, as of entry ${lastIndex} of term ${lastTerm}, and the idempotency cache`,
