@@ -134,6 +134,8 @@ function handleTokens(operations: OperationRegistry, parts: MembershipHandlerPar
     if (replace && (uses ?? 1) !== 1)
       throw new OperatingError('bad-request', `only one machine can take the place of ${replace}; omit uses`)
     const replaces = replace ? await replaceNode(parts, replace, { force: false, timeoutMs: context.timeoutMs }) : null
+    // A token that the lost machine has used would keep its id reserved, and the new link would be refused.
+    if (replaces !== null) await tokens.revokeUsedBy(replaces, context)
     const created = await tokens.create(
       { lifetimeMs: expiresInMs ?? joinTokenLifetimeDefaultMs, uses: uses ?? joinTokenUsesDefault, note: note ?? '' },
       context,

@@ -5,7 +5,7 @@ import type { Log } from '../../../std/log/log.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'
 import type { TokenRefusal } from './state/join-tokens.ts'
 import type { JoinToken } from './state/token-codec.ts'
-import type { ClusterId } from '../../../model/ids.ts'
+import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Random } from '../../../std/random.ts'
@@ -52,6 +52,13 @@ export class OperatorTokens {
     const { cluster, log } = this.#options
     settle(await cluster.propose({ kind: 'token-revoke', id }, timeoutMs), id)
     log.info('join-token-revoked', { id })
+  }
+
+  async revokeUsedBy(node: NodeId, limits: { readonly timeoutMs: number }): Promise<void> {
+    const used = this.list().filter(
+      ({ usedBy, status }) => usedBy.includes(node) && (status === 'usable' || status === 'used-up'),
+    )
+    await Promise.all(used.map(({ id }) => this.revoke(id, limits)))
   }
 
   sample(): TokenSample {
