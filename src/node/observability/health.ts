@@ -2,6 +2,7 @@
 import { isMember } from '../../cluster/raft/quorum.ts'
 import { downSince } from '../../features/cluster/membership/down-since.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
+import { commonLevel } from '../../features/cluster/upgrades/core/readiness.ts'
 import type { Alert } from '../../features/observability/alerts/operations.ts'
 import type { HealthFacts, MemberFacts } from '../../features/observability/status/core/facts.ts'
 import type { QuorumFacts } from '../../features/observability/status/core/quorum.ts'
@@ -9,8 +10,8 @@ import { serverFacts } from '../../features/observability/status/core/server-fac
 import type { NodeStatus } from '../../features/observability/status/node-status.ts'
 import { accessState } from '../../features/security/access/state.ts'
 import { impairedServers, type ServerViewParts } from '../../features/servers/management/views.ts'
-import { supportedFeatureLevel } from '../../model/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { keyringState } from '../../state/machine/keyring.ts'
 import type { Parts } from '../parts.ts'
 import { memberIds } from './history.ts'
 
@@ -25,6 +26,7 @@ export function healthFacts(
     alerts.some(({ rule, subject }) => rule === 'server_down' && subject === server)
   const { raft } = parts.consensus.status()
   const isOutside = raft === null || !isMember(raft.configuration, parts.node)
+  const reachableLevels = parts.consensus.levels.nodes().filter(({ supports }) => supports !== null)
   return {
     ...quorumFacts(parts),
     leader,
@@ -39,7 +41,7 @@ export function healthFacts(
     leaderTolerance: autopilot?.failureTolerance ?? null,
     servers: serverFacts(impairedServers(servers), wasDown),
     alerts,
-    featureLevel: { current: parts.cluster.state.featureLevel, supported: supportedFeatureLevel },
+    featureLevel: { current: parts.cluster.state.featureLevel, supported: commonLevel(reachableLevels) },
   }
 }
 
@@ -48,6 +50,9 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
   const { voters = [], votersOutgoing = [] } = consensus.status().raft?.configuration ?? {}
   const { declarations, revoked } = cluster.module(accessState).tables
   const drains = cluster.state.drains()
+  const registered = new Set(cluster.state.members().map(({ node }) => node))
+  const { rotation, progress } = cluster.module(keyringState).tables
+  const wasRotated = (rotation.get('latest')?.completedAt ?? null) !== null
   const contactOf = contacts(parts)
   return {
     members: memberIds(parts).map((id) => ({
@@ -55,6 +60,8 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       contact: contactOf(id),
       downSince: downSinceOf(parts, id),
       isDrained: drains.has(id),
+      isAwaited: !registered.has(id),
+      hasMissedRotation: wasRotated && !progress.has(id),
       fileKeys: declarations.get(id)?.declaration.keys.filter(({ hash }) => !revoked.has(hash)) ?? [],
     })),
     voterSets: [voters, votersOutgoing].filter(({ length }) => length > 0),

@@ -134,6 +134,23 @@ it('a node that an admin has removed stays out, with its disk and with its token
     expect(membersOf(cluster)).toBe('n1 n2 n3 |')
   }))
 
+it('a token that replaces a node admits it, although the token of the lost machine has not expired', () =>
+  simulate({}, async (cluster) => {
+    const machine = await joinAs(cluster)
+    machine.cutPower()
+    machine.wipe()
+    await cluster.time.sleep(20_000)
+    const { token } = await cluster.admin('POST /tokens', { replace: 'n4' })
+    await cluster.time.sleep(20_000)
+    const [{ advice }] = (await cluster.admin('GET /status')).verdict.problems
+    expect(advice).toMatch(/^It has not started since the cluster admitted it/)
+    machine.disk.system.put(machine.config.cluster.tokenFile, token)
+    cluster.onEnding = () => undefined
+    await machine.start()
+    expect(machine.ending?.message).toBeUndefined()
+    await cluster.waitFor('its return', () => cluster.isReady(machine))
+  }))
+
 it('a demoted node that has lost its disk returns with its file alone', () =>
   simulate({ nodes: 5 }, async (cluster) => {
     await cluster.admin('PUT /kv/kept', 1)

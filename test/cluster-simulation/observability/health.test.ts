@@ -1,7 +1,7 @@
 /** What an operator is told while machines, links and servers fail and recover. */
 import { describe, expect, it } from 'vitest'
 import { falseVerdicts, MachineRecord } from '../checks/health.ts'
-import { adminKey, simulate, type Cluster } from '../world/cluster.ts'
+import { adminKey, clusterSecret, simulate, type Cluster } from '../world/cluster.ts'
 
 const scripts = { notes: () => ({ tools: { read: () => 'notes' } }) }
 const minuteMs = 60_000
@@ -146,8 +146,8 @@ describe('the verdict', () => {
   it('names the feature level and the API keys that depend on a member that is down', () =>
     simulate(
       {
-        config: { cluster: { featureLevelMax: 9 } },
         configure: ({ id, config }) => {
+          if (id === 'n3') config.cluster.featureLevelMax = 9
           const key = (name) => ({ name, key: `the-key-of-${name}-0123456789`, roles: ['viewer'] })
           if (id === 'n3') config.auth.apiKeys.push(key('only-here'), key('revoked'))
         },
@@ -167,6 +167,31 @@ describe('the verdict', () => {
         expect(problems[1].advice).toContain('quorate node remove n3')
       },
     ))
+
+  it('does not blame a dead member for a level that the others hold, and gives a removal that works', () =>
+    simulate({ config: { cluster: { featureLevelMax: 9 } } }, async (cluster) => {
+      for (const machine of cluster.machines) machine.kill()
+      await Promise.all(cluster.machines.slice(0, 2).map((machine) => machine.start()))
+      await cluster.time.sleep(minuteMs)
+      const { problems } = (await get(cluster, '/status')).verdict
+      expect(problems).toMatchObject([{ advice: expect.stringContaining('"quorate node remove n3 --force"') }])
+      await cluster.admin('DELETE /nodes/n3?force=true', undefined, { machine: cluster.machine('n1') })
+      await verdictWhen(cluster, /^Healthy: both/)
+    }))
+
+  it('says that a member has missed a rotation of the secret', () =>
+    simulate({ nodes: 5 }, async (cluster) => {
+      cluster.machine('n5').kill()
+      await cluster.time.sleep(2 * minuteMs)
+      await cluster.admin('POST /secret/rotate', { secret: `${clusterSecret}, but newer` })
+      await cluster.time.sleep(10_000)
+      cluster.machine('n4').kill()
+      const { problems } = await verdictWhen(cluster, /^Degraded: n4 and n5 are down/)
+      expect(problems).toMatchObject([
+        { subject: 'n5', advice: expect.stringMatching(/^It has missed a rotation.*cluster.secretFile/) },
+        { subject: 'n4', advice: expect.stringMatching(/^Start Quorate on n4, and it rejoins by itself/) },
+      ])
+    }))
 
   it('warns of a server that lacks a replica, and is degraded only by one that is down', () =>
     simulate({ scripts }, async (cluster) => {

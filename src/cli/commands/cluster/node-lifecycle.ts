@@ -166,11 +166,11 @@ async function remove({ terminal, client, options, report }: Invocation<LeaveOpt
   const body = await client.call(nodeRemove, { id, force: options.force })
   await until(terminal, client, (members) => !members.some((each) => each.id === id))
   const rest = await restOf(client)
-  // A token alone would give a node without a certificate.
-  const next = client.url.startsWith('https:')
-    ? `${terminal.self} init DIR --add-node HOST`
-    : onward(terminal, options, 'token create')
-  report(body, `removed ${id}; ${rest}; next, to replace it: ${next}`)
+  // In a cluster from `init`, a token alone would give a node without a certificate.
+  const orInit = client.url.startsWith('https:')
+    ? `; in a cluster from "init": ${terminal.self} init DIR --add-node HOST`
+    : ''
+  report(body, `removed ${id}; ${rest}; next, to replace it: ${onward(terminal, options, 'token create')}${orInit}`)
 }
 
 async function replace({ terminal, client, options, report }: Invocation<LeaveOptions>, id: string): Promise<void> {

@@ -91,5 +91,5 @@ function print(terminal: Terminal, status: Status): void {
   if (nextSecretId !== null) return say(terminal, `rotating from secret ${secretId} to ${nextSecretId}`)
   say(terminal, `the cluster uses secret ${secretId}`)
   const missed = namesIn(status, 'pending')
-  if (missed !== '') say(terminal, `next: start ${missed} with the new secret file`)
+  if (missed !== '') say(terminal, `next: start ${missed} with the new secret file, named in cluster.secretFile`)
 }

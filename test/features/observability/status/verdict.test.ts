@@ -89,6 +89,28 @@ it.each<[string, object, object]>([
   for (const { advice } of verdict.problems) expect(advice).toMatch(/^[A-Z].*\.$/)
 })
 
+const level9 = { featureLevel: { current: 9, supported: 9 } }
+
+it.each<[string, object, object, RegExp]>([
+  ['has just gone missing', { contact: 'down' }, {}, /^Check that Quorate runs on n3[^"]*$/],
+  [
+    'nobody has heard of since a restart at level 9',
+    { contact: 'down' },
+    level9,
+    /"quorate node replace n3 --force".*"quorate node remove n3 --force"/,
+  ],
+  ['is down at level 9', down(1), level9, /^Start Quorate on n3 soon: .* may remove .*"quorate node remove n3"\.$/],
+  [
+    'was replaced',
+    { ...down(1), isAwaited: true, hasMissedRotation: true },
+    { hasJoinLinks: true },
+    /^It has not started since.*"quorate join" command there\. If it is gone for good/,
+  ],
+  ['the log does not name yet', { ...down(1), isAwaited: true }, { isCaughtUp: false }, /^Check that Quorate runs/],
+])('gives advice that works for a member that %s', (_, n3, changes, advice) => {
+  expect(verdictOf({ n3 }, changes).problems[0].advice).toMatch(advice)
+})
+
 it('lists causes before their consequences, and warnings last', () => {
   const servers = [
     { name: 'thin', isDown: false, reason: 'a replica has failed', lostNodes: [] },

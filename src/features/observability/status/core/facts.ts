@@ -14,6 +14,10 @@ export type MemberFacts = {
   readonly contact: 'up' | 'silent' | 'down' | 'connecting'
   readonly downSince: number | null
   readonly isDrained: boolean
+  /** It was added or replaced, and has not started since. */
+  readonly isAwaited: boolean
+  /** A rotation of the cluster secret has finished without it, so the cluster refuses it. */
+  readonly hasMissedRotation: boolean
   /** The API keys that its configuration file defines. */
   readonly fileKeys: readonly { readonly name: string; readonly hash: string }[]
 }
@@ -51,5 +55,6 @@ export type HealthFacts = {
   readonly servers: readonly ServerFacts[]
   /** The firing alerts whose condition still holds. */
   readonly alerts: readonly Pick<Alert, 'rule' | 'subject' | 'message' | 'since'>[]
+  /** `supported` is the highest level that the reachable members support and allow. */
   readonly featureLevel: { readonly current: number; readonly supported: number }
 }

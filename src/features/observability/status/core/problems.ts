@@ -1,4 +1,5 @@
 /** The problems of a cluster, each with its next step. `verdict.ts` puts them in order. */
+import { levelOf } from '../../../../model/feature-level.ts'
 import { describeLinkFault } from '../../../../model/links.ts'
 import { durationInWords } from '../../../../std/duration.ts'
 import { namesInWords } from '../../../../std/short-list.ts'
@@ -18,7 +19,8 @@ export function memberProblems(facts: HealthFacts): Problem[] {
 
 type Text = Pick<Problem, 'message' | 'advice'>
 
-function describeAbsence({ id, contact, downSince, isDrained }: MemberFacts, facts: HealthFacts): Text {
+function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {
+  const { id, contact, downSince } = member
   const { self, now, leader } = facts
   if (contact === 'connecting')
     return {
@@ -31,14 +33,35 @@ function describeAbsence({ id, contact, downSince, isDrained }: MemberFacts, fac
   const noContact = `${self} has ${duration === null ? `no contact with ${id}` : `had no contact with ${id} for ${duration}`}.`
   // Without a leader, this node may be the one that is cut off. No member can be removed or replaced then either.
   if (leader === null) return { message: noContact, advice: check }
-  const replace = facts.hasJoinLinks ? `quorate token create --replace ${id}` : `quorate node replace ${id}`
-  const start = isDrained
-    ? `It was drained. Start Quorate on ${id}, and then run "quorate node drain ${id} --cancel".`
-    : `Start Quorate on ${id}, and it rejoins by itself.`
+  const message = duration === null ? noContact : `${id} has been down for ${duration}.`
+  // The advice below depends on the log. From this level on, the leader records each outage there within seconds.
+  const isRecordDue = duration === null && facts.featureLevel.current >= levelOf.demotion
+  if (isRecordDue || !facts.isCaughtUp) return { message, advice: check }
+  const replace = facts.hasJoinLinks ? `quorate token create --replace ${id}` : nodeCommand('replace', member)
+  const lostDisk = member.isAwaited ? '' : ` If its disk is lost, run "${replace}".`
   return {
-    message: duration === null ? noContact : `${id} has been down for ${duration}.`,
-    advice: `${start} If its disk is lost, run "${replace}". If it is gone for good, run "quorate node remove ${id}".`,
+    message,
+    advice: `${describeReturn(member, facts)}${lostDisk} If it is gone for good, run "${nodeCommand('remove', member)}".`,
   }
+}
+
+function describeReturn({ id, isAwaited, isDrained, hasMissedRotation }: MemberFacts, facts: HealthFacts): string {
+  const start = `Start Quorate on ${id}`
+  if (isAwaited) {
+    const join = facts.hasJoinLinks ? ', or run its "quorate join" command there' : ''
+    return `It has not started since the cluster admitted it. ${start}${join}.`
+  }
+  const secret = hasMissedRotation
+    ? 'It has missed a rotation of the secret, so copy the new secret file to it, and name that file in its cluster.secretFile. '
+    : ''
+  if (isDrained) return `${secret}It was drained. ${start}, and then run "quorate node drain ${id} --cancel".`
+  if (facts.featureLevel.current >= levelOf.demotion) return `${secret}${start}, and it rejoins by itself.`
+  return `${secret}${start} soon: below feature level ${levelOf.demotion}, autopilot may remove a voter after autopilot.deadVoterMs.`
+}
+
+/** Without `--force`, both commands refuse a member that is not known to be down. */
+function nodeCommand(verb: 'remove' | 'replace', { id, downSince }: MemberFacts): string {
+  return `quorate node ${verb} ${id}${downSince === null ? ' --force' : ''}`
 }
 
 /** What stays as it is for as long as a member is down. */
@@ -47,13 +70,14 @@ export function outageEffects({ members, leader, featureLevel: { current, suppor
   const elsewhere = new Set(
     members.flatMap(({ contact, fileKeys }) => (contact === 'down' ? [] : fileKeys.map(({ hash }) => hash))),
   )
-  return members.flatMap(({ id, contact, downSince, fileKeys }) => {
+  return members.flatMap((member) => {
+    const { id, contact, downSince, fileKeys } = member
     if (contact !== 'down') return []
     const effects: Text[] = []
     if (current < supported)
       effects.push({
         message: `The cluster stays at feature level ${current} of ${supported} while ${id} is down.`,
-        advice: `Start ${id} with this release, or run "quorate node remove ${id}".`,
+        advice: `Start ${id} with this release, or run "${nodeCommand('remove', member)}".`,
       })
     const keys = fileKeys.filter(({ hash }) => !elsewhere.has(hash)).map(({ name }) => name)
     if (keys.length > 0)
