@@ -140,10 +140,11 @@ it('a token that replaces a node admits it, although the token of the lost machi
     machine.cutPower()
     machine.wipe()
     await cluster.time.sleep(20_000)
-    const { token } = await cluster.admin('POST /tokens', { replace: 'n4' })
+    await cluster.admin('POST /nodes/n4/replace', {})
     await cluster.time.sleep(20_000)
     const [{ advice }] = (await cluster.admin('GET /status')).verdict.problems
     expect(advice).toMatch(/^It has not started since the cluster admitted it/)
+    const { token } = await cluster.admin('POST /tokens', { replace: 'n4' })
     machine.disk.system.put(machine.config.cluster.tokenFile, token)
     cluster.onEnding = () => undefined
     await machine.start()

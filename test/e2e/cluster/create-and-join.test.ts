@@ -156,3 +156,8 @@ it('a new CA reaches every node and the login, and the old login is refused', as
   }
   expect((await cluster.run(['whoami'], 'old')).stderr).toContain('if the cluster has a new CA')
 })
+
+it('a removal says how to get a link for the next machine', async () => {
+  await cluster.stop('e')
+  expect((await cluster.run(['node', 'remove', 'n5', '--force'])).stderr).toMatch(/to replace it: [^;]*token create/)
+})
