@@ -77,7 +77,7 @@ export class Denials {
 export function removedError(node: NodeId): OperatingError {
   return new OperatingError(
     'removed',
-    `node ${node} was removed from the cluster; to rejoin, run "quorate token create" on a member and start the node with that token and an empty node.dataDir; to keep its data, run "quorate raft add-learner ${node}" on a member and restart the node`,
+    `node ${node} was removed from the cluster; to rejoin, run "quorate token create" on a member and start the node with that token and an empty node.dataDir, or add --replace to the join command if it prints one; to keep its data, run "quorate raft add-learner ${node}" on a member and restart the node`,
   )
 }
 

@@ -39,7 +39,9 @@ export function NodeActions({ member, status }: Props): VNode {
       {isGone && raft !== 'none' && (
         <ActionButton {...target} operation="node.replace" label="Replace" variant="danger" done={`Start ${id} now`}>
           Use this only if the disk of {id} is lost. The cluster forgets its data, and admits a new machine under the
-          same id. Start that one with the files of {id} and an empty data directory.
+          same id. Start that one with the files of {id} and an empty data directory. If the cluster comes from{' '}
+          <code>quorate create</code>, run <code>quorate token create --replace {id}</code> instead, which prints the
+          command for the new machine.
         </ActionButton>
       )}
       {status.members.length > 1 && <RemoveNode member={member} status={status} />}

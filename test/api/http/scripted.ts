@@ -106,6 +106,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
     peers: { rpc: { handle: () => undefined } },
     directory: membership,
     changeMembers: (...change) => membership.change(...change),
+    authority: { stored: undefined },
     tokens,
   })
   handleServers(

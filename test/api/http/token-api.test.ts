@@ -46,7 +46,7 @@ describe('/v1/tokens', () => {
     ['{"expiresInMs":999}', 'invalid "expiresInMs": expected an integer from 1000 to 604800000'],
     ['{"expiresInMs":604800001}', 'invalid "expiresInMs": expected an integer from 1000 to 604800000'],
     ['{"expiresInMs":1000.5}', 'invalid "expiresInMs": expected an integer from 1000 to 604800000'],
-    ['{"expires":"1h"}', 'unknown field "expires" (known fields: expiresInMs, uses, note)'],
+    ['{"expires":"1h"}', 'unknown field "expires" (known fields: expiresInMs, uses, note, replace)'],
     ['{"note":7}', 'invalid "note": expected a string of at most 200 characters'],
     [JSON.stringify({ note: 'x'.repeat(201) }), 'invalid "note": expected a string of at most 200 characters'],
   ])('refuses to create one from %s', async (body, message) => {

@@ -319,7 +319,7 @@ describe('a raft message', () => {
   it.each([
     ['no content', ['n1.1.1']],
     ['text for data', ['n1.1.1', ['command', 'text']]],
-    ['an unknown content', ['n1.1.1', ['demote', 'n2']]],
+    ['an unknown content', ['n1.1.1', ['suspend', 'n2']]],
     ['a change with an invalid node id', ['n1.1.1', ['remove', 'n 2']]],
     ['a learner with an invalid promote flag', ['n1.1.1', ['add-learner', 'n2']]],
   ])('that proposes %s is malformed', (_, fields) => {
