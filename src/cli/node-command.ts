@@ -5,7 +5,10 @@
  */
 import type { Command } from 'commander'
 import type { ApiClient } from '../api/client/client.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import { needsTls } from '../model/port-mixups.ts'
 import { makeClient } from './client.ts'
+import { defaultUrl } from './cluster-address.ts'
 import { printsJson, urlOption, type CommandContext, type NodeOptions } from './command.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { withExamples } from './help/examples.ts'
@@ -43,6 +46,8 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
       const exitCode = await handler(invocation as Invocation<never>, ...(command.processedArgs as never[]))
       if (client !== undefined) await learnNewNodes(terminal, client)
       return exitCode ?? exitCodes.done
+    } catch (error) {
+      throw withSignInAdvice(error, client?.url, terminal.self)
     } finally {
       await client?.close()
     }
@@ -50,6 +55,15 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
   return printsJson(command)
     .addOption(urlOption())
     .action(() => context.run(run))
+}
+
+/** On a machine from `quorate join`, a secure node has the default port, and nobody is signed in. */
+export function withSignInAdvice(error: unknown, url: string | undefined, self: string): unknown {
+  if (url !== defaultUrl || !(error instanceof OperatingError) || error.message !== needsTls) return error
+  return new OperatingError(
+    error.code,
+    `the node on this machine requires TLS and a key; run this command where you are signed in, such as on the first machine; to sign in here, run "${self} invite NAME --role admin" there and "${self} connect LINK" here, or set QUORATE_URL (https://…), QUORATE_CA_FILE and QUORATE_API_KEY`,
+  )
 }
 
 async function learnNewNodes({ env }: Terminal, client: ApiClient): Promise<void> {

@@ -8,3 +8,6 @@ export function notForClients(port: number): string {
 export function notForNodes(port: number): string {
   return `this is the port for clients; nodes join through listen.peer, usually port ${port % 10 === 0 ? port + 1 : 6271}`
 }
+
+/** What a port with TLS answers to plain HTTP. */
+export const needsTls = 'this port requires TLS; use an https:// URL'

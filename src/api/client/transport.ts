@@ -86,7 +86,8 @@ export class Transport {
         // The next request starts elsewhere, even if this one must not be repeated.
         this.#urls = [...this.#urls.filter((other) => other !== url), url]
         if (!(thrown instanceof OperatingError) || thrown.code !== 'timeout') throw thrown
-        failure = thrown
+        // After a change of the CA, a node that is down must not hide why the others fail.
+        if (!isTlsFailure(failure)) failure = thrown
         continue
       }
       throw error
@@ -174,6 +175,10 @@ export class Transport {
       throw failure(cause)
     }
   }
+}
+
+function isTlsFailure(failure: unknown): boolean {
+  return failure instanceof Error && failure.cause instanceof Error && tlsHint(failure.cause) !== undefined
 }
 
 export type TransportOptions = {

@@ -4,6 +4,7 @@ import { Server } from 'node:https'
 import type { Socket } from 'node:net'
 import type { SecureContextOptions } from 'node:tls'
 import { OperatingError } from '../../model/operating-error.ts'
+import { needsTls } from '../../model/port-mixups.ts'
 import { detectTls } from '../../std/detect-tls.ts'
 import { answerError } from './error-response.ts'
 
@@ -54,7 +55,7 @@ function contextOf({ cert, key }: KeyPair): SecureContextOptions {
 }
 
 function plaintextRefusal(): string {
-  const error = new OperatingError('bad-request', 'this port requires TLS; use an https:// URL')
+  const error = new OperatingError('bad-request', needsTls)
   const { body } = answerError(error, randomBytes(8).toString('hex'))
   return `HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`
 }

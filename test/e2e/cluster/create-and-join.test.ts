@@ -1,7 +1,7 @@
 /** One cluster from `quorate create`, through the life of its machines. The tests build on each other. */
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { connect, createServer } from 'node:net'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
@@ -132,6 +132,33 @@ it('the first machine forms no second cluster on an empty disk, and returns with
   await until('its vote', async () => (await voters()) === 'n1 n2 n3')
 })
 
+it('a machine is replaced while its own link is still valid, and that link admits no other machine', async () => {
+  const used = (await cluster.json('token', 'list')).tokens.find(({ usedBy }) => usedBy.includes('n4'))
+  expect(used.status).toBe('used-up')
+  await cluster.stop('d')
+  const advice = await until('its death', async () => {
+    const { code, stderr } = await cluster.run(['node', 'replace', 'n4'])
+    return code === 0 && stderr
+  })
+  expect(advice).toContain('token create --replace n4')
+  const link = await newLink('--replace', 'n4')
+  expect((await cluster.json('token', 'list')).tokens.find(({ id }) => id === used.id).status).toBe('revoked')
+  expect((await cluster.join('d', link, '--replace')).stderr).toContain('node n4 is ready')
+})
+
+it("create makes no second cluster inside a node's directory, and keeps a login that it replaces", async () => {
+  await cluster.create('f')
+  await cluster.stop('f')
+  const flags = ['--host', '127.0.0.1', '--port', String(await cluster.portOf('f'))]
+  const inside = await cluster.launch('f/node', ['create', ...flags])
+  expect(inside).toMatchObject({ code: 2, stderr: expect.stringContaining('this machine already has a node') })
+  const logins = readFileSync(path.join(cluster.root, 'f/.config/quorate/logins.json'), 'utf8')
+  const { stderr } = await cluster.launch('f', ['create', 'other', ...flags])
+  await cluster.stop('f')
+  const [, copy] = /if you still need it, it is in (\S+)/.exec(stderr)
+  expect([readFileSync(copy, 'utf8'), statSync(copy).mode & 0o777]).toEqual([logins, 0o600])
+})
+
 it('a machine that has created a cluster of its own joins with --replace, and its admin gets no access', async () => {
   await cluster.create('e')
   await cluster.stop('e', 'SIGTERM')
@@ -157,7 +184,15 @@ it('a new CA reaches every node and the login, and the old login is refused', as
   expect((await cluster.run(['whoami'], 'old')).stderr).toContain('if the cluster has a new CA')
 })
 
-it('a removal says how to get a link for the next machine', async () => {
+it('an old login hears of the new CA although its last node is down', async () => {
   await cluster.stop('e')
-  expect((await cluster.run(['node', 'remove', 'n5', '--force'])).stderr).toMatch(/to replace it: [^;]*token create/)
+  const urls = await Promise.all(['a', 'e'].map(async (each) => `https://127.0.0.1:${await cluster.portOf(each)}`))
+  expect((await cluster.run(['whoami', '--url', urls.join()], 'old')).stderr).toContain('if the cluster has a new CA')
+})
+
+it('a rotation that waits says that the CA is not replaced, and a removal leads to a link', async () => {
+  const waiting = await cluster.run(['secret', 'rotate', 'third-secret', '--new-ca', '--wait-ms', '0'])
+  expect(waiting).toMatchObject({ code: 1, stderr: expect.stringContaining('the CA is not replaced yet') })
+  const { stderr } = await cluster.run(['node', 'remove', 'n5', '--force'])
+  expect(stderr).toMatch(/to replace it: [^;]*token create/)
 })

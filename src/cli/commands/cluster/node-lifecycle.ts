@@ -178,7 +178,11 @@ async function replace({ terminal, client, options, report }: Invocation<LeaveOp
   const body = await client.call(nodeReplace, { id, force: options.force }, { timeoutMs: 30_000 })
   const token = onward(terminal, options, 'token create')
   const text = `the cluster awaits ${id}; start it with an empty data directory; if it lacks the current cluster secret, add --token-file with a token from: ${token}`
-  report(body, text)
+  // A node from `create` or `join` loses its certificate with its data.
+  const orLink = client.url.startsWith('https:')
+    ? `; in a cluster from "create", get a link instead: ${onward(terminal, options, `token create --replace ${id}`)}`
+    : ''
+  report(body, text + orLink)
 }
 
 /** The remaining members, as a phrase for a message. */

@@ -83,7 +83,7 @@ function joinSteps({ self }: Terminal, { ca, isService }: Outcome, others: numbe
       ],
     ]
   return [
-    ['get a link for the other machines:', `${self} token create --uses ${others}`],
+    ['where an admin is signed in, get a link for the other machines:', `${self} token create --uses ${others}`],
     isService
       ? ['run on each of them, with that link:', 'sudo quorate join LINK --replace --service']
       : ["run on each of them, with that link and its node's directory:", 'quorate join LINK DIR --replace'],

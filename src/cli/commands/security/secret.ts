@@ -45,9 +45,14 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
         options,
         `secret rotate ${shellWord(file)} --force${setup === null ? '' : ' --new-ca'}`,
       )
+      // The cluster finishes the rotation by itself, but only this command replaces the CA.
+      const wayOut =
+        setup === null
+          ? 'start or remove unreachable nodes'
+          : 'the CA is not replaced yet: start or remove unreachable nodes and repeat this command'
       throw new OperatingError(
         'change-under-way',
-        `the rotation is still ${waiting}, and the old secret stays valid until it finishes; start or remove unreachable nodes, or run: ${forced}`,
+        `the rotation is still ${waiting}, and the old secret stays valid until it finishes; ${wayOut}, or run: ${forced}`,
       )
     }
     if (waiting !== shown) say(terminal, (shown = waiting))

@@ -1,5 +1,7 @@
 /** Saves the first admin's key as the CLI's login. Under sudo, it is saved for the user who ran the command. */
+import { copyFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
+import { asideName } from '../../../features/cluster/backup/move-aside.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 import { keyFields, SavedLogins } from '../../saved-logins.ts'
@@ -10,12 +12,12 @@ export type AdminLogin = { readonly url: string; readonly ca: string; readonly k
 export async function saveAdminLogin(terminal: Terminal, login: AdminLogin): Promise<string[]> {
   const { env } = terminal
   const [uid, gid] = [Number(env['SUDO_UID']), Number(env['SUDO_GID'])]
-  if (process.getuid?.() !== 0 || !(uid > 0) || !(gid >= 0)) return [await save(env, login)]
+  if (process.getuid?.() !== 0 || !(uid > 0) || !(gid >= 0)) return [await save(terminal, env, login)]
   // `sudo -E` keeps the user's HOME and XDG_CONFIG_HOME, where root must not leave files of its own.
   const saveAtHome = (): Promise<string> => {
     const { homedir } = userInfo()
     const isOwn = env['HOME'] === homedir && (env['XDG_CONFIG_HOME'] ?? `${homedir}/`).startsWith(`${homedir}/`)
-    return save(isOwn ? env : { HOME: homedir }, login)
+    return save(terminal, isOwn ? env : { HOME: homedir }, login)
   }
   const ofRoot = await saveAtHome()
   try {
@@ -41,9 +43,15 @@ async function asUser<Result>(uid: number, gid: number, work: () => Promise<Resu
   }
 }
 
-async function save(env: Terminal['env'], { url, ca, key }: AdminLogin): Promise<string> {
+async function save(terminal: Terminal, env: Terminal['env'], { url, ca, key }: AdminLogin): Promise<string> {
   const store = SavedLogins.require(env)
   const login = { urls: [url], members: [], principal: 'key:admin', isDefault: true, followsMembers: true }
+  if (store.find(url) !== undefined) {
+    // It may be the only admin key of a cluster that still exists.
+    const copy = `${store.file}.${asideName('create', Date.now())}`
+    copyFileSync(store.file, copy)
+    warn(terminal, `this replaces your login to an earlier cluster at ${url}; if you still need it, it is in ${copy}`)
+  }
   await store.update(url, () => ({ ...login, ...store.saveCa(ca), ...keyFields(key) }))
   return store.file
 }

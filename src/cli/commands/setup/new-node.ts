@@ -1,5 +1,5 @@
 /** What `create` and `join` have in common: where the node's files go, and how it is started. */
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { Option } from 'commander'
 import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
@@ -52,12 +52,18 @@ export function placeOf(terminal: Terminal, given: string | undefined, isService
   if (isService && given !== undefined && path.resolve(given) !== servicePlace.dir)
     throw badUsage(`a service keeps its files in ${servicePlace.dir} and ${servicePlace.dataDir}; omit the directory`)
   if (isService) checkService()
-  const dir = isService ? servicePlace.dir : path.resolve(given ?? usualDir)
+  const dir = isService ? servicePlace.dir : path.resolve(given ?? (isInNodeDir() ? '.' : usualDir))
   if (dir.includes('${')) throw badUsage('the path of the directory must not contain "${"; choose another')
   const dataDir = isService ? servicePlace.dataDir : path.join(dir, 'data')
   for (const each of [dir, dataDir]) checkWritable(each)
   warnWithoutSandbox(terminal)
   return { dir, configFile: path.join(dir, usualFile), dataDir, isService }
+}
+
+/** `quorate start` is run in a node's directory. There, `create` and `join` must not make a second node inside it. */
+function isInNodeDir(): boolean {
+  const hasFile = existsSync(usualFile)
+  return hasFile && (path.basename(process.cwd()) === usualDir || existsSync(clusterCertificateFile('data')))
 }
 
 /** Only its owner can read the file, and a crash leaves either the old one or the new one. */
