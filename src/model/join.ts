@@ -65,7 +65,7 @@ export type Enrolment = {
   readonly settings: Readonly<Record<string, unknown>>
   /** Those of the ports that the member could not reach. */
   readonly closedPorts: readonly number[]
-  /** How many of the other members may vote. */
+  /** How many of the other members may vote, and are not down. */
   readonly possibleVoters: number
 }
 

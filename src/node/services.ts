@@ -33,6 +33,7 @@ import type { readServerCertificate } from '../config/certificates.ts'
 import { watchCertificate } from './security/https.ts'
 import { wireSessionSettings, wireSessionShares } from './clients/session-settings.ts'
 import { startAudit } from './security/audit.ts'
+import { downSinceOf } from './observability/health.ts'
 import { startUsage } from './observability/usage.ts'
 import { requireConnections } from '../features/servers/require-connections.ts'
 import { startTracing } from './observability/tracing.ts'
@@ -237,6 +238,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     here: servers,
     enrolments: makeEnrolments(base, {
       mayVote: (member): boolean => peers.voting.mayVote(member),
+      isDown: (member): boolean => downSinceOf({ ...base, peers }, member) !== null,
       canConnect: foundation.network.canConnect,
     }),
     waiting,

@@ -171,6 +171,13 @@ it('a machine that has created a cluster of its own joins with --replace, and it
   expect(parse(cluster.read('e', `cluster.yaml.${aside}`)).auth).toEqual(auth)
 })
 
+it('join --replace moves no data of a running node, even if it gets other ports', async () => {
+  const args = ['join', await newLink(), cluster.at('e'), '--replace', '--port', String(await cluster.portOf('x'))]
+  const before = readdirSync(cluster.at('e', 'data')).filter((name) => name.startsWith('before-'))
+  expect(await cluster.launch('x', args)).toMatchObject({ code: 1, stderr: expect.stringContaining('a running node') })
+  expect(readdirSync(cluster.at('e', 'data')).filter((name) => name.startsWith('before-'))).toEqual(before)
+})
+
 it('a new CA reaches every node and the login, and the old login is refused', async () => {
   const [before, machines] = [leafOf('a').issuer, ['a', 'b', 'c', 'd', 'e']]
   cpSync(path.join(cluster.root, 'a/.config'), path.join(cluster.root, 'old/.config'), { recursive: true })
@@ -195,4 +202,15 @@ it('a rotation that waits says that the CA is not replaced, and a removal leads 
   expect(waiting).toMatchObject({ code: 1, stderr: expect.stringContaining('the CA is not replaced yet') })
   const { stderr } = await cluster.run(['node', 'remove', 'n5', '--force'])
   expect(stderr).toMatch(/to replace it: [^;]*token create/)
+})
+
+it('join does not count a voter that is down when it says what the cluster survives', async () => {
+  await until('the end of the rotation', async () => (await cluster.json('secret', 'status')).nextSecretId === null)
+  await cluster.stop('c')
+  await until('its death', async () =>
+    (await cluster.json('node', 'list')).members.some(
+      ({ id, status }) => id === fileOf('c').node.id && status === 'dead',
+    ),
+  )
+  expect((await cluster.join('g', await newLink(), '--no-vote')).stderr).toContain('add 1 more machine')
 })

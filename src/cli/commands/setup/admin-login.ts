@@ -4,7 +4,7 @@ import { userInfo } from 'node:os'
 import { asideName } from '../../../features/cluster/backup/move-aside.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
-import { keyFields, SavedLogins } from '../../saved-logins.ts'
+import { clusterUrl, keyFields, SavedLogins } from '../../saved-logins.ts'
 
 export type AdminLogin = { readonly url: string; readonly ca: string; readonly key: string }
 
@@ -45,7 +45,7 @@ async function asUser<Result>(uid: number, gid: number, work: () => Promise<Resu
 
 async function save(terminal: Terminal, env: Terminal['env'], { url, ca, key }: AdminLogin): Promise<string> {
   const store = SavedLogins.require(env)
-  const login = { urls: [url], members: [], principal: 'key:admin', isDefault: true, followsMembers: true }
+  const login = { urls: [clusterUrl(url)], members: [], principal: 'key:admin', isDefault: true, followsMembers: true }
   if (store.find(url) !== undefined) {
     // It may be the only admin key of a cluster that still exists.
     const copy = `${store.file}.${asideName('create', Date.now())}`

@@ -13,6 +13,7 @@ import type { Command } from 'commander'
 import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
 import { loadConfig, type LoadedConfig } from '../../../config/load.ts'
 import { asideName, asidePrefix, moveAside, outlastingNames } from '../../../features/cluster/backup/move-aside.ts'
+import { keepNodeStopped } from '../../../features/cluster/backup/replace.ts'
 import { writeCertificate } from '../../../features/cluster/enrolment/certificate-renewal.ts'
 import { isOfSameCluster, nodeFileText } from '../../../features/cluster/enrolment/node-file.ts'
 import { namesIn } from '../../../features/cluster/membership/data-dir.ts'
@@ -96,6 +97,8 @@ async function join(
   const oldData = await oldDataIn(place)
   if (options.replace !== true)
     refuseOldNode(place, { hasData: oldData.length > 0, isForeign: earlier === null && existsSync(place.configFile) })
+  // Free ports do not show that the old node has stopped, because --port may name others.
+  if (oldData.length > 0) await keepNodeStopped(place.dataDir).then((release) => release())
 
   const address = await reachCluster(link)
   // A name outlasts a change of address.

@@ -86,7 +86,7 @@ export function startCommand({ self }: Terminal, { isService, configFile }: Plac
   return isService ? startServiceCommand : `${self} start --config ${shellWord(configFile)}`
 }
 
-/** `voters` counts the members that may vote. */
+/** `voters` counts the running members that may vote. */
 export function redundancyText(voters: number): string {
   if (voters >= 3) return 'the cluster keeps working if one machine fails'
   const missing = 3 - voters

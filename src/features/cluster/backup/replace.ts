@@ -60,7 +60,7 @@ export async function replaceWithSnapshot(options: ReplaceOptions): Promise<Repl
  * No node starts while the staging folder has contents. One that already runs holds the lock of its log. That lock
  * belongs to the inode of LOCK, so it is tested through a hard link, and the old log is never opened.
  */
-async function keepNodeStopped(dataDir: string): Promise<() => Promise<void>> {
+export async function keepNodeStopped(dataDir: string): Promise<() => Promise<void>> {
   const probe = path.join(dataDir, stagingName, 'stopped')
   const lock = path.join(dataDir, 'raft', 'LOCK')
   const release = async (): Promise<void> => {

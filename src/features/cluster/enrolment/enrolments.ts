@@ -26,6 +26,7 @@ export type EnrolmentsOptions = {
   /** The sections of this node's file that the new node gets. */
   readonly settings: () => Enrolment['settings']
   readonly mayVote: (node: NodeId) => boolean
+  readonly isDown: (node: NodeId) => boolean
   readonly canConnect: (host: string, port: number) => Promise<boolean>
   readonly clock: Clock
 }
@@ -41,7 +42,7 @@ export class Enrolments {
   }
 
   async enrol(request: EnrolmentRequest, tokenId: string, admit: Admit): Promise<Enrolment> {
-    const { state, authority, mayVote, canConnect } = this.#options
+    const { state, authority, mayVote, isDown, canConnect } = this.#options
     await state.barrier()
     const key = sha256Hex(Buffer.from(request.publicKey).toString('base64'))
     const admittedAs = this.#admittedAs(key)
@@ -66,7 +67,7 @@ export class Enrolments {
       certificate: certificate + signer.cert,
       settings,
       closedPorts: request.ports.filter((_, at) => areOpen[at] !== true),
-      possibleVoters: this.#members().filter((member) => member !== node && mayVote(member)).length,
+      possibleVoters: this.#members().filter((member) => member !== node && mayVote(member) && !isDown(member)).length,
     }
   }
 
