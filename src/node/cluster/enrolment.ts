@@ -10,7 +10,10 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
 import type { NodeBase, Parts } from '../parts.ts'
 
-export function makeEnrolments(base: NodeBase, ports: Pick<EnrolmentsOptions, 'mayVote' | 'isDown' | 'canConnect'>): Enrolments {
+export function makeEnrolments(
+  base: NodeBase,
+  ports: Pick<EnrolmentsOptions, 'mayVote' | 'isDown' | 'canConnect'>,
+): Enrolments {
   const { config, cluster, authority, reloader, clock } = base
   const settings = (): Record<string, unknown> => sharedSettings(reloader.running ?? { config, written: {} })
   return new Enrolments({ state: cluster.module(enrolmentState), cluster, authority, settings, clock, ...ports })

@@ -70,7 +70,10 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
   }
 }
 
-export function downSinceOf({ node, cluster, peers, clock }: Pick<MemberParts, 'node' | 'cluster' | 'peers' | 'clock'>, member: NodeId): number | null {
+export function downSinceOf(
+  { node, cluster, peers, clock }: Pick<MemberParts, 'node' | 'cluster' | 'peers' | 'clock'>,
+  member: NodeId,
+): number | null {
   return downSince(member, {
     gossip: peers.gossip,
     reachable: (other) => other === node || peers.reachable(other),
