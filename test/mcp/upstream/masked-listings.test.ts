@@ -40,6 +40,7 @@ it("masks an OAuth token in instructions and completions, and a caller's header 
     clock: realClock,
     random: { below: () => 0 },
     limits: defaultLimits,
+    roots: () => 'client',
     mask: makeMask({ kind: 'http', url: 'https://a.test/mcp', headers: {} }, {}, { tokens: () => tokens }),
     openLink: (events) => ({
       request: (id, text) =>
