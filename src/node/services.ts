@@ -135,6 +135,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
       await ignoreRefusal(access.policies.publish())
     },
     done() {
+      // Any earlier, a node with the right secret may not have replayed the rotation to it.
+      if (consensus.sealer.isLocked) log.error('secrets-locked', { error: consensus.sealer.lockedError() })
       draining.reconcile()
       options.onCaughtUp?.()
       if (options.ownsProcess === true) growHeapsUnderLoad(foundation)

@@ -11,15 +11,11 @@ export function startUpgrades({
   operations,
   events,
   metrics,
-  log,
 }: Parts<'consensus' | 'cluster' | 'isLeader' | 'events' | 'metrics' | 'operations'>): void {
   const { levels } = consensus
   consensus.onStatus(() => {
     if (isLeader()) void levels.reconcile(raiseTimeoutMs)
   })
-  void consensus.regained.then(
-    () => consensus.sealer.isLocked && log.error('secrets-locked', { error: consensus.sealer.lockedError() }),
-  )
   registerUpgradeOperations(operations, levels, () => cluster.state.members())
   metrics.gauge('quorate_feature_level', 'Feature level of the cluster.', () => levels.current)
   levels.onRaised((level) => events.publish('feature-level', { level }))

@@ -174,6 +174,26 @@ it('a rotation of the secret does not wait for a demoted node', () =>
     expect((await cluster.admin('GET /secret')).nodes).toContainEqual({ id: 'n4', state: 'pending', reachable: false })
   }))
 
+it.each([
+  ['the new secret', `${clusterSecret}, but newer`, []],
+  ['a wrong secret', `${clusterSecret}, but wrong`, ['n4']],
+])(
+  'a node that has missed a rotation and returns with %s reports locked secrets only if they are',
+  (_, secret, locked) =>
+    simulate({ nodes: 4 }, async (cluster) => {
+      const machine = cluster.machine('n4')
+      await cluster.admin('PUT /credentials/token', { value: 'a stored credential' })
+      await cluster.time.sleep(5000)
+      machine.kill()
+      await cluster.admin('POST /secret/rotate', { secret: `${clusterSecret}, but newer` })
+      await cluster.waitFor('its end', async () => (await cluster.admin('GET /secret')).nextSecretId === null, 120_000)
+      machine.config.cluster.secret = secret
+      await cluster.start()
+      await cluster.time.sleep(10_000)
+      expect(cluster.lines.filter(({ event }) => event === 'secrets-locked').map(({ node }) => node)).toEqual(locked)
+    }),
+)
+
 it('below feature level 10, a dead voter is removed', () =>
   simulate({ nodes: 4, config: { cluster: { featureLevelMax: 9 } } }, async (cluster) => {
     cluster.machine('n4').kill()
