@@ -13,7 +13,6 @@ import type { Command } from 'commander'
 import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
 import { loadConfig, type LoadedConfig } from '../../../config/load.ts'
 import { asideName, asidePrefix, moveAside, outlastingNames } from '../../../features/cluster/backup/move-aside.ts'
-import { keepNodeStopped } from '../../../features/cluster/backup/replace.ts'
 import { writeCertificate } from '../../../features/cluster/enrolment/certificate-renewal.ts'
 import { isOfSameCluster, nodeFileText } from '../../../features/cluster/enrolment/node-file.ts'
 import { namesIn } from '../../../features/cluster/membership/data-dir.ts'
@@ -98,7 +97,7 @@ async function join(
   if (options.replace !== true)
     refuseOldNode(place, { hasData: oldData.length > 0, isForeign: earlier === null && existsSync(place.configFile) })
   // Free ports do not show that the old node has stopped, because --port may name others.
-  if (oldData.length > 0) await keepNodeStopped(place.dataDir).then((release) => release())
+  if (oldData.length > 0) await refuseRunningNode(place)
 
   const address = await reachCluster(link)
   // A name outlasts a change of address.
@@ -186,6 +185,13 @@ function earlierFile({ env }: Terminal, { configFile, dataDir }: Place): LoadedC
 
 function addressOf({ config: { advertise, listen } }: LoadedConfig): Address | undefined {
   return parseAddress(advertise.http ?? listen.http)
+}
+
+/** The check loads LevelDB, which the list of commands must not need. */
+async function refuseRunningNode({ dataDir }: Place): Promise<void> {
+  const { keepNodeStopped } = await import('../../../features/cluster/backup/replace.ts')
+  const release = await keepNodeStopped(dataDir)
+  await release()
 }
 
 /** An earlier attempt with this link has written everything, and only the start remains. */
