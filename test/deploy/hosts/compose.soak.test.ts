@@ -77,8 +77,6 @@ describe('a new cluster, with an image from the clone', () => {
 
 it('upgrades the last release to an image from the package, without a failed call', async () => {
   onTestFinished(removeCluster)
-  // The release's own Dockerfile cannot build from a package.
-  await host.sh(`cp ${example}/Dockerfile* /srv/released/package/examples/deploy/docker/`)
   await buildIn('/srv/released/package')
   await inFolder(steps)
   await admin(addMemory)
