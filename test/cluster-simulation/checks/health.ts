@@ -85,7 +85,13 @@ export function falseVerdicts(truth: Truth, { node: observer, verdict, members, 
     else if (!critical.some(({ kind, subject }) => kind === 'node' && subject === id)) found.push(`it omits ${id}`)
   }
   const hasOtherVoter = members.some(({ id, raft }) => id !== observer && ['leader', 'voter'].includes(raft))
-  if (isWatchful && down.length === ids.length - 1 && ids.length > 2 && hasOtherVoter && verdict.state !== 'unavailable')
+  if (
+    isWatchful &&
+    down.length === ids.length - 1 &&
+    ids.length > 2 &&
+    hasOtherVoter &&
+    verdict.state !== 'unavailable'
+  )
     found.push('all other nodes are down')
 
   for (const { kind, subject, message } of critical) {
