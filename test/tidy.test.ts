@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest'
 type Folder = { imports: readonly string[]; packages?: readonly string[]; pure?: true }
 
 const base = ['std', 'model', 'std/log']
-const net = ['net/wire', 'net/identity', 'net/transport', 'net/peers', 'net/http-client']
+const net = ['net/flow', 'net/wire', 'net/identity', 'net/transport', 'net/peers', 'net/http-client']
 const cluster = ['raft', 'gossip', 'gossip-driver', 'autopilot', 'storage', 'consensus'].map(
   (name) => `cluster/${name}`,
 )
@@ -31,6 +31,7 @@ const table: Record<string, Folder> = {
   'std/log': { imports: ['std', 'model'], packages: ['pino'] },
   config: { imports: [...base, 'expressions'] },
   expressions: { imports: base, packages: ['@marcbachmann/cel-js', 're2js', '@rgrove/parse-xml', 'ajv', 'yaml'] },
+  'net/flow': { imports: base, packages: [] },
   'net/wire': { imports: base, packages: ['msgpackr', 'zod'] },
   'net/identity': { imports: base },
   'net/transport': { imports: [...base, 'net/wire', 'net/identity'], packages: ['ws'] },
@@ -46,11 +47,13 @@ const table: Record<string, Folder> = {
   blobs: { imports: [...base, 'net/peers', 'cluster/storage', 'state'], packages: ['p-limit'] },
   'mcp/protocol': { imports: base },
   'mcp/routing': { imports: [...base, 'mcp/protocol'], pure: true },
-  'mcp/calls': { imports: [...base, 'mcp/protocol', 'mcp/routing'] },
+  'mcp/calls': { imports: [...base, 'net/flow', 'mcp/protocol', 'mcp/routing'] },
   'mcp/forwarding': { imports: [...base, ...net, 'cluster/gossip-driver', 'mcp/protocol', 'mcp/calls'] },
   process: { imports: [...base, 'net/http-client'], packages: ['smol-toml', 'proxy-chain', 'dns-packet'] },
-  'mcp/upstream': { imports: [...base, 'net/http-client', 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
-  'mcp/gateway': { imports: [...base, 'mcp/protocol', 'mcp/calls', 'mcp/routing'] },
+  'mcp/upstream': {
+    imports: [...base, 'net/flow', 'net/http-client', 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls'],
+  },
+  'mcp/gateway': { imports: [...base, 'net/flow', 'mcp/protocol', 'mcp/calls', 'mcp/routing'] },
   replica: { imports: [...base, 'process', 'mcp/protocol', 'mcp/routing', 'mcp/calls', 'mcp/upstream'], packages: [] },
   operations: { imports: [...base, 'mcp/calls'] },
   features: { imports: belowFeatures },
@@ -58,6 +61,7 @@ const table: Record<string, Folder> = {
     imports: [
       ...base,
       'config',
+      'net/flow',
       'net/peers',
       'net/http-client',
       'mcp/protocol',
@@ -73,6 +77,7 @@ const table: Record<string, Folder> = {
     imports: [
       ...base,
       'config',
+      'net/flow',
       'net/identity',
       'net/peers',
       'net/http-client',
@@ -150,7 +155,7 @@ const importPattern =
  * with the CLI.
  */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|server-defaults|shown-states|upload|verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/state\/verification|features\/servers\/tool-history\/text|std\/(?:decode-text|duration)))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|server-defaults|shown-states|upload|verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/state\/verification|features\/servers\/tool-history\/text|std\/text\/(?:decode-text|duration)))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -20,7 +20,7 @@ import { AuditFiles } from '../../src/features/security/audit/files.ts'
 import { credentialKey } from '../../src/model/caller.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import { realClock as clock } from '../../src/std/clock.ts'
-import { realFiles } from '../../src/std/files.ts'
+import { realFiles } from '../../src/std/os/files.ts'
 import { silentLog as log } from '../../src/std/log/log.ts'
 import { Random } from '../../src/std/random.ts'
 

@@ -16,7 +16,7 @@ import { UsageFiles } from '../../src/features/observability/usage/files.ts'
 import { UsageStore } from '../../src/features/observability/usage/store.ts'
 import { credentialKey } from '../../src/model/caller.ts'
 import { realClock } from '../../src/std/clock.ts'
-import { realFiles } from '../../src/std/files.ts'
+import { realFiles } from '../../src/std/os/files.ts'
 import { silentLog } from '../../src/std/log/log.ts'
 import { Random } from '../../src/std/random.ts'
 

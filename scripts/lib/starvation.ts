@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { availableParallelism, loadavg } from 'node:os'
-import { LoopDelay } from '../../src/std/loop-delay.ts'
+import { LoopDelay } from '../../src/std/os/loop-delay.ts'
 
 export type MachineLoad = {
   readonly cores: number

@@ -3,7 +3,7 @@ import { accessSync, constants, existsSync, readFileSync, readdirSync, statSync 
 import path from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
 import { describeError } from '../../src/model/operating-error.ts'
-import { decodeText } from '../../src/std/decode-text.ts'
+import { decodeText } from '../../src/std/text/decode-text.ts'
 import { commandLine, wholeNumber } from '../lib/command-line.ts'
 import { liveScenario } from './live.ts'
 import { mutants } from './mutants.ts'

@@ -2,7 +2,7 @@
 import { createHash, randomUUID, type Hash } from 'node:crypto'
 import path from 'node:path'
 import { OperatingError } from '../model/operating-error.ts'
-import { readRange, syncFolder, withFile, type Files, type OpenFile } from '../std/files.ts'
+import { readRange, syncFolder, withFile, type Files, type OpenFile } from '../std/os/files.ts'
 import { answersGroup, groupOf, hashOf, isBlobKey, prefixOf } from './keys.ts'
 import type { BlobKey, Parts, StoredBlob } from './keys.ts'
 

@@ -9,7 +9,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import { deferred } from '../std/deferred.ts'
 import { wholeNumberOption } from './command.ts'
 import { say, unlessInterrupted, type Terminal } from './printers/terminal.ts'
-import { browserCommand } from '../std/platform.ts'
+import { browserCommand } from '../std/os/platform.ts'
 
 export type RedirectOptions = {
   readonly redirectUri?: string | undefined

@@ -1,6 +1,6 @@
 /** The API client as commands use it, and accessors for JSON whose shape is not known. */
 import { isObject } from '../std/is-object.ts'
-import { jsonMember, sliceJson } from '../std/json-text.ts'
+import { jsonMember, sliceJson } from '../std/json/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
 import type { NodeAccess } from '../api/client/transport.ts'
 import { isReachableFrom, trustedCa, urlsOf } from './cluster-address.ts'

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { Option, type Command } from 'commander'
 import { OperatingError } from '../model/operating-error.ts'
-import { parseDuration } from '../std/duration.ts'
+import { parseDuration } from '../std/text/duration.ts'
 import { defaultUrl } from './cluster-address.ts'
 import type { ExitCode } from './exit-codes.ts'
 import { shellWord, unlessInterrupted, type Terminal } from './printers/terminal.ts'

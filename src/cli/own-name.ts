@@ -1,5 +1,5 @@
 import path from 'node:path'
-import type { Environment } from '../std/platform.ts'
+import type { Environment } from '../std/os/platform.ts'
 import { shellWord } from './printers/terminal.ts'
 
 /** The command by which the user runs this program, for messages that say what to run next. */

@@ -1,7 +1,7 @@
 /** The terminal of this process: real streams, signals and the exit code. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
-import { isStderrJournal, withPriority } from '../std/journal.ts'
+import { isStderrJournal, withPriority } from '../std/os/journal.ts'
 import { ownName } from './own-name.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { type Output, type Terminal } from './printers/terminal.ts'

@@ -15,7 +15,7 @@ import { reportFailure } from './printers/failure.ts'
 import { hasColour, textOnly, type Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
 import { withJoinedLists } from './lists.ts'
-import { canRunNode } from '../std/platform.ts'
+import { canRunNode } from '../std/os/platform.ts'
 
 export type ProgramOptions = {
   /** The arguments after the program's name. */

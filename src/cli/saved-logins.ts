@@ -12,7 +12,7 @@ import { readCertificates } from '../config/certificates.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { sha256Hex } from '../std/hash.ts'
 import type { Terminal } from './printers/terminal.ts'
-import { isFileInUse, replaceFile, userConfigFolder } from '../std/platform.ts'
+import { isFileInUse, replaceFile, userConfigFolder } from '../std/os/platform.ts'
 
 /** Nodes, and the certificates that they must have. A `ca` of null stands for the system's authorities. */
 export type Destination = { readonly urls: readonly string[]; readonly ca: string | null }

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { ReadStream } from 'node:tty'
 import { OperatingError } from '../model/operating-error.ts'
-import { decodeText } from '../std/decode-text.ts'
+import { decodeText } from '../std/text/decode-text.ts'
 import { argumentText } from './command.ts'
 import { unlessInterrupted, type Terminal } from './printers/terminal.ts'
 

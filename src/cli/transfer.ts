@@ -8,7 +8,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { NodeOptions } from './command.ts'
 import { withProgressLine } from './printers/progress-line.ts'
 import type { Terminal } from './printers/terminal.ts'
-import { replaceFile } from '../std/platform.ts'
+import { replaceFile } from '../std/os/platform.ts'
 
 /** A node may have to fetch the content from others first, and to replicate an upload afterwards. */
 export const transfer = { waitMs: 0, silenceMs: 60_000 }

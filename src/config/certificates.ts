@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createSecureContext } from 'node:tls'
 import { OperatingError } from '../model/operating-error.ts'
-import { readPemFile } from '../std/pem-files.ts'
+import { readPemFile } from '../std/os/pem-files.ts'
 import type { Config } from './schema.ts'
 
 export type ServerCertificate = { readonly cert: string; readonly key: string; readonly leaf: X509Certificate }

@@ -4,7 +4,7 @@
  */
 import { Optional, type ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
-import { ExactNumber } from '../std/exact-json.ts'
+import { ExactNumber } from '../std/json/exact-json.ts'
 import { CostBudget, ValueError } from './budget.ts'
 import { timestampAt } from './calendar.ts'
 import { findOverload, libraryCosts, Namespace } from './functions/table.ts'

@@ -1,5 +1,5 @@
 /** Remembers the values that a failed operation met, and describes them in the expression's error. */
-import { ExactNumber } from '../std/exact-json.ts'
+import { ExactNumber } from '../std/json/exact-json.ts'
 import type { Host } from './budget.ts'
 import { isMap, isNumber, kindOf, valueAt } from './value.ts'
 

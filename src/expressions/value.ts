@@ -1,8 +1,8 @@
 /** CEL values: their kinds, their equality and their conversion to JSON. Every walk charges as it goes. */
 import { Optional } from '@marcbachmann/cel-js'
 import { Duration, UnsignedInt } from '@marcbachmann/cel-js/evaluator'
-import { jsonBudget, JsonLimitError, nameLengthMax, stringifyJson } from '../std/json-budget.ts'
-import { ExactNumber } from '../std/exact-json.ts'
+import { jsonBudget, JsonLimitError, nameLengthMax, stringifyJson } from '../std/json/json-budget.ts'
+import { ExactNumber } from '../std/json/exact-json.ts'
 import { costPerCharacter, costPerElement, ValueError, type CostBudget } from './budget.ts'
 import { timestampText } from './calendar.ts'
 import { durationText, nanosOf } from './duration.ts'

@@ -1,4 +1,4 @@
-import type { JsonText } from '../std/json-text.ts'
+import type { JsonText } from '../std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from './ids.ts'
 import type { LogLevel } from './log-level.ts'
 import type { Revision } from './revision.ts'

@@ -2,7 +2,7 @@
  * Tells a model's answer from the other text that it writes. An endpoint without a parser for the model's reasoning or
  * tool calls passes both on as text.
  */
-import { isJson } from '../std/json-syntax.ts'
+import { isJson } from '../std/json/json-syntax.ts'
 
 /** The tags of chat templates. Some templates put the opening tag into the prompt, so that the reply lacks it. */
 const templateTags = [

@@ -1,4 +1,4 @@
-import type { JsonText } from '../std/json-text.ts'
+import type { JsonText } from '../std/json/json-text.ts'
 
 /** A server's capabilities and complete listings, as unmodified JSON text. */
 export type Offer = {

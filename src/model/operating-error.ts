@@ -1,4 +1,4 @@
-import type { JsonText } from '../std/json-text.ts'
+import type { JsonText } from '../std/json/json-text.ts'
 
 /**
  * The codes of all expected errors. Each edge has its own table that maps them to an HTTP status, JSON-RPC error or

@@ -1,5 +1,5 @@
 /** The refusal of input that is over the shared budget. */
-import { JsonLimitError } from '../std/json-budget.ts'
+import { JsonLimitError } from '../std/json/json-budget.ts'
 import { OperatingError } from './operating-error.ts'
 
 /** Runs a parser or a check, and names the subject and the limit if it refuses. */

@@ -6,7 +6,7 @@
  * which `server show` and the list fetch from each node. Nothing is replicated: a new version starts with an empty
  * record.
  */
-import { shellWord } from '../std/shell-word.ts'
+import { shellWord } from '../std/text/shell-word.ts'
 
 export const refusalKinds = ['host', 'read', 'write', 'other'] as const
 

@@ -1,5 +1,5 @@
 /** Reads how long an HTTP response asks its client to wait. The wait travels on as the `retryAfterMs` of an error. */
-import { parseHttpDate } from '../std/http-date.ts'
+import { parseHttpDate } from '../std/text/http-date.ts'
 import { isObject } from '../std/is-object.ts'
 import type { OperatingError, OperatingErrorOptions } from './operating-error.ts'
 

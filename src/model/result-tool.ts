@@ -3,7 +3,7 @@
  * treat it as a part of the first. They know it by a mark in its listing, because a real workflow may have such a name
  * too.
  */
-import { jsonScalarAt, type JsonText } from '../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../std/json/json-text.ts'
 import { workflowServerName } from './builtin-server.ts'
 
 const suffix = '_result'

@@ -7,7 +7,7 @@ import type { PackageDisk } from '../features/servers/packages/package-disk.ts'
 import type { receiveUpload } from '../features/servers/packages/upload/receive.ts'
 import type { findStrayFiles } from '../features/servers/volumes/stray-files.ts'
 import type { VolumeDisk } from '../features/servers/volumes/volume-disk.ts'
-import { realFiles, type Files } from '../std/files.ts'
+import { realFiles, type Files } from '../std/os/files.ts'
 
 export type Disk = {
   readonly files: Files

@@ -3,10 +3,10 @@
  * garbage early, and an idle one gives back what its start or a burst of work has left unused.
  */
 import { setFlagsFromString } from 'node:v8'
-import { AllocationMeter } from '../std/allocation-meter.ts'
-import { HeapGrowth, type HeapRoom } from '../std/heap-growth.ts'
-import { IdleRelease } from '../std/idle-release.ts'
-import { releaseMemory } from '../std/release-memory.ts'
+import { AllocationMeter } from '../std/heap/allocation-meter.ts'
+import { HeapGrowth, type HeapRoom } from '../std/heap/heap-growth.ts'
+import { IdleRelease } from '../std/heap/idle-release.ts'
+import { releaseMemory } from '../std/heap/release-memory.ts'
 import type { NodeBase } from './parts.ts'
 
 /** Both threads pause briefly. With a shorter election timeout than this, a pause could look like a failure. */

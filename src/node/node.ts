@@ -20,7 +20,7 @@ import type { NodeParts } from './parts.ts'
 import type { Authenticate } from '../features/security/access/hook.ts'
 import type { Programs } from '../mcp/upstream/programs.ts'
 import { readServerCertificate } from '../config/certificates.ts'
-import { realLoad, type Load } from '../std/load.ts'
+import { realLoad, type Load } from '../std/os/load.ts'
 import { realNetwork, type Network } from './network.ts'
 import { realDisk, type Disk } from './disk.ts'
 

@@ -1,9 +1,9 @@
 /** Builds the input of an operation from JSON text, within the shared budget. Raw fields stay text and cost nothing. */
 import { OperatingError } from '../model/operating-error.ts'
 import { refusingOverBudget } from '../model/over-budget.ts'
-import { parseExact } from '../std/exact-json.ts'
-import { exactNumberLimit, jsonBudget, JsonLimitError, measureJson } from '../std/json-budget.ts'
-import { jsonMembers, jsonWidth, sliceJson, type JsonText } from '../std/json-text.ts'
+import { parseExact } from '../std/json/exact-json.ts'
+import { exactNumberLimit, jsonBudget, JsonLimitError, measureJson } from '../std/json/json-budget.ts'
+import { jsonMembers, jsonWidth, sliceJson, type JsonText } from '../std/json/json-text.ts'
 import type { Operation } from './operation.ts'
 import { RawJson } from './raw-json.ts'
 

@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import type { Call, CallOrigin, Flow } from '../mcp/calls/call.ts'
-import type { JsonText } from '../std/json-text.ts'
+import type { JsonText } from '../std/json/json-text.ts'
 import type { RequestContext } from '../model/principal.ts'
 import type { RawJson } from './raw-json.ts'
 import type { ByteStream, EventStream } from './streams.ts'

@@ -1,9 +1,9 @@
 import { z } from 'zod'
-import { stringifyExact } from '../std/exact-json.ts'
+import { stringifyExact } from '../std/json/exact-json.ts'
 import { isObject } from '../std/is-object.ts'
-import { asJsonText, jsonKind, toJsonText } from '../std/json-text.ts'
-import type { JsonText } from '../std/json-text.ts'
-import type { Json, LargeJson } from '../std/large-json.ts'
+import { asJsonText, jsonKind, toJsonText } from '../std/json/json-text.ts'
+import type { JsonText } from '../std/json/json-text.ts'
+import type { Json, LargeJson } from '../std/json/large-json.ts'
 
 /** JSON that passes through an operation byte for byte, so that large numbers and key order survive. */
 export class RawJson {

@@ -3,7 +3,7 @@
  * `cli/time-range.ts` resolves the forms that need one.
  */
 import { OperatingError } from '../model/operating-error.ts'
-import { parseDuration } from '../std/duration.ts'
+import { parseDuration } from '../std/text/duration.ts'
 import { quoted } from './validation.ts'
 
 export type WrittenTime =

@@ -1,4 +1,4 @@
-import { ExactNumber } from './exact-json.ts'
+import { ExactNumber } from './json/exact-json.ts'
 
 /** True for a JSON object, which excludes null, arrays and exact numbers. */
 export function isObject(value: unknown): value is Record<string, unknown> {

@@ -2,7 +2,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } fro
 import { tmpdir } from 'node:os'
 import { expect, it, onTestFinished } from 'vitest'
 import { rotateIfFull } from '../../src/cli/commands/setup/dev-log.ts'
-import { missingInitWarning } from '../../src/std/missing-init.ts'
+import { missingInitWarning } from '../../src/std/os/missing-init.ts'
 
 it("caps a dev node's log while the node has it open", () => {
   const directory = mkdtempSync(`${tmpdir()}/quorate-log-`)

@@ -10,7 +10,7 @@ import { encodeConfiguration, makeConfiguration } from '../../src/cluster/raft/c
 import type { Entry } from '../../src/cluster/raft/entry.ts'
 import { encodeCommand } from '../../src/features/cluster-state/command.ts'
 import type { Command } from '../../src/features/cluster-state/command.ts'
-import { asJsonText } from '../../src/std/json-text.ts'
+import { asJsonText } from '../../src/std/json/json-text.ts'
 import { LevelLogStore } from '../../src/cluster/storage/level-log-store.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../src/model/ids.ts'
 import { FakeNode, runAgainst } from './fake-node.ts'

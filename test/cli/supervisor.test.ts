@@ -4,7 +4,7 @@ import path from 'node:path'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { serveReloads } from '../../src/cli/supervisor.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
-import { isStderrJournal, withPriority } from '../../src/std/journal.ts'
+import { isStderrJournal, withPriority } from '../../src/std/os/journal.ts'
 import { runAgainst } from './fake-node.ts'
 
 it("ends a reload through the private socket with the node's own result", async () => {

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseDocument } from '../../src/config/document/parse.ts'
-import { decodeText } from '../../src/std/decode-text.ts'
+import { decodeText } from '../../src/std/text/decode-text.ts'
 
 describe.each([
   ['yaml', '# comment\nargs:\n  - café\n  # comment\n  - --safe\n'],

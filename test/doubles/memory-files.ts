@@ -4,7 +4,7 @@
  * absolute.
  */
 import path from 'node:path'
-import type { Files } from '../../src/std/files.ts'
+import type { Files } from '../../src/std/os/files.ts'
 
 const failure = (code, at) => Object.assign(new Error(`${code}: ${at}`), { code, syscall: 'memory', path: at })
 const empty = Buffer.alloc(0)

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { compileExpression } from '../../src/expressions/expression.ts'
-import { parseExact } from '../../src/std/exact-json.ts'
+import { parseExact } from '../../src/std/json/exact-json.ts'
 
 const x = parseExact('{"options": {"force": true, "constructor": 1}, "port": 22, "id": 9007199254740993, "none": null}')
 const evaluate = (source) => compileExpression(source).evaluate({ x })

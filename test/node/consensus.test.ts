@@ -11,7 +11,7 @@ import type { Entry } from '../../src/cluster/raft/entry.ts'
 import { realClock } from '../../src/std/clock.ts'
 import { Random } from '../../src/std/random.ts'
 import type { NodeId, ProposalId } from '../../src/model/ids.ts'
-import { realFiles } from '../../src/std/files.ts'
+import { realFiles } from '../../src/std/os/files.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-consensus-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))

@@ -3,7 +3,7 @@ import { constants, PerformanceObserver } from 'node:perf_hooks'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
 import { growHeapsUnderLoad } from '../../src/node/memory.ts'
-import { AllocationMeter } from '../../src/std/allocation-meter.ts'
+import { AllocationMeter } from '../../src/std/heap/allocation-meter.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
 
 const megabyte = 2 ** 20

@@ -5,8 +5,8 @@ import { emptyFrame } from '../../src/features/observability/history/core/frame.
 import { spanBytes } from '../../src/features/servers/volumes/core/image.ts'
 import type { Disk } from '../../src/node/disk.ts'
 import { realClock as clock } from '../../src/std/clock.ts'
-import { readRange, withFile } from '../../src/std/files.ts'
-import { noFollowReadFlags } from '../../src/std/no-follow.ts'
+import { readRange, withFile } from '../../src/std/os/files.ts'
+import { noFollowReadFlags } from '../../src/std/os/no-follow.ts'
 
 /** An empty data directory. `mount` reaches it anew, as a restarted node does. */
 export type DiskPlace = {

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
-import { asJsonText } from '../../src/std/json-text.ts'
-import type { JsonText } from '../../src/std/json-text.ts'
+import { asJsonText } from '../../src/std/json/json-text.ts'
+import type { JsonText } from '../../src/std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../src/model/ids.ts'
 import { isolations } from '../../src/model/isolation.ts'
 import { logLevels } from '../../src/model/log-level.ts'

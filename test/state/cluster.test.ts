@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Clock } from '../../src/std/clock.ts'
 import { realClock } from '../../src/std/clock.ts'
-import { toJsonText } from '../../src/std/json-text.ts'
+import { toJsonText } from '../../src/std/json/json-text.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { makeConfiguration } from '../../src/cluster/raft/configuration.ts'

@@ -4,7 +4,7 @@ import type { Command } from '../../src/features/cluster-state/command.ts'
 import type { CommandResult } from '../../src/state/machine/result.ts'
 import { idempotencyRecordsMax, idempotencyWindowMs } from '../../src/state/machine/idempotency-cache.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
-import { asJsonText } from '../../src/std/json-text.ts'
+import { asJsonText } from '../../src/std/json/json-text.ts'
 
 const set = (key: string, value: string, expect: number | null = null): Command => ({
   kind: 'kv-set',

@@ -6,7 +6,7 @@ import { Intake } from '../../src/state/intake.ts'
 import { encodeSnapshot } from '../../src/features/cluster-state/snapshot.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
 import { realClock } from '../../src/std/clock.ts'
-import { asJsonText } from '../../src/std/json-text.ts'
+import { asJsonText } from '../../src/std/json/json-text.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../src/model/ids.ts'
 
 const configuration = makeConfiguration('c1' as ClusterId, ['n1' as NodeId])

@@ -6,7 +6,7 @@ import { decodeSnapshot, encodeSnapshot } from '../../src/features/cluster-state
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
 import { deferred } from '../../src/std/deferred.ts'
 import { realClock } from '../../src/std/clock.ts'
-import { asJsonText } from '../../src/std/json-text.ts'
+import { asJsonText } from '../../src/std/json/json-text.ts'
 import * as record from '../../src/cluster/storage/snapshot-record.ts'
 import type { ClusterId, NodeId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { Budget } from '../../src/std/budget.ts'
-import { heapBytes } from '../../src/std/heap-bytes.ts'
+import { heapBytes } from '../../src/std/heap/heap-bytes.ts'
 
 function fill(budget, holder) {
   while (budget.admits(holder)) budget.charge(holder)

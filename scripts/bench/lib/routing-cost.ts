@@ -3,7 +3,7 @@ import { Attempts } from '../../../src/mcp/calls/attempts.ts'
 import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
 import { View } from '../../../src/mcp/routing/view.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
-import { toJsonText } from '../../../src/std/json-text.ts'
+import { toJsonText } from '../../../src/std/json/json-text.ts'
 import { indexed, member, offer, replica, tools } from '../../../test/mcp/routing/replicas.ts'
 import { routingOver } from '../../../test/mcp/routing/router-under-test.ts'
 

@@ -8,7 +8,7 @@ export type Evaluated = Case & { readonly value: string }
 
 export async function evaluatorOf(checkout: Checkout): Promise<(given: Case) => { value?: string; error?: string }> {
   const { compileExpression } = await checkout.load('src/expressions/expression.ts')
-  const { stringifyExact } = await checkout.load('src/std/exact-json.ts')
+  const { stringifyExact } = await checkout.load('src/std/json/exact-json.ts')
   return ({ source, variables = {} }) => {
     try {
       return { value: stringifyExact(compileExpression(source).evaluate(variables)) }

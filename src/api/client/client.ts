@@ -3,7 +3,7 @@ import { timeoutDefaultMs } from '../../operations/operation.ts'
 import { checkedIdempotencyKey } from '../../operations/validation.ts'
 import type { Operation, Progress, Result } from '../../operations/operation.ts'
 import type { byteStream, eventStream } from '../../operations/streams.ts'
-import { parseExact } from '../../std/exact-json.ts'
+import { parseExact } from '../../std/json/exact-json.ts'
 import { parseError, unexpectedResponse } from './errors.ts'
 import { readEvents, readResult } from './event-stream.ts'
 import type { ServerEvent } from './event-stream.ts'
@@ -11,7 +11,7 @@ import { encodeRequest } from './request.ts'
 import { readText, Transport } from './transport.ts'
 import type { TransportOptions, TransportRequest } from './transport.ts'
 import { routeHeader } from '../../model/call-route.ts'
-import { isJson } from '../../std/json-syntax.ts'
+import { isJson } from '../../std/json/json-syntax.ts'
 
 /**
  * Calls operations on a remote cluster. The declaration supplies the route and the types; the node validates the input.

@@ -1,5 +1,5 @@
 import { isObject } from '../../std/is-object.ts'
-import { isJson } from '../../std/json-syntax.ts'
+import { isJson } from '../../std/json/json-syntax.ts'
 import { errorCodes, OperatingError } from '../../model/operating-error.ts'
 import type { Retry } from '../../model/operating-error.ts'
 

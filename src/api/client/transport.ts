@@ -7,11 +7,11 @@ import { proxyFor, type Environment } from '../../net/http-client/proxy-settings
 import { sendRequest } from '../../net/http-client/send-request.ts'
 import type { Sender } from '../../net/http-client/sender.ts'
 import { tlsHint, trusting } from '../../net/http-client/trust.ts'
-import { sharedLookup } from '../../std/shared-lookup.ts'
+import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import { notForClients } from '../../model/port-mixups.ts'
 import { missingOperation, parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
-import { localNetworkHint } from '../../std/platform.ts'
+import { localNetworkHint } from '../../std/os/platform.ts'
 
 /**
  * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the

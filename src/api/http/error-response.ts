@@ -1,4 +1,4 @@
-import { asJsonText, toJsonText, withJsonMember } from '../../std/json-text.ts'
+import { asJsonText, toJsonText, withJsonMember } from '../../std/json/json-text.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { httpStatus } from '../../model/http-status.ts'
 import type { HttpErrorStatus } from '../../model/http-status.ts'

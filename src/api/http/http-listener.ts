@@ -16,7 +16,7 @@ import { HttpsServer, type KeyPair } from './https-server.ts'
 import { IdleConnections } from './idle-connections.ts'
 import { McpConnections } from './mcp-connections.ts'
 import { makePrefixStripper, publicHosts } from './public-url.ts'
-import { openFiles, type OpenFiles } from '../../std/open-files.ts'
+import { openFiles, type OpenFiles } from '../../std/os/open-files.ts'
 import type { Clock } from '../../std/clock.ts'
 
 /**

@@ -7,7 +7,7 @@ import { setImmediate as afterIo } from 'node:timers/promises'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { overShare } from '../../model/over-share.ts'
 import { Budget } from '../../std/budget.ts'
-import { heapShare } from '../../std/heap-share.ts'
+import { heapShare } from '../../std/heap/heap-share.ts'
 
 export const smallBodyBytes = 64 * 1024
 const freeBytes = 4 * 1024

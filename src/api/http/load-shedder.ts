@@ -14,7 +14,7 @@
  */
 import { Budget } from '../../std/budget.ts'
 import type { Clock } from '../../std/clock.ts'
-import type { Load } from '../../std/load.ts'
+import type { Load } from '../../std/os/load.ts'
 import type { Log } from '../../std/log/log.ts'
 
 export type WaitingRequest = {

@@ -1,6 +1,6 @@
 /** Describes the registered operations as an OpenAPI 3.1 document. */
 import { z } from 'zod'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import { jsonSchemaOf } from '../../operations/json-schema.ts'
 import type { JsonSchema } from '../../operations/json-schema.ts'
 import { defineOperation, timeoutDefaultMs } from '../../operations/operation.ts'

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import { jsonKind } from '../../std/json-text.ts'
+import { jsonKind } from '../../std/json/json-text.ts'
 import { jsonFields, measureFields, parseFields } from '../../operations/json-input.ts'
 import { jsonSchemaOf } from '../../operations/json-schema.ts'
 import type { JsonSchema } from '../../operations/json-schema.ts'

@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../../std/clock.ts'
-import { writeCharged } from '../../std/response-writer.ts'
+import { writeCharged } from '../../net/flow/response-writer.ts'
 
 /**
  * Writes with backpressure: resolves when there is room for more or the client has disconnected. A client that reads

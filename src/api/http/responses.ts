@@ -1,7 +1,7 @@
 /** Writes the API's responses whose body is complete. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Clock } from '../../std/clock.ts'
-import { byteLengthOf, endWhole, type Content } from '../../std/response-writer.ts'
+import { byteLengthOf, endWhole, type Content } from '../../net/flow/response-writer.ts'
 import type { ErrorAnswer } from './error-response.ts'
 
 /** Alternating names and values. node:http takes several times as long to write headers from an object. */

@@ -1,7 +1,7 @@
 /** Writes event streams and byte streams to a client, no faster than the client reads them. */
 import type { ServerResponse } from 'node:http'
 import type { Clock, Timer } from '../../std/clock.ts'
-import { asJsonText, jsonLine } from '../../std/json-text.ts'
+import { asJsonText, jsonLine } from '../../std/json/json-text.ts'
 import { RawJson, stringifyJson } from '../../operations/raw-json.ts'
 import type { ByteSource, EventFeed, StreamEvent } from '../../operations/streams.ts'
 import { writeAtPace } from './outgoing.ts'

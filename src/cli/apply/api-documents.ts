@@ -1,7 +1,7 @@
 /** Recognizes the OpenAPI documents that lie among the files of `apply`. They declare nothing themselves. */
 import { readFile, stat } from 'node:fs/promises'
 import { documentBytesMax } from '../../model/http-api.ts'
-import { decodeText } from '../../std/decode-text.ts'
+import { decodeText } from '../../std/text/decode-text.ts'
 import { isObject } from '../../std/is-object.ts'
 
 /** False for a file that cannot be read, which is reported when it is read as a declaration. */

@@ -11,8 +11,8 @@ import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from
 import path from 'node:path'
 import { OperatingError } from '../../model/operating-error.ts'
 import { packageRoot } from '../../std/package-root.ts'
-import { hasPosixShell, pathFolders, replaceFile, userConfigFolder, type Environment } from '../../std/platform.ts'
-import { shellWord } from '../../std/shell-word.ts'
+import { hasPosixShell, pathFolders, replaceFile, userConfigFolder, type Environment } from '../../std/os/platform.ts'
+import { shellWord } from '../../std/text/shell-word.ts'
 
 export type Installation = { readonly node: string; readonly script: string }
 

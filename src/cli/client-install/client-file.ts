@@ -11,7 +11,7 @@ import { InvalidFile, isSame, withValue, type FileFormat } from './file-format.t
 import { jsonFile } from './json-file.ts'
 import { mergeEntry } from './merge-entry.ts'
 import { tomlFile } from './toml-file.ts'
-import { replaceFile } from '../../std/platform.ts'
+import { replaceFile } from '../../std/os/platform.ts'
 
 export type Change = {
   readonly file: string

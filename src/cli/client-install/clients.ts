@@ -2,7 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { isObject } from '../../std/is-object.ts'
-import { appData, programFiles, xdgConfig, type Machine } from '../../std/platform.ts'
+import { appData, programFiles, xdgConfig, type Machine } from '../../std/os/platform.ts'
 
 export const clientNames = [
   'claude-code',

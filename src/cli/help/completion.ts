@@ -5,7 +5,7 @@ import { exitCodes } from '../exit-codes.ts'
 import { oneLine, type Terminal } from '../printers/terminal.ts'
 import { clusterNames, kindOf } from './cluster-names.ts'
 import { withExamples } from './examples.ts'
-import { shellWord } from '../../std/shell-word.ts'
+import { shellWord } from '../../std/text/shell-word.ts'
 
 /** Each falls back to file names if there is no candidate. */
 const scripts = {

@@ -1,7 +1,7 @@
 /** Prints members and autopilot. It reads loosely, because an older node's answer lacks the newer fields. */
 import type { MemberView } from '../../features/cluster/membership/schemas.ts'
 import { memberState } from '../../model/shown-states.ts'
-import { durationInWords } from '../../std/duration.ts'
+import { durationInWords } from '../../std/text/duration.ts'
 import { fieldText, objectOf } from '../client.ts'
 
 type Row = Readonly<Record<string, unknown>>

@@ -1,7 +1,7 @@
 /** Prints rows: a table on a terminal, tab-separated lines in a pipe, or JSON on request. */
 import { createColors } from 'picocolors'
-import { escapeControls } from '../../std/escape-controls.ts'
-import { stringifyExact } from '../../std/exact-json.ts'
+import { escapeControls } from '../../std/text/escape-controls.ts'
+import { stringifyExact } from '../../std/json/exact-json.ts'
 import { tableText } from './table.ts'
 import { hasColour, oneLine, writeStyled, type Terminal } from './terminal.ts'
 

@@ -1,6 +1,6 @@
 /** Prints runs and their reports. */
 import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/schemas.ts'
-import { stringifyExact } from '../../std/exact-json.ts'
+import { stringifyExact } from '../../std/json/exact-json.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
 import { say, type Terminal } from './terminal.ts'
 import { toleratedText } from './workflow-record.ts'

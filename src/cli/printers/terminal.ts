@@ -1,7 +1,7 @@
 import { deferred } from '../../std/deferred.ts'
-import { escapeControls } from '../../std/escape-controls.ts'
+import { escapeControls } from '../../std/text/escape-controls.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { userShell } from '../../std/platform.ts'
+import { userShell } from '../../std/os/platform.ts'
 
 /**
  * A command's access to the outside: streams, environment and program name. The process supplies the real one, and

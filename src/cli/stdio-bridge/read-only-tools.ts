@@ -2,7 +2,7 @@
  * Asks the cluster whether the operator marks a tool as read-only, so that a call lost with its node can be sent again.
  */
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
-import { wholeText } from '../../std/large-json.ts'
+import { wholeText } from '../../std/json/large-json.ts'
 import type { BridgedNodes } from './stdio-nodes.ts'
 
 const askLimitMs = 5000

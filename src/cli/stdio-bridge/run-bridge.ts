@@ -4,7 +4,7 @@
  */
 import { argumentsBulk } from '../../mcp/protocol/bulk.ts'
 import { LineSplitter } from '../../process/child/line-splitter.ts'
-import type { RawMessage } from '../../std/large-json.ts'
+import type { RawMessage } from '../../std/json/large-json.ts'
 import { Random } from '../../std/random.ts'
 import { randomInt } from 'node:crypto'
 import { trustedCa, urlsOf } from '../cluster-address.ts'

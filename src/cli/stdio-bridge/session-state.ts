@@ -10,7 +10,7 @@ import {
   serversIn,
   serversText,
 } from '../../mcp/protocol/session-renewal.ts'
-import { jsonScalarAt } from '../../std/json-text.ts'
+import { jsonScalarAt } from '../../std/json/json-text.ts'
 import type { NodeLine } from './stdio-lines.ts'
 
 /** Their names fit into the head of a request. Beyond it, the server that was called longest ago is forgotten. */

@@ -1,4 +1,4 @@
-import { toJsonText, type JsonText } from '../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import { rpcCodes, errorText } from '../../mcp/protocol/json-rpc.ts'
 
 /** Collects the responses to a batch, which are sent as one line. A response that does not fit becomes an error. */

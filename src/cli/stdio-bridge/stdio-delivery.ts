@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { Backoff } from '../../std/backoff.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
-import { bodyOf, outlineOf, type RawMessage } from '../../std/large-json.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json/json-text.ts'
+import { bodyOf, outlineOf, type RawMessage } from '../../std/json/large-json.ts'
 import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
 import type { ExchangeEnd } from '../../mcp/upstream/http/http-exchange.ts'
@@ -11,7 +11,7 @@ import { loginAdvice } from '../login-advice.ts'
 import { isReadOnlyTool } from './read-only-tools.ts'
 import { errorIn, readNodeLine, type NodeLine } from './stdio-lines.ts'
 import type { BridgedNodes, NodeAnswer, NodeExchange } from './stdio-nodes.ts'
-import { localNetworkHint } from '../../std/platform.ts'
+import { localNetworkHint } from '../../std/os/platform.ts'
 
 /**
  * Delivers one message and receives its response. It tries other nodes while the message was provably not accepted, and

@@ -9,8 +9,8 @@ import {
   jsonKind,
   jsonScalar,
   jsonScalarAt,
-} from '../../std/json-text.ts'
-import type { LargeJson, RawMessage } from '../../std/large-json.ts'
+} from '../../std/json/json-text.ts'
+import type { LargeJson, RawMessage } from '../../std/json/large-json.ts'
 import { memberText, parsePayload, rpcCodes, type Envelope } from '../../mcp/protocol/json-rpc.ts'
 import { readClientPayload } from '../../mcp/protocol/client-messages.ts'
 

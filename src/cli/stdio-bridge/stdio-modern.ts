@@ -12,8 +12,8 @@ import {
   textAt,
 } from '../../mcp/protocol/modern.ts'
 import { errorCodeOf } from '../../mcp/protocol/server-messages.ts'
-import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../std/json-text.ts'
-import { wholeText, type RawMessage } from '../../std/large-json.ts'
+import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../std/json/json-text.ts'
+import { wholeText, type RawMessage } from '../../std/json/large-json.ts'
 import { pause } from '../../std/pause.ts'
 import type { Delivered, Deliveries, OutgoingMessage } from './stdio-delivery.ts'
 import { calledTool, type ClientRequest } from './stdio-lines.ts'

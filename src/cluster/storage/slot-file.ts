@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import path from 'node:path'
-import { realFiles, syncFolder } from '../../std/files.ts'
+import { realFiles, syncFolder } from '../../std/os/files.ts'
 import type { SlotFile } from './records.ts'
 
 /** A small file that is written in place. */

@@ -5,7 +5,7 @@ import { assert } from '../../std/assert.ts'
 import { crc32 } from '../../std/hash.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { realFiles, syncFolder } from '../../std/files.ts'
+import { realFiles, syncFolder } from '../../std/os/files.ts'
 import { damaged, isDamage } from './log-record.ts'
 import type { Damage } from './log-record.ts'
 import {

@@ -1,5 +1,5 @@
 import path from 'node:path'
-import { realFiles, syncFolder } from '../../std/files.ts'
+import { realFiles, syncFolder } from '../../std/os/files.ts'
 
 /**
  * Makes the data directory's own entry durable. A parent that this user cannot read (mode 0711) cannot be opened for

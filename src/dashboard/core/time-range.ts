@@ -1,5 +1,5 @@
 /** A range of time as a page's URL holds it: `since` and `until`, each an ISO 8601 time or an age such as `24h`. */
-import { parseDuration } from '../../std/duration.ts'
+import { parseDuration } from '../../std/text/duration.ts'
 
 export const rangePresets: ReadonlyMap<string, string> = new Map([
   ['15m', 'Last 15 minutes'],

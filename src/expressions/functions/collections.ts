@@ -1,8 +1,8 @@
 /** Functions of lists and maps, under the names of CEL's list extension where it has one. */
 import { Optional } from '@marcbachmann/cel-js'
 import { Duration } from '@marcbachmann/cel-js/evaluator'
-import { jsonIdentity } from '../../std/json-identity.ts'
-import { jsonBudget } from '../../std/json-budget.ts'
+import { jsonIdentity } from '../../std/json/json-identity.ts'
+import { jsonBudget } from '../../std/json/json-budget.ts'
 import { costPerCharacter, costPerElement, ValueError, type CostBudget } from '../budget.ts'
 import { durationOf, nanosOf } from '../duration.ts'
 import { keysOf, kindOf, newMap, numberOf, toJson, valueAt, type CelMap } from '../value.ts'

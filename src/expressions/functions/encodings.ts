@@ -1,10 +1,10 @@
 /** JSON, base64 and charsets. */
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
-import { measureJson, stringifyJson, valuesPerExactNumber } from '../../std/json-budget.ts'
+import { measureJson, stringifyJson, valuesPerExactNumber } from '../../std/json/json-budget.ts'
 import { costPerCharacter, ValueError, type CostBudget } from '../budget.ts'
 import { checkLength, toJson, withinBudget } from '../value.ts'
-import { parseExact } from '../../std/exact-json.ts'
+import { parseExact } from '../../std/json/exact-json.ts'
 import { define } from './definition.ts'
 
 function fromJson(budget: CostBudget, text: string): unknown {

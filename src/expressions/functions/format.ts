@@ -1,7 +1,7 @@
 /** `"%s: %.2f".format([name, price])`, as in CEL's string extension. */
 import { ValueError, type CostBudget } from '../budget.ts'
 import { kindOf, numberOf } from '../value.ts'
-import { ExactNumber } from '../../std/exact-json.ts'
+import { ExactNumber } from '../../std/json/exact-json.ts'
 import { define } from './definition.ts'
 import { joinText, textOf } from './strings.ts'
 

@@ -1,4 +1,4 @@
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import { kvBytesMax } from '../../model/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Cluster } from '../cluster-state/cluster.ts'

@@ -5,7 +5,7 @@ import { keyBytesMax } from '../../model/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { refusalOfSlot } from '../../model/over-share.ts'
 import type { KvEvent } from './state/key-values.ts'
-import { wildcardMatcher } from '../../std/wildcard.ts'
+import { wildcardMatcher } from '../../std/text/wildcard.ts'
 
 /**
  * Key watches over one shared, bounded history of changes. A watch is only a position in that history, so a slow one

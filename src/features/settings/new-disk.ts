@@ -5,7 +5,7 @@
  */
 import path from 'node:path'
 import { newDiskFileName } from '../../model/settings.ts'
-import { syncFolder, withFile, type Files } from '../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../std/os/files.ts'
 
 export type NewDisk = {
   /** Null on a disk that the node has used before, and after `forget`. */

@@ -10,13 +10,13 @@
  * off, and reaches only the addresses that this node's `registry.allowHosts` permits.
  */
 import { readSections, type SectionValues, type StoredSections } from '../../config/stored-sections.ts'
-import type { AddressGuard } from '../../std/address-guard.ts'
+import type { AddressGuard } from '../../model/address-guard.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { settingSections, type SettingSection } from '../../model/settings.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
 import type { Sealer } from '../../state/sealer.ts'
 import { sameValue } from '../../std/same-value.ts'
-import { sharedLookup } from '../../std/shared-lookup.ts'
+import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import { guardViolation, hostOf } from '../servers/registry/core/guards.ts'
 import { guardedLookup } from '../servers/registry/guarded-lookup.ts'
 import { addressesIn, settingsIn, type Setting } from './core/sections.ts'

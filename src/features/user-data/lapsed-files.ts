@@ -1,6 +1,6 @@
 /** Files belong to a credential, so a new key does not get those of an earlier key of its name. This warns of them. */
 import { keyNameOf } from '../../model/principal.ts'
-import { shortList } from '../../std/short-list.ts'
+import { shortList } from '../../std/text/short-list.ts'
 import type { Inventory } from '../servers/user-files/inventory.ts'
 import type { DataOwners } from './data-owners.ts'
 

@@ -1,5 +1,5 @@
 /** Fixed limits of the workflow engine. docs/workflows/write.md lists them. */
-import { jsonBudget } from '../../std/json-budget.ts'
+import { jsonBudget } from '../../std/json/json-budget.ts'
 
 const KiB = 1024
 const MiB = 1024 * KiB

@@ -4,7 +4,7 @@ import { pause } from '../../std/pause.ts'
 import { toError } from '../emitter.ts'
 import type { Backend } from './backend.ts'
 import type { StateChange, StateEntry } from './types.ts'
-import { wildcardMatcher } from '../../std/wildcard.ts'
+import { wildcardMatcher } from '../../std/text/wildcard.ts'
 
 /**
  * Follows the keys that match a pattern. It lists them, then watches from that revision, and keeps a copy that supplies

@@ -3,7 +3,7 @@ import { errorText, rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
 import { inProcessLinks, type InProcessClient } from '../../mcp/upstream/connection/in-process-link.ts'
 import type { LinkSource } from '../../mcp/upstream/connection/link.ts'
 import { describeError } from '../../model/operating-error.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import type { Awaitable } from '../session.ts'
 import type { SdkServer } from './types.ts'
 

@@ -7,7 +7,7 @@ import { findTarget, type TargetCall } from '../../mcp/gateway/shared/call-targe
 import { withLinks, withQualifiedContents } from '../../mcp/gateway/shared/result-links.ts'
 import { rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
 import type { Catalog } from '../../mcp/routing/catalog.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 
 /** `isNotFound`: no server has what the request names. */
 export type CombinedOutcome = Outcome & { readonly isNotFound?: true }

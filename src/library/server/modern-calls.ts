@@ -7,7 +7,7 @@ import { capabilityFor, emptyObject, objectAt } from '../../mcp/protocol/modern.
 import { SuspendedCalls } from '../../mcp/upstream/eras/suspended-calls.ts'
 import type { CallId, NodeId, ServerName } from '../../model/ids.ts'
 import { realClock, type Clock } from '../../std/clock.ts'
-import { toJsonText, type JsonText } from '../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 import type { JsonObject } from '../content.ts'
 import { UserError } from '../errors.ts'

@@ -1,4 +1,4 @@
-import { asJsonText, jsonScalarAt, type JsonText } from '../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, type JsonText } from '../../std/json/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 
 /**

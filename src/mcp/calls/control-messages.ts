@@ -1,4 +1,4 @@
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { NodeId, SessionId } from '../../model/ids.ts'
 import type { ControlMessage, ControlSink } from './call.ts'
 import { nodeOfServerRequest } from './server-request-ids.ts'

@@ -9,7 +9,7 @@
 import type { ServerName } from '../../model/ids.ts'
 import type { RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
-import { jsonMember, jsonScalarAt, toJsonText } from '../../std/json-text.ts'
+import { jsonMember, jsonScalarAt, toJsonText } from '../../std/json/json-text.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Catalog } from '../routing/catalog.ts'
 import { isRepeatable, isWork, toolPolicyOf } from '../routing/demand.ts'

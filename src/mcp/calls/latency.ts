@@ -1,7 +1,7 @@
 /** Tells a server's latency from a wait for a person. */
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { callToolName } from '../../model/group.ts'
-import { jsonScalarAt, type JsonText } from '../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../std/json/json-text.ts'
 import type { CallEnd } from './stages.ts'
 import type { Call, Outcome } from './call.ts'
 

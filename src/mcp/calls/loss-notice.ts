@@ -1,4 +1,4 @@
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 
 /**
  * Replaces server messages that were dropped, so that no gap is silent. It is a log message, which every client can

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../std/clock.ts'
-import { detachJson, type JsonText } from '../../std/json-text.ts'
+import { detachJson, type JsonText } from '../../std/json/json-text.ts'
 import type { ServerName, SessionId } from '../../model/ids.ts'
 import type { QueuedNotification, QueuePosition } from './call.ts'
 import { lossNotice } from './loss-notice.ts'

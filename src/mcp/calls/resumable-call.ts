@@ -1,4 +1,4 @@
-import { detachJson, type JsonText } from '../../std/json-text.ts'
+import { detachJson, type JsonText } from '../../std/json/json-text.ts'
 import { LightSignal } from '../../std/signal.ts'
 import type { Signal } from '../../std/signal.ts'
 import type { CallId } from '../../model/ids.ts'

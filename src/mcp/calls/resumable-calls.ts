@@ -1,7 +1,7 @@
 import type { Log } from '../../std/log/log.ts'
 import { ChurningMap } from '../../std/churning-map.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { CallId, NodeId, SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Call, Caller, CallRef, Calls, Flow, Outcome, Resumable, Upstreams } from './call.ts'

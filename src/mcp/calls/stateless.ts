@@ -1,5 +1,5 @@
 import type { NodeId } from '../../model/ids.ts'
-import { jsonScalarAt, toJsonText, withJsonMember, type JsonText } from '../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, withJsonMember, type JsonText } from '../../std/json/json-text.ts'
 import { objectAt, patched, emptyObject, resultTypeOf } from '../protocol/modern.ts'
 import type { Outcome } from './call.ts'
 import { resultOutline } from '../protocol/results.ts'

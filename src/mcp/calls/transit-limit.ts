@@ -1,8 +1,8 @@
 /**
- * How calls meet the node's limit on bytes in transit (std/transit.ts). No replica is blamed for any of these errors.
+ * How calls meet the node's limit on bytes in transit (net/flow/transit.ts). No replica is blamed for any of these errors.
  */
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Transit } from '../../std/transit.ts'
+import type { Transit } from '../../net/flow/transit.ts'
 import type { CallGuard } from './stages.ts'
 import { overShare } from '../../model/over-share.ts'
 import { holderOf } from '../../model/caller.ts'

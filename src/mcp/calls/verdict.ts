@@ -1,7 +1,7 @@
 import { meansOutage } from '../../model/http-api.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { errorStatusOf } from '../../model/requested-wait.ts'
-import { jsonScalarAt } from '../../std/json-text.ts'
+import { jsonScalarAt } from '../../std/json/json-text.ts'
 import { isWork } from '../routing/demand.ts'
 import type { AttemptVerdict } from '../routing/pool.ts'
 import type { Call, Outcome } from './call.ts'

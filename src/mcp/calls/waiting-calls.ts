@@ -1,5 +1,5 @@
 import type { SessionId } from '../../model/ids.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import { LightSignal, type Signal } from '../../std/signal.ts'
 import type { Call, Caller } from './call.ts'
 import type { CancellableCalls } from './control-messages.ts'

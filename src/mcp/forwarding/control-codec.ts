@@ -1,5 +1,5 @@
 import { unreachable } from '../../std/assert.ts'
-import { asJsonText } from '../../std/json-text.ts'
+import { asJsonText } from '../../std/json/json-text.ts'
 import type { ControlMessage } from '../calls/call.ts'
 import { nodeOfServerRequest } from '../calls/server-request-ids.ts'
 import { isServerName, isSessionId } from '../../model/ids.ts'

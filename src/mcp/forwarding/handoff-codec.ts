@@ -1,4 +1,4 @@
-import { asJsonText } from '../../std/json-text.ts'
+import { asJsonText } from '../../std/json/json-text.ts'
 import type { HandoffResponse } from '../calls/call.ts'
 import { isSessionId } from '../../model/ids.ts'
 import type { SessionId } from '../../model/ids.ts'

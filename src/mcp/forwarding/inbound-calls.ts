@@ -2,7 +2,7 @@ import type { Call, Caller, CallEvent, CallRef, Calls, Flow, Outcome, Resumable 
 import { lossNotice } from '../calls/loss-notice.ts'
 import type { Log } from '../../std/log/log.ts'
 import { InvariantError } from '../../std/assert.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import { LightSignal } from '../../std/signal.ts'
 import type { CallId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'

@@ -1,5 +1,5 @@
 import { unreachable } from '../../std/assert.ts'
-import { asJsonText } from '../../std/json-text.ts'
+import { asJsonText } from '../../std/json/json-text.ts'
 import type { QueuedNotification, QueuePosition } from '../calls/call.ts'
 import { isServerName, isSessionId } from '../../model/ids.ts'
 import type { SessionId } from '../../model/ids.ts'

@@ -1,6 +1,6 @@
 import type { CallEvent, Caller, CallRef, Flow, Outcome } from '../calls/call.ts'
 import { cancellationOf } from '../calls/cancellation.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { CallId, NodeId } from '../../model/ids.ts'
 import { callWindowChars } from '../../net/wire/limits.ts'
 

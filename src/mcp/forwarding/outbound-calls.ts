@@ -1,5 +1,5 @@
 import type { Call, Caller, CallRef, Outcome, Peers } from '../calls/call.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { CallId, NodeId, SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { encodeCallMessage, frameBytes } from './call-codec.ts'

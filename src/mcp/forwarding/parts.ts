@@ -5,7 +5,7 @@
  */
 import type { CallId } from '../../model/ids.ts'
 import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
-import type { Charge, Transit } from '../../std/transit.ts'
+import type { Charge, Transit } from '../../net/flow/transit.ts'
 import { frameBytes, type CallFrame } from './call-codec.ts'
 import { encodePartMessage, type Head, type PartMessage } from './part-codec.ts'
 

@@ -5,7 +5,7 @@
  */
 import type { NodeId } from '../../model/ids.ts'
 import { callsLane } from '../../net/peers/lane-sender.ts'
-import { LinkDoubt } from '../../std/link-doubt.ts'
+import { LinkDoubt } from '../../net/flow/link-doubt.ts'
 import type { Transport } from '../../net/transport/transport.ts'
 import type { Clock } from '../../std/clock.ts'
 import { deferred, type Deferred } from '../../std/deferred.ts'

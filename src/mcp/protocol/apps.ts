@@ -1,5 +1,12 @@
 /** The vocabulary of MCP Apps: tools that come with a view, an HTML resource that the client renders. */
-import { jsonAt, jsonElements, jsonScalar, toJsonText, type JsonRange, type JsonText } from '../../std/json-text.ts'
+import {
+  jsonAt,
+  jsonElements,
+  jsonScalar,
+  toJsonText,
+  type JsonRange,
+  type JsonText,
+} from '../../std/json/json-text.ts'
 import { objectAt } from './modern.ts'
 
 export const appsExtension = 'io.modelcontextprotocol/ui'

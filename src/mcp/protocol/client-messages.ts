@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer'
-import { asJsonText, detachJson, jsonKind, jsonScalar, sliceJson } from '../../std/json-text.ts'
-import type { JsonScalar, JsonText } from '../../std/json-text.ts'
+import { asJsonText, detachJson, jsonKind, jsonScalar, sliceJson } from '../../std/json/json-text.ts'
+import type { JsonScalar, JsonText } from '../../std/json/json-text.ts'
 import { errorText, memberText, parsePayload, resultText, rpcCodes, type Envelope } from './json-rpc.ts'
 import { excessWidth } from './message-width.ts'
-import { JsonBuffer, largeBytesMin } from '../../std/json-buffer.ts'
-import type { LargeJson } from '../../std/large-json.ts'
+import { JsonBuffer, largeBytesMin } from '../../std/json/json-buffer.ts'
+import type { LargeJson } from '../../std/json/large-json.ts'
 import { argumentsBulk } from './bulk.ts'
 
 /** Validates and classifies the messages that clients send, over HTTP or through `quorate stdio`. */

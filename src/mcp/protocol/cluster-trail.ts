@@ -14,7 +14,7 @@
  *   is missing, because a node of 0.7.0 has answered or the trail was full.
  */
 import { sha256Hex } from '../../std/hash.ts'
-import { jsonElements, jsonScalar, jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
+import { jsonElements, jsonScalar, jsonScalarAt, toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import { textAt, withMeta } from './modern.ts'
 
 export type Trail = readonly string[]

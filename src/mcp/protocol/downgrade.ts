@@ -7,9 +7,9 @@ import {
   toJsonText,
   withJsonMember,
   mayContain,
-} from '../../std/json-text.ts'
-import type { JsonRange, JsonText } from '../../std/json-text.ts'
-import { outlineOf, wholeText, type Json } from '../../std/large-json.ts'
+} from '../../std/json/json-text.ts'
+import type { JsonRange, JsonText } from '../../std/json/json-text.ts'
+import { outlineOf, wholeText, type Json } from '../../std/json/large-json.ts'
 
 /**
  * Rewrites the content of a tool or prompt result for a client of an older revision. A shared connection speaks the

@@ -1,8 +1,8 @@
 import { isObject } from '../../std/is-object.ts'
-import { jsonBudget, parseJson } from '../../std/json-budget.ts'
-import { isJson } from '../../std/json-syntax.ts'
-import { asJsonText, jsonElements, jsonKind, jsonMembers, sliceJson, toJsonText } from '../../std/json-text.ts'
-import type { JsonRange, JsonText } from '../../std/json-text.ts'
+import { jsonBudget, parseJson } from '../../std/json/json-budget.ts'
+import { isJson } from '../../std/json/json-syntax.ts'
+import { asJsonText, jsonElements, jsonKind, jsonMembers, sliceJson, toJsonText } from '../../std/json/json-text.ts'
+import type { JsonRange, JsonText } from '../../std/json/json-text.ts'
 
 /**
  * The JSON-RPC parser and serializer. The parser locates the members of a message without building their values, so

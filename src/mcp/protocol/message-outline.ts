@@ -1,4 +1,4 @@
-import { backslash, closeBrace, closeBracket, openBrace, openBracket, quote } from '../../std/json-syntax.ts'
+import { backslash, closeBrace, closeBracket, openBrace, openBracket, quote } from '../../std/json/json-syntax.ts'
 
 /**
  * Reduces a message that is too large to buffer to its top level, in constant memory: nested values are emptied and

@@ -2,7 +2,7 @@
  * A node relays arguments and structured content as text, whatever their shape. It does walk the protocol's own objects
  * and lists, to translate or mask them, so those have limits.
  */
-import { jsonMembers, jsonWidth, type JsonRange } from '../../std/json-text.ts'
+import { jsonMembers, jsonWidth, type JsonRange } from '../../std/json/json-text.ts'
 
 const membersMax = 10_000
 const widths = new Map([

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { isObject } from '../../std/is-object.ts'
-import { jsonMembers, jsonScalar, jsonScalarAt, type JsonRange, type JsonText } from '../../std/json-text.ts'
+import { jsonMembers, jsonScalar, jsonScalarAt, type JsonRange, type JsonText } from '../../std/json/json-text.ts'
 import { parseObject } from './json-rpc.ts'
 import { taskMethods } from './modern.ts'
 import { modernRevision } from './revisions.ts'

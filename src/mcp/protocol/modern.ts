@@ -9,7 +9,7 @@ import {
   toJsonText,
   mayContain,
   type JsonText,
-} from '../../std/json-text.ts'
+} from '../../std/json/json-text.ts'
 import { rpcError } from './json-rpc.ts'
 import { modernRevision } from './revisions.ts'
 

@@ -1,6 +1,6 @@
-/** Lets the stages of a call read and edit a result without decoding its bulk. See std/large-json.ts. */
-import { asJsonText, jsonScalarAt, mayContain, type JsonText } from '../../std/json-text.ts'
-import { editOutline, type Json, type LargeJson } from '../../std/large-json.ts'
+/** Lets the stages of a call read and edit a result without decoding its bulk. See std/json/large-json.ts. */
+import { asJsonText, jsonScalarAt, mayContain, type JsonText } from '../../std/json/json-text.ts'
+import { editOutline, type Json, type LargeJson } from '../../std/json/large-json.ts'
 
 export type ResultOutcome = {
   readonly kind: 'result'

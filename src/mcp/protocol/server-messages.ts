@@ -10,10 +10,10 @@ import {
   type JsonRange,
   type JsonScalar,
   type JsonText,
-} from '../../std/json-text.ts'
+} from '../../std/json/json-text.ts'
 import { memberText, parsePayload, type Envelope } from './json-rpc.ts'
 import { excessWidth } from './message-width.ts'
-import type { LargeJson, RawMessage } from '../../std/large-json.ts'
+import type { LargeJson, RawMessage } from '../../std/json/large-json.ts'
 import { resultOutcome, type ResultOutcome } from './results.ts'
 
 /**

@@ -1,4 +1,11 @@
-import { asJsonText, jsonElements, jsonScalarAt, sliceJson, mayContain, type JsonText } from '../../std/json-text.ts'
+import {
+  asJsonText,
+  jsonElements,
+  jsonScalarAt,
+  sliceJson,
+  mayContain,
+  type JsonText,
+} from '../../std/json/json-text.ts'
 import { objectText, patched, textAt } from './modern.ts'
 
 /**

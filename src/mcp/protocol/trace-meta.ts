@@ -10,7 +10,7 @@ import {
   toJsonText,
   withJsonMember,
   type JsonText,
-} from '../../std/json-text.ts'
+} from '../../std/json/json-text.ts'
 
 /** A request's own trace takes precedence over that of the HTTP request which carried it. */
 export function withTraceFromMeta(context: RequestContext, params: string): RequestContext {

@@ -1,4 +1,4 @@
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { Replica } from '../../model/replica.ts'
 import type { Offer } from '../../model/offer.ts'
 import { sameValue } from '../../std/same-value.ts'

@@ -1,7 +1,7 @@
 /** Builds the lists of a group that has a definition. */
 import type { GroupDefinition } from '../../model/group.ts'
 import type { ServerName } from '../../model/ids.ts'
-import { toJsonText, withJsonMember } from '../../std/json-text.ts'
+import { toJsonText, withJsonMember } from '../../std/json/json-text.ts'
 import { includesServer, namesServer, selectionOf } from './group-selection.ts'
 import { Listing, type ListingEntry } from './listing.ts'
 import { publicLists, reservedAt, type Collision, type ListingSource, type PublicLists } from './public-lists.ts'

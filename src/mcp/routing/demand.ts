@@ -1,6 +1,6 @@
 import type { ToolPolicy } from '../../model/configured-server.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
-import { jsonScalarAt, type JsonText } from '../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../std/json/json-text.ts'
 
 /** What a call asks of the node that executes it. */
 type Request = { readonly method: string; readonly params: JsonText; readonly resources?: Amounts }

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { isObject } from '../../std/is-object.ts'
-import { toJsonText, withJsonMember, withoutJsonMember, type JsonText } from '../../std/json-text.ts'
+import { toJsonText, withJsonMember, withoutJsonMember, type JsonText } from '../../std/json/json-text.ts'
 import { exceedsDepth, nestingMax } from '../protocol/json-depth.ts'
 import { inspectSchema } from '../protocol/output-schema.ts'
 import type { ListKind } from './listing.ts'

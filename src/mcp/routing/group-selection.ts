@@ -10,8 +10,8 @@ import {
   toJsonText,
   withJsonMember,
   type JsonText,
-} from '../../std/json-text.ts'
-import { wildcardMatcher } from '../../std/wildcard.ts'
+} from '../../std/json/json-text.ts'
+import { wildcardMatcher } from '../../std/text/wildcard.ts'
 import { viewUrisOf } from '../protocol/apps.ts'
 import { emptyObject, membersOf, objectAt, objectText, patched } from '../protocol/modern.ts'
 import type { ListingEntry } from './listing.ts'

@@ -5,7 +5,7 @@
  */
 import type { ServerName } from '../../model/ids.ts'
 import { isObject } from '../../std/is-object.ts'
-import { editJson, toJsonText, withJsonMember, type JsonText } from '../../std/json-text.ts'
+import { editJson, toJsonText, withJsonMember, type JsonText } from '../../std/json/json-text.ts'
 import { viewUrisOf } from '../protocol/apps.ts'
 import type { Catalog, CatalogScope } from './catalog.ts'
 import { Listing, type ListingEntry } from './listing.ts'

@@ -1,7 +1,7 @@
 /** What a list request returns, which can be less than a client may call. */
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { callToolName, searchToolName } from '../../model/group.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import { isAppOnly } from '../protocol/apps.ts'
 import type { CatalogScope } from './catalog.ts'
 import { Listing, type ListKind } from './listing.ts'

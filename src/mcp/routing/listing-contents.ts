@@ -1,6 +1,6 @@
 import { isObject } from '../../std/is-object.ts'
-import { asJsonText, jsonElements, sliceJson } from '../../std/json-text.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import { asJsonText, jsonElements, sliceJson } from '../../std/json/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { Offer } from '../../model/offer.ts'
 import { viewUrisOf } from '../protocol/apps.ts'
 import { exceedsDepth } from '../protocol/json-depth.ts'

@@ -3,7 +3,7 @@
  * because the server may be starting, down, or personal.
  */
 import type { ServerName } from '../../model/ids.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import type { Catalog, CatalogScope, ServerCatalog } from './catalog.ts'
 import type { ListingEntry } from './listing.ts'
 import { instanceOf } from './personal-servers.ts'

@@ -4,7 +4,7 @@
  */
 import type { ServerName } from '../../model/ids.ts'
 import type { Offer } from '../../model/offer.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import { withMeta } from '../protocol/modern.ts'
 import { latestSessionRevision } from '../protocol/revisions.ts'
 import type { Catalog } from './catalog.ts'

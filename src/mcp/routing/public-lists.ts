@@ -6,7 +6,7 @@ import {
   withJsonMember,
   withoutJsonMember,
   type JsonText,
-} from '../../std/json-text.ts'
+} from '../../std/json/json-text.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { Listing } from './listing.ts'

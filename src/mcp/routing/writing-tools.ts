@@ -1,7 +1,7 @@
 import type { ConfiguredServer, ToolPolicy } from '../../model/configured-server.ts'
 import type { Offer } from '../../model/offer.ts'
 import type { Replica } from '../../model/replica.ts'
-import { jsonScalarAt } from '../../std/json-text.ts'
+import { jsonScalarAt } from '../../std/json/json-text.ts'
 import { listingContents } from './listing-contents.ts'
 
 /**

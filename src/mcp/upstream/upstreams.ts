@@ -10,7 +10,7 @@ import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { Pool } from '../../process/pool.ts'
 import { assert } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
-import { asJsonText } from '../../std/json-text.ts'
+import { asJsonText } from '../../std/json/json-text.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { Random } from '../../std/random.ts'
 import type { ControlMessage } from '../calls/call.ts'
@@ -29,7 +29,7 @@ import { HeaderConnections } from './server/header-connections.ts'
 import { PersonalConnections } from './server/personal-connections.ts'
 import type { ServerOptions } from './server/server-upstreams.ts'
 import type { ClientSessions } from './server/upstream.ts'
-import type { Transit } from '../../std/transit.ts'
+import type { Transit } from '../../net/flow/transit.ts'
 
 export type UpstreamsOptions = {
   /** This node's id and generation. The ids of server-initiated requests contain both. */

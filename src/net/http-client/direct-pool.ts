@@ -8,7 +8,7 @@
  */
 import { connect, isIP, type LookupFunction, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions } from 'node:tls'
-import { openFiles, tooManyFiles } from '../../std/open-files.ts'
+import { openFiles, tooManyFiles } from '../../std/os/open-files.ts'
 import { clientError } from './client-error.ts'
 import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
 import { Greetings } from './greetings.ts'

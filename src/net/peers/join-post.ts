@@ -2,7 +2,7 @@
 import { request } from 'node:http'
 import { parseAddress } from '../../model/addresses.ts'
 import { joinBytesMax, joinPath } from '../../model/join.ts'
-import { sharedLookup } from '../../std/shared-lookup.ts'
+import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import type { LinkKey } from '../identity/link-keys.ts'
 import { connectLink } from '../transport/link-tls.ts'
 

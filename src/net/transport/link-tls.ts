@@ -7,7 +7,7 @@ import type { Socket } from 'node:net'
 import { connect, createSecureContext, createServer } from 'node:tls'
 import type { SecureContextOptions, Server, TLSSocket } from 'node:tls'
 import { parseAddress } from '../../model/addresses.ts'
-import { sharedLookup } from '../../std/shared-lookup.ts'
+import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import type { Credential, findKey, LinkKey } from '../identity/link-keys.ts'
 
 const settings: SecureContextOptions = {

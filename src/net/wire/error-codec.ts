@@ -1,7 +1,7 @@
 import { errorCodes, OperatingError } from '../../model/operating-error.ts'
 import type { OperatingErrorOptions, Retry } from '../../model/operating-error.ts'
-import { asJsonText } from '../../std/json-text.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import { asJsonText } from '../../std/json/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import { cutText, isDuration, isText } from './pack.ts'
 import type { PackedValue } from './pack.ts'
 

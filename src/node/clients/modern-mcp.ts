@@ -1,5 +1,5 @@
 import type { RpcMethod } from '../../net/peers/rpc.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import type { ServerFeatures } from '../../features/servers/local-servers.ts'
 import type { Parts } from '../parts.ts'
 

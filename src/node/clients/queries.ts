@@ -9,7 +9,7 @@ import { handleToolDiscovery } from '../../features/clients/tools/discovery.ts'
 import { ToolIndex } from '../../features/clients/tools/search-index.ts'
 import { ignoreRefusal } from '../../mcp/calls/ignore-refusal.ts'
 import type { Parts } from '../parts.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 
 /** Wires tool search, the offer, resource reads, gather, resolve and query. */
 export function wireQueries(

@@ -29,7 +29,7 @@ import { Sealer } from '../../state/sealer.ts'
 import { encodeSnapshot } from '../../features/cluster-state/snapshot.ts'
 import { FeatureLevels } from '../../features/cluster/upgrades/feature-levels.ts'
 import { HeldSecrets } from '../../features/security/tls/held-secrets.ts'
-import type { Files } from '../../std/files.ts'
+import type { Files } from '../../std/os/files.ts'
 
 /**
  * Connects the consensus thread to the replicated state: starts the thread, applies the entries that it commits,

@@ -36,7 +36,7 @@ import { candidatesKey, Voting } from '../../features/cluster/membership/voting.
 import { levelOf, refuseOutdated } from '../../model/feature-level.ts'
 import type { PeerFigures } from '../../features/observability/metrics/mcp-metrics.ts'
 import type { Network } from '../network.ts'
-import type { Transit } from '../../std/transit.ts'
+import type { Transit } from '../../net/flow/transit.ts'
 import type { ActiveWork } from '../../features/cluster/drain/traffic.ts'
 import type { Doubts } from '../../mcp/calls/doubts.ts'
 

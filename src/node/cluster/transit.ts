@@ -2,7 +2,7 @@ import type { Clock } from '../../std/clock.ts'
 import { LogThrottle } from '../../std/log-throttle.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { Metrics } from '../../std/metrics.ts'
-import { Transit } from '../../std/transit.ts'
+import { Transit } from '../../net/flow/transit.ts'
 
 /** Makes the node's budget for bytes in transit, and reports on it. */
 export function makeTransit({ clock, log, metrics }: { clock: Clock; log: Log; metrics: Metrics }): Transit {

@@ -17,7 +17,7 @@ import { findTool } from '../../mcp/routing/name-lookup.ts'
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isObject } from '../../std/is-object.ts'
-import { jsonScalarAt } from '../../std/json-text.ts'
+import { jsonScalarAt } from '../../std/json/json-text.ts'
 
 export type SecretSources = {
   /** The catalog of the call's own caller. */

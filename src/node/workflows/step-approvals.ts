@@ -14,7 +14,7 @@ import { WaitingApprovals, type WaitingApproval } from '../../features/workflows
 import { isApproverFor } from '../../model/approvers.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import { RawJson } from '../../operations/raw-json.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import type { Parts } from '../parts.ts'
 
 export function stepApprovals(

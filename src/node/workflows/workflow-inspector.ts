@@ -1,7 +1,7 @@
 import { credentialsState } from '../../features/security/credentials/state.ts'
 import { makeInspector, type Inspector } from '../../features/workflows/service/inspector.ts'
 import { isWorkflowServer } from '../../model/builtin-server.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import type { Parts } from '../parts.ts'
 
 /** Lets the checks of a workflow see the catalog, the servers and the caller's rights. */

@@ -8,7 +8,7 @@ import { findTool } from '../../mcp/routing/name-lookup.ts'
 import { builtinServerName } from '../../model/builtin-server.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/principal.ts'
-import { toJsonText } from '../../std/json-text.ts'
+import { toJsonText } from '../../std/json/json-text.ts'
 import type { Parts } from '../parts.ts'
 import { runBoundsOf } from '../security/run-bounds.ts'
 

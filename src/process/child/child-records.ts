@@ -3,7 +3,7 @@ import path from 'node:path'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
 import { isObject } from '../../std/is-object.ts'
-import { readStat } from '../../std/process-tree.ts'
+import { readStat } from '../../std/os/process-tree.ts'
 import type { ChildLimits } from './limits.ts'
 import { endGroup, isGroupAlive, startTimeOf } from './process-group.ts'
 

@@ -1,6 +1,6 @@
-import { JsonBuffer } from '../../std/json-buffer.ts'
-import type { BulkShape } from '../../std/json-scanner.ts'
-import type { Json } from '../../std/large-json.ts'
+import { JsonBuffer } from '../../std/json/json-buffer.ts'
+import type { BulkShape } from '../../std/json/json-scanner.ts'
+import type { Json } from '../../std/json/large-json.ts'
 
 /**
  * Splits a byte stream into lines and buffers at most `bytesMax`. For a longer line, `tooLong` receives the beginning

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../std/clock.ts'
 import { redactSpans, type KnownSecrets } from '../../std/log/known-secrets.ts'
 import { secretLengthMin } from '../../model/secrets.ts'
-import type { Span } from '../../std/text-search.ts'
+import type { Span } from '../../std/text/text-search.ts'
 
 /**
  * Masks the lines of a stream together, because a secret may be wrapped over several. A line that ends with the start

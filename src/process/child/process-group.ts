@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import type { Clock } from '../../std/clock.ts'
 import { pause } from '../../std/pause.ts'
-import { readStat } from '../../std/process-tree.ts'
+import { readStat } from '../../std/os/process-tree.ts'
 import type { ChildLimits } from './limits.ts'
 
 /**

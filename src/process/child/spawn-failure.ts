@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { describeError } from '../../model/operating-error.ts'
-import { openFiles } from '../../std/open-files.ts'
+import { openFiles } from '../../std/os/open-files.ts'
 import { SandboxRefusal } from '../sandbox/host.ts'
 import { findOnPath } from '../sandbox/support.ts'
 

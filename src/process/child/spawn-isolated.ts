@@ -2,9 +2,9 @@ import { spawn, type ChildProcess, type SpawnOptions } from 'node:child_process'
 import * as fs from 'node:fs'
 import path from 'node:path'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
-import { writeKernelFile } from '../../std/kernel-files.ts'
-import { shellWord } from '../../std/shell-word.ts'
-import { openFiles, tooManyFiles } from '../../std/open-files.ts'
+import { writeKernelFile } from '../../std/os/kernel-files.ts'
+import { shellWord } from '../../std/text/shell-word.ts'
+import { openFiles, tooManyFiles } from '../../std/os/open-files.ts'
 
 /**
  * Starts a command in its own process group, with none of this process's open files.

@@ -12,7 +12,7 @@ import { homedir } from 'node:os'
 import path from 'node:path'
 import { mentionedPaths, type Mentioning } from '../../model/mentions.ts'
 import { homeLinksRecord as record, isWithin, type SandboxSettings } from '../../model/sandbox.ts'
-import { shellWord } from '../../std/shell-word.ts'
+import { shellWord } from '../../std/text/shell-word.ts'
 import { mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
 

@@ -11,7 +11,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import { stepsDirectory } from '../../model/step-directory.ts'
-import { removeNoFollow } from '../../std/no-follow.ts'
+import { removeNoFollow } from '../../std/os/no-follow.ts'
 
 export function homeOf(dataDir: string, server: Pick<ConfiguredServer, 'name' | 'trustDomain' | 'account'>): string {
   const { name, trustDomain = 'file', account } = server

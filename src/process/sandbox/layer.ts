@@ -4,7 +4,7 @@
 import { mkdirSync, mkdtempSync } from 'node:fs'
 import { isWithin } from '../../model/sandbox.ts'
 import { assert } from '../../std/assert.ts'
-import { removeNoFollow } from '../../std/no-follow.ts'
+import { removeNoFollow } from '../../std/os/no-follow.ts'
 import type { Mount } from './mount-plan.ts'
 import { runBriefly, type Bubblewrap } from './support.ts'
 

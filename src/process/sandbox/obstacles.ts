@@ -1,6 +1,6 @@
 /** Explains why an installed bubblewrap fails, and which setting allows it. Its own errors name only a system call. */
 import { existsSync } from 'node:fs'
-import { readProc } from '../../std/process-tree.ts'
+import { readProc } from '../../std/os/process-tree.ts'
 
 export type Restrictions = {
   readonly supervisor: 'kubernetes' | 'container' | 'systemd' | null

@@ -1,4 +1,4 @@
-import type { JsonText } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json/json-text.ts'
 import { isNodeId, isServerName } from '../../model/ids.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 

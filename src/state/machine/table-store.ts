@@ -1,6 +1,6 @@
 import { assert } from '../../std/assert.ts'
 import { Budget } from '../../std/budget.ts'
-import { heapBytes, heapGrowth } from '../../std/heap-bytes.ts'
+import { heapBytes, heapGrowth } from '../../std/heap/heap-bytes.ts'
 import { freezeJson } from './frozen-json.ts'
 import type { KeyRange, Table, TableSpec, Usage } from './module.ts'
 import { OrderedSet } from './ordered-set.ts'

@@ -1,5 +1,5 @@
 import { redacted, secretLengthMin } from '../../model/secrets.ts'
-import { TextSearch, type Span } from '../text-search.ts'
+import { TextSearch, type Span } from '../text/text-search.ts'
 
 /**
  * Finds known secret values in text, however a program has encoded them.

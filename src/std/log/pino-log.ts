@@ -3,8 +3,8 @@
  * written before the call returns, so a crash loses none. A reader that stops draining stderr does not block the node.
  */
 import { pino, type DestinationStream, type Logger } from 'pino'
-import { escapeControls } from '../escape-controls.ts'
-import { isStderrJournal, withPriority } from '../journal.ts'
+import { escapeControls } from '../text/escape-controls.ts'
+import { isStderrJournal, withPriority } from '../os/journal.ts'
 import type { Log, LogFields } from './log.ts'
 import { RecentLines } from './recent-lines.ts'
 import { redact } from './redactor.ts'

@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import type { ErrorCode } from '../../../src/model/operating-error.ts'

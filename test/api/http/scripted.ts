@@ -16,7 +16,7 @@ import type { KvStore } from '../../../src/features/kv/store.ts'
 import type { Log, LogFields } from '../../../src/std/log/log.ts'
 import { HttpListener } from '../../../src/api/http/http-listener.ts'
 import { realClock } from '../../../src/std/clock.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { createServer } from 'node:http'
 

@@ -18,7 +18,7 @@ export { userVolumesState } from '../../../src/features/servers/volumes/users/st
 export { limits, quota } from '../../../src/features/workflows/limits.ts'
 export { workflowState } from '../../../src/features/workflows/state/module.ts'
 export { OperatingError } from '../../../src/model/operating-error.ts'
-export { parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
+export { parseExact, stringifyExact } from '../../../src/std/json/exact-json.ts'
 
 /** The machines whose nodes have started and are not frozen. */
 export function runningMachines({ machines }: Cluster): Machine[] {

@@ -8,7 +8,7 @@ import { OperatingError } from '../../../src/model/operating-error.ts'
 import { describeStatus, withErrorStatus, type ErrorStatus } from '../../../src/model/requested-wait.ts'
 import type { Machine } from './machine.ts'
 import type { NodeProcess } from './node-process.ts'
-import { wholeText } from '../../../src/std/large-json.ts'
+import { wholeText } from '../../../src/std/json/large-json.ts'
 
 /**
  * Runs when the process starts, or when a connection to the URL opens. It may take time, and may throw to fail the

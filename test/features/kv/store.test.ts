@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { CommandResult } from '../../../src/state/machine/result.ts'
 import { ClusterState } from '../../../src/features/cluster-state/state.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { kvBytesMax } from '../../../src/model/kv-limits.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { snapshotBytesMax } from '../../../src/net/wire/limits.ts'

@@ -3,11 +3,11 @@ import { describe, expect, it } from 'vitest'
 import { KvWatches } from '../../../src/features/kv/watches.ts'
 import type { KvWatch } from '../../../src/features/kv/watches.ts'
 import type { KvEvent } from '../../../src/features/kv/state/key-values.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { collectGarbage } from '../../collect-garbage.ts'
 import { waitFor } from '../../wait.ts'
-import { wildcardMatcher } from '../../../src/std/wildcard.ts'
+import { wildcardMatcher } from '../../../src/std/text/wildcard.ts'
 import { bySuite } from '../../suite.ts'
 
 const put = (key: string, revision: number, value = '1'): KvEvent => ({

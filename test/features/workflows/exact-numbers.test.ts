@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { compileExpression } from '../../../src/expressions/expression.ts'
 import { ValueReader } from '../../../src/features/workflows/core/value-reader.ts'
-import { ExactNumber, parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
+import { ExactNumber, parseExact, stringifyExact } from '../../../src/std/json/exact-json.ts'
 import { Random } from '../../../src/std/random.ts'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 import * as simulated from '../../cluster-simulation/world/cluster.ts'

@@ -4,7 +4,7 @@ import path from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
 import { fileLimits } from '../../../src/features/workflows/files/core/names.ts'
 import { StepDirectories } from '../../../src/features/workflows/files/directory.ts'
-import { realFiles } from '../../../src/std/files.ts'
+import { realFiles } from '../../../src/std/os/files.ts'
 
 let dataDir, outside, directory
 beforeEach(async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Call, Outcome } from '../../../src/mcp/calls/call.ts'
 import { CallMeasurements } from '../../../src/mcp/calls/call-measurements.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { CallId, ServerName } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 

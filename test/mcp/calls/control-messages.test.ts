@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import type { ControlMessage } from '../../../src/mcp/calls/call.ts'
 import { ControlRouter, LocalControl } from '../../../src/mcp/calls/control-messages.ts'
 import { makeServerRequestIds } from '../../../src/mcp/calls/server-request-ids.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { NodeId, ServerRequestId, SessionId } from '../../../src/model/ids.ts'
 
 const session = 's1' as SessionId

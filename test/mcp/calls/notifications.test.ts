@@ -5,7 +5,7 @@ import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.t
 import type { CloseQueue, QueueLimits, QueueOpening } from '../../../src/mcp/calls/notification-queues.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
 import { NotificationRouter } from '../../../src/mcp/calls/notification-router.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 

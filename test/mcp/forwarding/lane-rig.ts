@@ -14,7 +14,7 @@ import type { CallsLaneOptions } from '../../../src/mcp/forwarding/calls-lane.ts
 import { PeerLinks } from '../../../src/mcp/forwarding/peer-links.ts'
 import type { ServeCalls } from '../../../src/mcp/forwarding/inbound-calls.ts'
 import { realClock } from '../../../src/std/clock.ts'
-import { asJsonText, toJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText, toJsonText } from '../../../src/std/json/json-text.ts'
 import { Random } from '../../../src/std/random.ts'
 import { transportDefaults, WebSocketTransport } from '../../../src/net/transport/websocket-transport.ts'
 import type { WebSocketTransportOptions } from '../../../src/net/transport/websocket-transport.ts'
@@ -25,7 +25,7 @@ import { peerLanes } from '../../../src/net/wire/limits.ts'
 import { RecordedFlow } from '../calls/recorded-flow.ts'
 import { helloOf, recordingLog, testSecret } from '../../net/transport/rig.ts'
 import { waitFor } from '../../wait.ts'
-import { Transit } from '../../../src/std/transit.ts'
+import { Transit } from '../../../src/net/flow/transit.ts'
 
 /** Test nodes linked by real sockets, which carry calls, notifications and control messages. */
 export type RigNode = Awaited<ReturnType<typeof startNode>>

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { QueuePosition } from '../../../src/mcp/calls/call.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { NodeId, ServerRequestId, ServerName } from '../../../src/model/ids.ts'
 import { encodeQueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { waitFor } from '../../wait.ts'
 import { initializeText, openSession, request, startGateway, toolCall } from './gateway-under-test.ts'
 

@@ -9,7 +9,7 @@ import {
 } from '../../../src/mcp/gateway/shared/event-ids.ts'
 import { requestId } from '../../../src/mcp/protocol/client-messages.ts'
 import { resultKinds } from '../../../src/mcp/gateway/shared/translation.ts'
-import { asJsonText, toJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText, toJsonText } from '../../../src/std/json/json-text.ts'
 import type { CallId, NodeId, ServerName } from '../../../src/model/ids.ts'
 import { isServerName } from '../../../src/model/ids.ts'
 

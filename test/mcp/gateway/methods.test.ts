@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { Outcome } from '../../../src/mcp/calls/call.ts'
 import type { NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'

@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { expect, it } from 'vitest'
-import { toJsonText } from '../../../src/std/json-text.ts'
+import { toJsonText } from '../../../src/std/json/json-text.ts'
 import { waitFor } from '../../wait.ts'
 import { openSession, startGateway, toolCall } from './gateway-under-test.ts'
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { OperatingError } from '../../../src/model/operating-error.ts'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { offer, replica, tools } from '../routing/replicas.ts'
 import { listingPageEntries } from '../../../src/mcp/routing/listing.ts'
 import { mcpHeaders, request, sessionAt, startGateway } from './gateway-under-test.ts'

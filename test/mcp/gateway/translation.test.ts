@@ -8,7 +8,7 @@ import {
   splitTaskId,
 } from '../../../src/mcp/gateway/shared/translation.ts'
 import type { ResultKind } from '../../../src/mcp/gateway/shared/translation.ts'
-import { asJsonText, toJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText, toJsonText } from '../../../src/std/json/json-text.ts'
 import type { ServerName } from '../../../src/model/ids.ts'
 
 const files = 'files' as ServerName

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { offer, replica } from '../routing/replicas.ts'
 import { waitFor } from '../../wait.ts'

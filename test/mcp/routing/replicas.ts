@@ -1,4 +1,4 @@
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { Member } from '../../../src/model/member.ts'
 import type { Replica } from '../../../src/model/replica.ts'
 import { ReplicaTable, type ReplicasByServer } from '../../../src/model/replica-table.ts'

@@ -6,7 +6,7 @@ import type { ConfiguredServer } from '../../../src/model/configured-server.ts'
 import { Random } from '../../../src/std/random.ts'
 import { countingClock } from '../../counting-clock.ts'
 import { httpServer, recordedLog, type RecordedLog } from './upstreams-under-test.ts'
-import { wholeText } from '../../../src/std/large-json.ts'
+import { wholeText } from '../../../src/std/json/large-json.ts'
 
 /** Drives one HTTP link directly, in place of an MCP connection. */
 export type Answer =

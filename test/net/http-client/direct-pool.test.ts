@@ -7,7 +7,7 @@ import { DirectPool } from '../../../src/net/http-client/direct-pool.ts'
 import { ResponseParser } from '../../../src/net/http-client/response-parser.ts'
 import type { Controller, OutgoingRequest, Sender } from '../../../src/net/http-client/sender.ts'
 import { Random } from '../../../src/std/random.ts'
-import { sharedLookup } from '../../../src/std/shared-lookup.ts'
+import { sharedLookup } from '../../../src/std/os/shared-lookup.ts'
 import { bySuite } from '../../suite.ts'
 import { waitFor } from '../../wait.ts'
 

@@ -1,5 +1,5 @@
 import * as fc from 'fast-check'
-import { asJsonText } from '../../../src/std/json-text.ts'
+import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { Outcome } from '../../../src/mcp/calls/call.ts'
 import type { MemberClaim, Delta, GossipBody, GossipMessage } from '../../../src/cluster/gossip/messages.ts'
 import type { Configuration, ConfigurationChange } from '../../../src/cluster/raft/configuration.ts'

@@ -16,7 +16,7 @@ import {
   userConfigVariables,
   windowsHost,
   wslDistribution,
-} from '../../../std/platform.ts'
+} from '../../../std/os/platform.ts'
 import { bridgeCommand, saveLauncher, type BridgeCommand } from '../../client-install/bridge-command.ts'
 import { tlsHint } from '../../../net/http-client/trust.ts'
 import {

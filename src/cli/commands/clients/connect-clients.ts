@@ -5,7 +5,7 @@
  */
 import path from 'node:path'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { isOnWindowsDrive, machineOf, windowsHost, wslDistribution } from '../../../std/platform.ts'
+import { isOnWindowsDrive, machineOf, windowsHost, wslDistribution } from '../../../std/os/platform.ts'
 import { applyChange, entriesIn, planChange } from '../../client-install/client-file.ts'
 import { clients, installedClients, type ClientName } from '../../client-install/clients.ts'
 import { ownEntry, type OwnEntry } from '../../client-install/own-entry.ts'

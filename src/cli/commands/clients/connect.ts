@@ -17,7 +17,7 @@ import { formatLink, parseLink, type ClusterLink } from '../../../model/cluster-
 import { OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
 import { assert } from '../../../std/assert.ts'
-import { changedEnvironment } from '../../../std/platform.ts'
+import { changedEnvironment } from '../../../std/os/platform.ts'
 import { clientNames, type ClientName } from '../../client-install/clients.ts'
 import { makeClient, objectOf } from '../../client.ts'
 import { argumentText, printsJson, type CommandContext } from '../../command.ts'

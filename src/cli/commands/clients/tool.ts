@@ -1,7 +1,7 @@
 /** `quorate tool`: list the tools of the cluster and call one. */
 import type { Command } from 'commander'
-import { isJson } from '../../../std/json-syntax.ts'
-import { asJsonText, jsonKind } from '../../../std/json-text.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
+import { asJsonText, jsonKind } from '../../../std/json/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
 import { toolList, toolCall } from '../../../features/clients/tools/operations.ts'

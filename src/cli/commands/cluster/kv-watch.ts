@@ -3,7 +3,7 @@
  * next node, after the last change printed, so that none is missed or repeated. If no node's history reaches back that
  * far, it exits and names the earliest available revision.
  */
-import { jsonLine } from '../../../std/json-text.ts'
+import { jsonLine } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
 import { OperatingError, type ErrorCode } from '../../../model/operating-error.ts'
 import type { ApiClient } from '../../../api/client/client.ts'

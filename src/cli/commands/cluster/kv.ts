@@ -1,7 +1,7 @@
 /** `quorate kv`: the replicated key-value entries. */
 import type { Command } from 'commander'
-import { isJson } from '../../../std/json-syntax.ts'
-import { asJsonText, jsonElements, jsonMember, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
+import { asJsonText, jsonElements, jsonMember, sliceJson, type JsonText } from '../../../std/json/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { kvGet, kvPut, kvDelete, kvList } from '../../../features/kv/operations.ts'
 import { RawJson } from '../../../operations/raw-json.ts'

@@ -133,7 +133,7 @@ async function idOfNode(node: Node | null): Promise<string> {
   if (node === null) throw new OperatingError('bad-request', 'give the id of the node with --node-id')
   const { id, dataDir } = node.config.node
   const { readMembership } = await import('../../../features/cluster/membership/membership-file.ts')
-  const { realFiles } = await import('../../../std/files.ts')
+  const { realFiles } = await import('../../../std/os/files.ts')
   const found = id ?? (await readMembership(realFiles, dataDir))?.node
   if (found !== undefined) return found
   throw new OperatingError('bad-request', `${node.configFile} has no node.id; choose an id with --node-id`)

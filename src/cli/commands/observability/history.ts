@@ -2,7 +2,7 @@
 import { InvalidArgumentError, Option, type Command } from 'commander'
 import { metricNames, type MetricName } from '../../../features/observability/history/core/metrics.ts'
 import { historyShow, type HistoryInput, type HistoryView } from '../../../features/observability/history/operations.ts'
-import { parseDuration } from '../../../std/duration.ts'
+import { parseDuration } from '../../../std/text/duration.ts'
 import type { CommandContext, NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows, timeText, type Column } from '../../printers/printers.ts'

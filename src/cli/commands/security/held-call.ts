@@ -1,9 +1,9 @@
 /** What `tool call` does if a policy holds its call: it says so, and withdraws the call when the user interrupts it. */
 import type { ApiClient } from '../../../api/client/client.ts'
 import { approvalList, approvalReject } from '../../../features/security/approvals/operations.ts'
-import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
-import { normalizedJson } from '../../../std/json-normalize.ts'
-import { asJsonText } from '../../../std/json-text.ts'
+import { parseExact, stringifyExact } from '../../../std/json/exact-json.ts'
+import { normalizedJson } from '../../../std/json/json-normalize.ts'
+import { asJsonText } from '../../../std/json/json-text.ts'
 import { makeClient } from '../../client.ts'
 import { onward, type NodeOptions } from '../../command.ts'
 import { say, type Terminal } from '../../printers/terminal.ts'

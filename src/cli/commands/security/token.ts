@@ -11,7 +11,7 @@ import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, printRows, timeText, type Column } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { joinAdvice } from './join-advice.ts'
-import { parseDuration } from '../../../std/duration.ts'
+import { parseDuration } from '../../../std/text/duration.ts'
 
 type Row = Readonly<Record<string, unknown>>
 type CreateOptions = NodeOptions & {

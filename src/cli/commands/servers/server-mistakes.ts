@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import { isLoopbackHost } from '../../../model/addresses.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { userShell } from '../../../std/platform.ts'
+import { userShell } from '../../../std/os/platform.ts'
 
 const separator = (): string => userShell().separator
 

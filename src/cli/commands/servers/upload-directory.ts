@@ -14,7 +14,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { percentages } from '../../transfer.ts'
-import { hasExecuteBits } from '../../../std/platform.ts'
+import { hasExecuteBits } from '../../../std/os/platform.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 type Source = { readonly directory: string; readonly include: readonly string[]; readonly entry: Entry }

@@ -21,7 +21,7 @@ import { certificateNames } from '../../../features/security/tls/node-addresses.
 import { isLoopbackHost } from '../../../model/addresses.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
-import { realFiles, syncFolder } from '../../../std/files.ts'
+import { realFiles, syncFolder } from '../../../std/os/files.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { CommandContext } from '../../command.ts'
 import type { ExitCode } from '../../exit-codes.ts'

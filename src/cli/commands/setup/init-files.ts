@@ -14,8 +14,8 @@ import {
 import path from 'node:path'
 import type { ExistingNode } from '../../../features/security/tls/added-node.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { decodeText } from '../../../std/decode-text.ts'
-import { replaceFile } from '../../../std/platform.ts'
+import { decodeText } from '../../../std/text/decode-text.ts'
+import { replaceFile } from '../../../std/os/platform.ts'
 
 /** Writes the files of `quorate init`, all private except the CA certificate. It never overwrites one. */
 export function writeAll(dir: string, files: ReadonlyMap<string, string>): void {

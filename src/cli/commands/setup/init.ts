@@ -17,7 +17,7 @@ import { writeAll } from './init-files.ts'
 import { addNode } from './init-node.ts'
 import { renew } from './init-renew.ts'
 import { badUsage, checkedClusterName, checkedNodeId, hostList } from './setup-options.ts'
-import { userShell } from '../../../std/platform.ts'
+import { userShell } from '../../../std/os/platform.ts'
 
 type InitOptions = Readonly<
   Partial<Record<'hosts' | 'aliases' | 'port' | 'addNode' | 'nodeId' | 'from', string>> & {

@@ -16,7 +16,7 @@ import type { CommandContext } from '../../command.ts'
 import { loadForNode } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
-import { missingInitWarning } from '../../../std/missing-init.ts'
+import { missingInitWarning } from '../../../std/os/missing-init.ts'
 import type { Reloaded } from '../../../features/cluster/reload/reloader.ts'
 import { notifyStarted, serveReloads } from '../../supervisor.ts'
 

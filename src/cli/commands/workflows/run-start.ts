@@ -6,7 +6,7 @@ import { withheld, type RunSummary, type RunView } from '../../../features/workf
 import { isOneOff } from '../../../features/workflows/state/records.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'

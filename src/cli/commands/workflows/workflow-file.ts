@@ -2,7 +2,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import type { CompiledWorkflow } from '../../../features/workflows/definition/compile.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { decodeText } from '../../../std/decode-text.ts'
+import { decodeText } from '../../../std/text/decode-text.ts'
 import { argumentText } from '../../command.ts'
 import type { Terminal } from '../../printers/terminal.ts'
 

@@ -3,10 +3,10 @@ import type { ApiClient } from '../../../api/client/client.ts'
 import { workflowShow } from '../../../features/workflows/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { isJson } from '../../../std/json-syntax.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
 import { argumentText } from '../../command.ts'
 import type { Terminal } from '../../printers/terminal.ts'
-import { parseExact } from '../../../std/exact-json.ts'
+import { parseExact } from '../../../std/json/exact-json.ts'
 
 export type InputOptions = { readonly inputs?: string; readonly input?: readonly string[] }
 export type GivenInputs = { readonly base: unknown; readonly pairs: readonly (readonly [name: string, text: string])[] }

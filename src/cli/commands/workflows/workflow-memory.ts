@@ -2,7 +2,7 @@
 import { Option } from 'commander'
 import { workflowForget, workflowMemory } from '../../../features/workflows/memory/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { onward, type NodeOptions } from '../../command.ts'
 import type { Invocation, Verb } from '../../node-command.ts'
 import { printPairs, printRows, timeText } from '../../printers/printers.ts'

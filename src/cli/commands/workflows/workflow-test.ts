@@ -7,7 +7,7 @@ import { printDefinition } from '../../../features/workflows/definition/print.ts
 import { checkTests, lineIn, parseTests } from '../../../features/workflows/testing/parse.ts'
 import { runTest, type TestVerdict } from '../../../features/workflows/testing/run-test.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { hasExactNumber, stringifyExact } from '../../../std/exact-json.ts'
+import { hasExactNumber, stringifyExact } from '../../../std/json/exact-json.ts'
 import { keysIn, type Document } from '../../apply/documents.ts'
 import type { NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'

@@ -7,8 +7,8 @@ import { compileValue } from '../../../expressions/template.ts'
 import type { FixedArguments } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
-import { asJsonText, type JsonText } from '../../../std/json-text.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
+import { asJsonText, type JsonText } from '../../../std/json/json-text.ts'
 
 /** Every call pays for its expressions, so they get less than a workflow's. */
 const costMax = 100_000

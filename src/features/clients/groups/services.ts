@@ -2,7 +2,7 @@
 import type { GroupServices } from '../../../mcp/gateway/shared/group-calls.ts'
 import type { FixedArguments } from '../../../model/group.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { ToolIndex } from '../tools/search-index.ts'
 
 type Render = (context: RequestContext) => JsonText

@@ -10,7 +10,7 @@ import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { GroupDefinition, GroupTool } from '../../../model/group.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { suggestion } from '../../../std/suggestion.ts'
+import { suggestion } from '../../../std/text/suggestion.ts'
 import type { DefinedGroup } from './store.ts'
 
 const warningsMax = 50

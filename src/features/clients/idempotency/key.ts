@@ -2,8 +2,8 @@ import type { Call } from '../../../mcp/calls/call.ts'
 import { callerKeys, callerOf, nameOf } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { jsonAt, jsonMember, jsonScalar, sliceJson } from '../../../std/json-text.ts'
-import { normalizedJson } from '../../../std/json-normalize.ts'
+import { jsonAt, jsonMember, jsonScalar, sliceJson } from '../../../std/json/json-text.ts'
+import { normalizedJson } from '../../../std/json/json-normalize.ts'
 import { wholeParams } from '../../../mcp/calls/large-params.ts'
 
 /** Reads a call's idempotency key from this member of `_meta`. The server receives it too. */

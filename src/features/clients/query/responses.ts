@@ -1,7 +1,7 @@
 /** Translates between a query's conversation and the request and response bodies of OpenAI's Responses API. */
 import { z } from 'zod'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { asJsonText, jsonScalarAt } from '../../../std/json-text.ts'
+import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
 import { markedMessage } from './cache-breakpoint.ts'
 import { cutWarning } from './cut-warning.ts'
 import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'

@@ -8,11 +8,11 @@ import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { withAliases, type Aliases } from './core/argument-names.ts'
 import { truncate } from './core/prompt.ts'
 import type { ModelTool } from './model.ts'
-import { wildcardMatcher } from '../../../std/wildcard.ts'
+import { wildcardMatcher } from '../../../std/text/wildcard.ts'
 
 export type OfferedTool = {
   readonly publicName: string

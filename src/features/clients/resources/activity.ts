@@ -10,7 +10,7 @@ import type { Metrics } from '../../../std/metrics.ts'
 import { holderOf } from '../../../model/caller.ts'
 import { overShare, refusalOfSlot } from '../../../model/over-share.ts'
 import { Budget } from '../../../std/budget.ts'
-import { heapShare } from '../../../std/heap-share.ts'
+import { heapShare } from '../../../std/heap/heap-share.ts'
 
 /** Limits, measures and logs the gathers, resolves and queries of a node, and ends them when it stops. */
 export class Activity {

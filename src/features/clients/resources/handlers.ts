@@ -4,7 +4,7 @@ import { findResource, serversWithResources, type Catalog } from '../../../mcp/r
 import { splitQualifiedUri } from '../../../mcp/routing/links.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText } from '../../../std/json/json-text.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

@@ -4,7 +4,7 @@ import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSealedText, type Sealer } from '../../../state/sealer.ts'
-import { asJsonText } from '../../../std/json-text.ts'
+import { asJsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 
 export type AnswerKind = 'result' | 'error' | 'unknown'

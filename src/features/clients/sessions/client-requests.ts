@@ -3,7 +3,7 @@ import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { notificationText } from '../../../mcp/protocol/json-rpc.ts'
 
 /** Requests that the node itself sends to clients. The client's stream and its response may each be on any node. */

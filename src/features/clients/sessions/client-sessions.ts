@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { Deferred } from '../../../std/deferred.ts'
-import { jsonMembers } from '../../../std/json-text.ts'
+import { jsonMembers } from '../../../std/json/json-text.ts'
 import { isSessionId } from '../../../model/ids.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import { acceptsServerRequests } from '../../../model/isolation.ts'

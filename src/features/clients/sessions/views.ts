@@ -1,5 +1,5 @@
 import { isObject } from '../../../std/is-object.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { compareIds, type SessionId } from '../../../model/ids.ts'
 import type { SessionView } from './operations.ts'
 import type { SessionRecord } from '../../../model/client-session.ts'

@@ -1,5 +1,5 @@
-import { asJsonText, jsonScalarAt } from '../../../std/json-text.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { withLinks } from '../../../mcp/gateway/shared/result-links.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
@@ -9,7 +9,7 @@ import type { OperationRegistry } from '../../../operations/registry.ts'
 import { promptList, resourceList, toolCall, toolList } from './operations.ts'
 import type { ToolCalls } from './tool-calls.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { editOutline } from '../../../std/large-json.ts'
+import { editOutline } from '../../../std/json/large-json.ts'
 
 /**
  * Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte, except

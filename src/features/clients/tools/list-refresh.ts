@@ -9,7 +9,7 @@ import type { CallId, ServerName } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import { toJsonText } from '../../../std/json-text.ts'
+import { toJsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 

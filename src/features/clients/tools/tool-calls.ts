@@ -1,5 +1,5 @@
 import type { RequestContext } from '../../../model/principal.ts'
-import { asJsonText, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Call, Caller, Calls } from '../../../mcp/calls/call.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
@@ -9,7 +9,7 @@ import type { McpCaller } from '../../../operations/operation.ts'
 import type { WaitLimits } from './starting-owners.ts'
 import { keyMember } from '../idempotency/key.ts'
 import { patched } from '../../../mcp/protocol/modern.ts'
-import type { Json } from '../../../std/large-json.ts'
+import type { Json } from '../../../std/json/large-json.ts'
 import { jsonOf } from '../../../mcp/protocol/results.ts'
 
 /** Makes tool calls for operations. */

@@ -5,7 +5,7 @@
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { realFiles, syncFolder } from '../../../std/files.ts'
+import { realFiles, syncFolder } from '../../../std/os/files.ts'
 import type { ExportedBackup } from './export.ts'
 import { verifyWritten, writeParts } from './snapshot-file.ts'
 

@@ -15,7 +15,7 @@ import { SnapshotFileStore } from '../../../cluster/storage/snapshot-file-store.
 import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { readMembership, writeMembership, type StoredMembership } from '../membership/membership-file.ts'
 import { BlobFiles } from '../../../blobs/files.ts'
-import { realFiles, syncFolder } from '../../../std/files.ts'
+import { realFiles, syncFolder } from '../../../std/os/files.ts'
 import { moveAside } from './move-aside.ts'
 import { restoredImage } from './core/restored-image.ts'
 import { secretsFileName } from '../../security/tls/held-secrets.ts'

@@ -19,7 +19,7 @@ import type { SnapshotFacts } from './snapshot-file.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
 import { isKeyringRow, secretIdsOf } from '../../../state/machine/keyring.ts'
 import { sealedByAnotherSecret } from '../../../state/sealer.ts'
-import { realFiles } from '../../../std/files.ts'
+import { realFiles } from '../../../std/os/files.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**

@@ -15,10 +15,10 @@ import { decodeHead, decodeSnapshot, headBytes, statedLength } from '../../../cl
 import { snapshotBytesMax } from '../../../net/wire/limits.ts'
 import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
 import type { StoredBlob } from '../../../blobs/keys.ts'
-import { readRange, realFiles, syncFolder } from '../../../std/files.ts'
+import { readRange, realFiles, syncFolder } from '../../../std/os/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { contentsOf, type BackupContents } from './core/contents.ts'
-import { replaceFile } from '../../../std/platform.ts'
+import { replaceFile } from '../../../std/os/platform.ts'
 
 /**
  * A snapshot saved as a backup file. It is written atomically, and is trusted only after every byte has been read back.

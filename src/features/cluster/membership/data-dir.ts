@@ -1,6 +1,6 @@
 import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 
 /** Inspects a data directory without opening it, so that no node starts from a half-built one. */
 

@@ -7,7 +7,7 @@ import type { JoinGrant } from '../../../model/join.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { membershipFileName } from '../../../config/check.ts'
 import { decodeJoinGrant } from '../../../net/wire/join-codec.ts'
-import { syncFolder, type Files } from '../../../std/files.ts'
+import { syncFolder, type Files } from '../../../std/os/files.ts'
 
 /**
  * What a node that joins with a token stores in its data directory. The id is stored before the first request, so that

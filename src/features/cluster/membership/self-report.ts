@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import type { Load } from '../../../std/load.ts'
-import { pressureOf, type MachineUse } from '../../../std/machine-limits.ts'
+import type { Load } from '../../../std/os/load.ts'
+import { pressureOf, type MachineUse } from '../../../std/os/machine-limits.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { ConsensusStatus } from '../../../cluster/consensus/consensus.ts'
 import type { ServedCalls } from '../../../mcp/calls/call-measurements.ts'

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../std/clock.ts'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 

@@ -6,7 +6,7 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { namesOf } from '../../../mcp/routing/public-name.ts'
 import type { ToolOutline } from '../../../model/http-api.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import { matchesWildcard } from '../../../std/wildcard.ts'
+import { matchesWildcard } from '../../../std/text/wildcard.ts'
 import { compileCondition, type Rule } from '../../security/policies/core/policy-set.ts'
 import type { PolicyFacts } from './situation.ts'
 

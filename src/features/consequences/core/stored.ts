@@ -1,7 +1,7 @@
 /** Says which stored files and accounts their users reach, and words what they lose. */
 import { credentialKey } from '../../../model/caller.ts'
 import { partsOfRealm, realmOf, type RealmSettings } from '../../../model/realm.ts'
-import { shortList } from '../../../std/short-list.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 import type { Consequence } from '../operations.ts'
 import type { Situation, Stored } from './situation.ts'
 

@@ -1,4 +1,4 @@
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { keyBytesMax, valueBytesMax } from '../../../model/kv-limits.ts'
 import type { Revision } from '../../../model/revision.ts'
 import type { CommandSpecs } from '../../../state/machine/command-codec.ts'

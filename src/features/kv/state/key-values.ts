@@ -1,5 +1,5 @@
 import { assert } from '../../../std/assert.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Revision } from '../../../model/revision.ts'
 import { byName } from '../../../state/machine/by-name.ts'
 import type { Position } from '../../../state/machine/module-store.ts'

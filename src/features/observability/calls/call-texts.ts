@@ -12,7 +12,7 @@ import {
   jsonWidth,
   sliceJson,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { redact } from '../../../std/log/redactor.ts'
 import type { Payload } from './operations.ts'

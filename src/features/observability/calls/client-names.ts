@@ -2,7 +2,7 @@
 import type { Call } from '../../../mcp/calls/call.ts'
 import type { Receive } from '../../../mcp/calls/stages.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'
 import { maskedText } from './call-texts.ts'
 

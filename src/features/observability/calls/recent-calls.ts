@@ -8,7 +8,7 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import { isGuardCall } from '../../../model/principal.ts'
 import { traceIdOf } from '../../../model/trace.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { Ring } from '../../../std/ring.ts'
 import {
   quotableSecrets,

@@ -2,7 +2,7 @@
 import type { OutcomeName } from '../../../mcp/calls/outcome-name.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import { matchesWildcard } from '../../../std/wildcard.ts'
+import { matchesWildcard } from '../../../std/text/wildcard.ts'
 import type { CallRecord } from './recent-calls.ts'
 import type { Reader, ShareQuery } from './share.ts'
 

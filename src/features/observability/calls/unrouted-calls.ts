@@ -5,7 +5,7 @@ import { isServerName, type CallId, type ServerName } from '../../../model/ids.t
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Invocation, Invoke } from '../../../operations/registry.ts'
-import { jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText } from '../../../std/json/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'
 import { promptGet, resourceRead } from '../../clients/resources/operations.ts'
 import { toolCall } from '../../clients/tools/operations.ts'

@@ -1,7 +1,7 @@
 import type { Clock } from '../../../std/clock.ts'
 import type { Programs } from '../../../mcp/upstream/programs.ts'
 import type { Gauge } from './recorder.ts'
-import type { Load } from '../../../std/load.ts'
+import type { Load } from '../../../std/os/load.ts'
 
 /** The CPU and resident memory of the node's process and, on Linux, of each stdio server with its descendants. */
 export class ProcessUsage {

@@ -1,4 +1,4 @@
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { addFrame, emptyFrame, type Frame } from './core/frame.ts'
 import { floorTo, tiers, type Grid } from './core/tiers.ts'

@@ -1,5 +1,5 @@
 /** Metrics of the process and its event loop, under prom-client's usual names. Its own collectors cannot be stopped. */
-import type { Load } from '../../../std/load.ts'
+import type { Load } from '../../../std/os/load.ts'
 import type { Metrics } from '../../../std/metrics.ts'
 
 /** Returns a function that stops measuring. */

@@ -2,7 +2,7 @@
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
 import { redactText } from '../../../model/secrets.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Span } from './tracer.ts'
 
 const nameLengthMax = 128

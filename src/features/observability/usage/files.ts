@@ -1,6 +1,6 @@
 import { dirname, join } from 'node:path'
 import { constants, deflateSync, inflateSync } from 'node:zlib'
-import { syncFolder, withFile, type Files } from '../../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../../std/os/files.ts'
 import { decodeDay, encodeDay, Names } from './core/codec.ts'
 import type { Origin } from './core/share.ts'
 import { dayMs, dayOf, type DaySums, type Visitor } from './core/sums.ts'

@@ -1,6 +1,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { Freshness } from '../../../std/freshness.ts'
+import { Freshness } from '../../../state/freshness.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { PolicyStore } from './policy-store.ts'
 

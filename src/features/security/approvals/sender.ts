@@ -4,7 +4,7 @@ import { emptyObject, objectText, objectAt, patched, textAt, withMeta } from '..
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { Sealer } from '../../../state/sealer.ts'
-import { toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Approval } from './core/approval.ts'
 import { openCall, type StoredCall } from './stored-call.ts'

@@ -2,7 +2,7 @@
 import type { Call } from '../../../mcp/calls/call.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Sealer } from '../../../state/sealer.ts'
-import { asJsonText } from '../../../std/json-text.ts'
+import { asJsonText } from '../../../std/json/json-text.ts'
 import type { Approval } from './core/approval.ts'
 
 export type StoredCall = Omit<Call, 'id'> & {

@@ -3,7 +3,7 @@ import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { outcomeError } from '../../../mcp/gateway/shared/errors.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { objectAt, patched, supportsTasks, withMeta } from '../../../mcp/protocol/modern.ts'
-import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { isOpen, type Approval } from './core/approval.ts'
 
 const idPrefix = 'quorate-approval-'

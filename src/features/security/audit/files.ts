@@ -1,6 +1,6 @@
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { syncFolder, withFile, type Files } from '../../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../../std/os/files.ts'
 import type { Link } from './core/chain.ts'
 import { LossMarker } from './loss-marker.ts'
 

@@ -1,5 +1,5 @@
 import { dirname } from 'node:path'
-import { syncFolder, withFile, type Files } from '../../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../../std/os/files.ts'
 
 /**
  * Counts the records that exist only in memory while the log cannot be written. The file lies outside the audit folder.

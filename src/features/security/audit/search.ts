@@ -2,7 +2,7 @@ import type { Link } from './core/chain.ts'
 import type { AuditFiles } from './files.ts'
 import type { AuditFilter, AuditRecord } from './operations.ts'
 import type { Signal } from '../../../std/signal.ts'
-import { matchesWildcard } from '../../../std/wildcard.ts'
+import { matchesWildcard } from '../../../std/text/wildcard.ts'
 
 /** A scan of one node's log, from the newest record below the sequence number `before`. */
 export type Search = { readonly filter: AuditFilter; readonly before: number; readonly limit: number }

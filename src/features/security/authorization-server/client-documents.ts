@@ -7,7 +7,7 @@ import { refusedAddressCode } from '../../../net/http-client/proxy-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { sharedLookup } from '../../../std/shared-lookup.ts'
+import { sharedLookup } from '../../../std/os/shared-lookup.ts'
 import { guardedLookup } from '../../servers/registry/guarded-lookup.ts'
 
 export type DocumentGuard = {

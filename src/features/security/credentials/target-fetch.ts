@@ -1,4 +1,4 @@
-import { readClientTls } from '../../../std/pem-files.ts'
+import { readClientTls } from '../../../std/os/pem-files.ts'
 import { issuerUrlKeys } from '../../../model/oauth-settings.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce, type SingleRequest } from '../../../net/http-client/fetch-once.ts'

@@ -28,7 +28,7 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { asJsonText, jsonMembers, toJsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonMembers, toJsonText } from '../../../std/json/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { forwardable, inboundOf } from './inbound.ts'
 

@@ -8,8 +8,15 @@ import { builtinServerName } from '../../../model/builtin-server.ts'
 import type { CallId } from '../../../model/ids.ts'
 import { guardPrincipal } from '../../../model/principal.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { isJson } from '../../../std/json-syntax.ts'
-import { asJsonText, jsonElements, jsonScalarAt, sliceJson, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
+import {
+  asJsonText,
+  jsonElements,
+  jsonScalarAt,
+  sliceJson,
+  toJsonText,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'

@@ -2,7 +2,7 @@
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { objectAt, patched, resultTypeOf, textAt, withMeta } from '../../../mcp/protocol/modern.ts'
-import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { GuardVerdict } from './guards.ts'
 import { withheldResultText } from '../../../model/withheld-result.ts'
 import { effectOfCall, type Replacement } from '../../../mcp/calls/effect.ts'

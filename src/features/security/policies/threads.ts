@@ -6,7 +6,7 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import type { Principal } from '../../../model/principal.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { JobThread } from '../../../std/job-thread.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Finding } from './core/judge.ts'
 import { policyJobOf, runPolicyJob, type PolicyJob } from './core/policy-job.ts'

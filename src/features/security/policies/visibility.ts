@@ -15,13 +15,13 @@ import { builtinServerName } from '../../../model/builtin-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
 import type { ServerPolicy } from '../../../model/server-policy.ts'
-import { toJsonText } from '../../../std/json-text.ts'
-import { suggestion } from '../../../std/suggestion.ts'
+import { toJsonText } from '../../../std/json/json-text.ts'
+import { suggestion } from '../../../std/text/suggestion.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import type { Authorizer } from '../access/authorizer.ts'
 import type { Obstacle, ToolAccess } from './operations.ts'
 import { toolHistoryGap } from '../../servers/registry/tool-history-gap.ts'
-import { shortList } from '../../../std/short-list.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 
 export type VisibilityPorts = {
   readonly access: Authorizer

@@ -2,7 +2,7 @@ import { readServerCertificate, type ServerCertificate } from '../../../config/c
 import type { Config } from '../../../config/schema.ts'
 import { assert } from '../../../std/assert.ts'
 import type { Clock } from '../../../std/clock.ts'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { watchFile } from '../../cluster/reload/watch-file.ts'

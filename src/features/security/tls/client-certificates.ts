@@ -2,7 +2,7 @@
 import { X509Certificate } from 'node:crypto'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { withCredentialValues } from '../../../model/credential-references.ts'
-import { readPemFile } from '../../../std/pem-files.ts'
+import { readPemFile } from '../../../std/os/pem-files.ts'
 import type { CertificateEnd } from './expiry.ts'
 
 /** Gossip has little room, and the others follow as these are renewed. */

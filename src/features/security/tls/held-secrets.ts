@@ -3,7 +3,7 @@ import { z } from 'zod'
 import type { Secrets } from '../../../model/handshake.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ClusterSecret, secretList } from '../../../net/identity/secret.ts'
-import { syncFolder, type Files } from '../../../std/files.ts'
+import { syncFolder, type Files } from '../../../std/os/files.ts'
 
 export const secretsFileName = 'secrets.json'
 

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../../model/ids.ts'
 import { secretList } from '../../../net/identity/secret.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 import { idOf, type HeldSecrets } from './held-secrets.ts'
 
 /**

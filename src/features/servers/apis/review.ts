@@ -7,7 +7,7 @@ import type { ApiTools } from '../../../mcp/upstream/api/tool.ts'
 import { ListingFilter } from '../../../mcp/upstream/listings/listing-filter.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { servedOperations, type ApiOperation, type OperationTable } from '../../../model/http-api.ts'
-import { shortList } from '../../../std/short-list.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 
 /** Throws `bad-request` if the allowed tools do not fit a listing. Returns warnings. */
 export function review(server: ConfiguredServer, table: OperationTable): string[] {

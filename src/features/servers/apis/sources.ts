@@ -5,7 +5,7 @@ import { documentBytesMax } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
 import { isUntrusted } from '../../../net/http-client/trust.ts'
-import { sharedLookup } from '../../../std/shared-lookup.ts'
+import { sharedLookup } from '../../../std/os/shared-lookup.ts'
 import { guardViolation, hostOf, type Guards } from '../registry/core/guards.ts'
 import { guardedLookup } from '../registry/guarded-lookup.ts'
 

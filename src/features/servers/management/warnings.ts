@@ -10,7 +10,7 @@ import { singleFileWarning } from '../../../model/sandbox.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
-import { jsonAt } from '../../../std/json-text.ts'
+import { jsonAt } from '../../../std/json/json-text.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 
 /** What an operator should know about a server whose definition is valid. */

@@ -14,7 +14,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
-import { noFollowReadFlags, removeNoFollow } from '../../../std/no-follow.ts'
+import { noFollowReadFlags, removeNoFollow } from '../../../std/os/no-follow.ts'
 import { packageDirectory } from '../volumes/core/exclusions.ts'
 import type { PackageTree } from './core/tree.ts'
 

@@ -5,7 +5,7 @@
  */
 import fs from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
-import { openDirectoryNoFollow } from '../../../std/no-follow.ts'
+import { openDirectoryNoFollow } from '../../../std/os/no-follow.ts'
 
 /** Moves what `damaged` lacks out of `whole`, and returns those paths. */
 export async function moveMissing(whole: string, damaged: string): Promise<string[]> {

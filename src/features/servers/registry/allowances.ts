@@ -1,7 +1,7 @@
 /** The lists of a sandbox's settings: adding to them, and saying what an update takes away. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { shellWord } from '../../../std/shell-word.ts'
+import { shellWord } from '../../../std/text/shell-word.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 

@@ -1,6 +1,6 @@
 import { isDevNode } from '../../../config/dev-files.ts'
 import type { Config } from '../../../config/schema.ts'
-import { shellWord } from '../../../std/shell-word.ts'
+import { shellWord } from '../../../std/text/shell-word.ts'
 
 /** The node whose guards refuse an entry. */
 export type GuardedNode = {

@@ -13,7 +13,7 @@ import type { Registry } from '../registry/registry.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
 import { hasFilesPerUser } from '../../../model/step-directory.ts'
 import type { Pool } from '../../../process/pool.ts'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 import { copyIdsOf, packagesOfRemoved } from '../packages/wants.ts'
 import { removalsOf, type RemovedServer } from '../registry/state/removed.ts'
 

@@ -2,7 +2,7 @@
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
-import { databaseOf } from '../../../std/move-files.ts'
+import { databaseOf } from '../../../std/os/move-files.ts'
 import type { Random } from '../../../std/random.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'

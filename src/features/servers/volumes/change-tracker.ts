@@ -11,7 +11,7 @@
  * hold.
  */
 import fs from 'node:fs'
-import { readProc } from '../../../std/process-tree.ts'
+import { readProc } from '../../../std/os/process-tree.ts'
 import type { Exclusion } from './core/exclusions.ts'
 import { systemName } from './core/names.ts'
 import { Inotify, masks, type InotifyEvent, type InotifyListener } from './inotify.ts'

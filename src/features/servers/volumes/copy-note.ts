@@ -7,7 +7,7 @@
  */
 import path from 'node:path'
 import type { VolumeSettings } from '../../../model/volume.ts'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 
 export type Note = {
   readonly id: number

@@ -14,7 +14,7 @@ import pLimit from 'p-limit'
 import type { Parts } from '../../../blobs/keys.ts'
 import { isLauncherFile } from '../../../process/child/launcher-home.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/no-follow.ts'
+import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/os/no-follow.ts'
 import { ChangeTracker, type Scope } from './change-tracker.ts'
 import type { Exclusion } from './core/exclusions.ts'
 import {

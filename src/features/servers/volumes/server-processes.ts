@@ -1,7 +1,7 @@
 /** The processes of one running server, as a checkpoint needs them: it freezes them, and asks which files they hold. */
 import fs from 'node:fs'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
-import { processTree, readProc, threadsOf } from '../../../std/process-tree.ts'
+import { processTree, readProc, threadsOf } from '../../../std/os/process-tree.ts'
 import { guard, unguard } from './thaw-watchdog.ts'
 
 export type Processes = Pick<ServerProcesses, keyof ServerProcesses>

@@ -13,7 +13,7 @@ import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/pro
 import { uptime } from 'node:os'
 import path from 'node:path'
 import { homeLinksRecord, isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
-import { processTree, readProc } from '../../../std/process-tree.ts'
+import { processTree, readProc } from '../../../std/os/process-tree.ts'
 
 export type StraySubject = {
   readonly name: string

@@ -1,8 +1,8 @@
 /** Reads the output of a `model` step from the model's text. A problem goes back to the model as a correction. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { argumentsMember, whyUnfinished } from '../../../model/model-text.ts'
-import { normalizedJson } from '../../../std/json-normalize.ts'
-import { isJson } from '../../../std/json-syntax.ts'
+import { normalizedJson } from '../../../std/json/json-normalize.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
 import type { ModelAction } from '../definition/step.ts'
 import { ValueReader } from './value-reader.ts'
 

@@ -2,7 +2,7 @@
  * Finds the writes that a retry would make a second time. It resets the tasks as the state machine will, so the list
  * cannot differ from what then happens.
  */
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { toolsOf, type ToolAction } from '../definition/step.ts'
 import { sourceOf } from '../definition/uses.ts'

@@ -7,9 +7,9 @@ import {
   measureJson,
   valuesPerExactNumber,
   type JsonBudget,
-} from '../../../std/json-budget.ts'
-import { isJson } from '../../../std/json-syntax.ts'
-import { parseExact } from '../../../std/exact-json.ts'
+} from '../../../std/json/json-budget.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
+import { parseExact } from '../../../std/json/exact-json.ts'
 
 /** A tool result wraps its value in a few more levels. */
 const storedBudget: JsonBudget = { ...jsonBudget, wrapperDepth: 4 }

@@ -1,6 +1,6 @@
 /** The values that expressions and API clients see of a step. */
 import { unreachable } from '../../../std/assert.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Step } from '../definition/step.ts'
 import type { Payload, Task, TaskStatus } from '../state/records.ts'

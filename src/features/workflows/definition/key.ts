@@ -1,7 +1,7 @@
 /** An expression that identifies an item or an event: the key of `once`, and `webhook.key`. */
 import { canonicalize } from 'json-canonicalize'
 import { isInterpolated, splitTemplate } from '../../../expressions/template-syntax.ts'
-import { printExact } from '../../../std/exact-json.ts'
+import { printExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Template } from './template.ts'
 

@@ -4,7 +4,7 @@ import { limits } from '../limits.ts'
 import { duration, durationHint } from './duration.ts'
 import { accessNamePattern } from '../../../model/principal.ts'
 import { schemeNames } from '../state/verification.ts'
-import { parseDuration } from '../../../std/duration.ts'
+import { parseDuration } from '../../../std/text/duration.ts'
 
 export const workflowName = z
   .string()

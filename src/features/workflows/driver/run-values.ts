@@ -1,7 +1,7 @@
 /** Gives the synchronous engine access to the values of one run, and makes new large values durable before a commit. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { withinBudget } from '../../../expressions/value.ts'
-import { stringifyJson } from '../../../std/json-budget.ts'
+import { stringifyJson } from '../../../std/json/json-budget.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { BlobKey } from '../../../blobs/keys.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'

@@ -2,7 +2,7 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
-import { heapShare } from '../../../std/heap-share.ts'
+import { heapShare } from '../../../std/heap/heap-share.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { RunBlobs } from '../blobs/run-blobs.ts'

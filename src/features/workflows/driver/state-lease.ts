@@ -2,7 +2,7 @@
  * Bounds how stale this node's state can be. A node that was frozen finds old requests in its buffers before it finds
  * the log entries that supersede them, so it must not act on a request until it has caught up.
  */
-import { Freshness } from '../../../std/freshness.ts'
+import { Freshness } from '../../../state/freshness.ts'
 import type { RuntimeOptions } from './options.ts'
 
 /** Well below the time after which an owner gives up on an unreachable node. */

@@ -2,7 +2,7 @@
  * A tool's own progress. It stays in the memory of the executing node, and a reader of the run asks that node for it.
  */
 import type { NodeId } from '../../../model/ids.ts'
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Task } from '../state/records.ts'
 import { readProgress, type ToolProgress } from './messages.ts'
 import type { RuntimeOptions } from './options.ts'

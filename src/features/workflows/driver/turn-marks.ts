@@ -1,6 +1,6 @@
 /** Small files that tell a restarted node whether it died within a turn. See blame.ts. */
 import path from 'node:path'
-import type { Files } from '../../../std/files.ts'
+import type { Files } from '../../../std/os/files.ts'
 
 export type TurnMarks = {
   set(name: string, text: string): void

@@ -6,8 +6,8 @@ import { partBytes } from '../../../blobs/files.ts'
 import type { Parts } from '../../../blobs/keys.ts'
 import type { CallerIdentity } from '../../../model/caller.ts'
 import { stepsDirectory } from '../../../model/step-directory.ts'
-import type { Files, OpenFile } from '../../../std/files.ts'
-import { noFollowReadFlags } from '../../../std/no-follow.ts'
+import type { Files, OpenFile } from '../../../std/os/files.ts'
+import { noFollowReadFlags } from '../../../std/os/no-follow.ts'
 import { fileLimits, quotedName } from './core/names.ts'
 
 /** A file that cannot be stored. `code` becomes the step's error code. */

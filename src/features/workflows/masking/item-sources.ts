@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Template } from '../definition/template.ts'
 import { lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'

@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Draft, TaskRef } from '../core/draft.ts'
 import { evaluate, itemsReadBy } from '../core/evaluate.ts'

@@ -1,6 +1,6 @@
 /** Finds and replaces text in the values of a run, where the placeholder of a masked value may stand. */
 import { redacted } from '../../../model/secrets.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 

@@ -1,9 +1,9 @@
 /** Hides the secret inputs of a run in its texts and values. */
 import { redacted, secretLengthMin } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { KnownSecrets, redactSpans } from '../../../std/log/known-secrets.ts'
-import { TextSearch } from '../../../std/text-search.ts'
+import { TextSearch } from '../../../std/text/text-search.ts'
 import type { Failure, RunUpdate } from '../state/records.ts'
 
 /** A shorter secret is hidden only where it is a whole value. */

@@ -5,7 +5,7 @@
  */
 import { toText } from '../../../expressions/value.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { Mask } from '../masking/secret-mask.ts'
 import { parseRejection, type Rejection } from '../core/rejection.ts'

@@ -4,7 +4,7 @@
  */
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { nameOf } from '../../../model/caller.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Definition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'
 import type { RunSpec, WorkflowTables } from '../state/records.ts'

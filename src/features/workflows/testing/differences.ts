@@ -1,7 +1,7 @@
 /** Compares what a test expects with what its run did. */
 import { keyText, type Path } from '../../../config/document/tree.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 const shownLengthMax = 300

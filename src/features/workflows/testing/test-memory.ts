@@ -1,5 +1,5 @@
 /** The memory of a workflow, as a test gives it. */
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import type { MemoryPorts } from '../core/ports.ts'
 import { keyText } from '../definition/key.ts'
 import type { WorkflowTables } from '../state/records.ts'

@@ -1,5 +1,5 @@
 /** A lost node takes both its sent and its waiting calls with it, so one outcome seldom fits them all. */
-import { shortList } from '../../../std/short-list.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 
 const listedMax = 300
 

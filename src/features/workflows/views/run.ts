@@ -2,7 +2,7 @@
 import { ValueError } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
-import { heapShare } from '../../../std/heap-share.ts'
+import { heapShare } from '../../../std/heap/heap-share.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import { outputOf, publicStatus } from '../core/values.ts'
 import type { Step } from '../definition/step.ts'
@@ -20,7 +20,7 @@ import { enclosingOf, lineageOf, parseTaskKey, pathIn, stepNameOf, taskKey } fro
 import { leftUndone } from './left-undone.ts'
 import { outlineOf } from './plan.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
-import { parseExact } from '../../../std/exact-json.ts'
+import { parseExact } from '../../../std/json/exact-json.ts'
 import { extended } from '../../../std/extended.ts'
 
 /** A run as it was at one moment. */

@@ -1,5 +1,5 @@
 /** Only submitted values count. This tells an approver where those differ from a prefill that they have not overridden. */
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 const warningsMax = 20

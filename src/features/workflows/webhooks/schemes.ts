@@ -1,8 +1,8 @@
 /** The table of senders: how each proves that it has the secret, names a repeat, tests the URL and expects an answer. */
 import { hashOf } from '../../../blobs/keys.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
-import { isJson } from '../../../std/json-syntax.ts'
-import { asJsonText, jsonScalarAt } from '../../../std/json-text.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
+import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { BodySignature, SchemeName, TokenPlace, Verification } from '../state/verification.ts'
 import type { AnswerForm } from './operations.ts'
 import {

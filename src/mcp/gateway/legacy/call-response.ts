@@ -1,6 +1,6 @@
 /** Turns the outcome of a call into the response that its client gets. */
 import type { Outcome } from '../../calls/call.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { downgradeResult } from '../../protocol/downgrade.ts'
 import { outcomeError } from '../shared/errors.ts'
@@ -11,7 +11,7 @@ import { endpointOf, type Scope } from '../shared/scope.ts'
 import { resultToClient } from '../shared/translation.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { traceIdOf } from '../../../model/trace.ts'
-import { editOutline } from '../../../std/large-json.ts'
+import { editOutline } from '../../../std/json/large-json.ts'
 import { jsonOf } from '../../protocol/results.ts'
 import type { ClientRequest, Route } from './client-request.ts'
 

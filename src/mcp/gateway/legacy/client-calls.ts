@@ -3,7 +3,7 @@ import { sessionEndedError, sessionEndedUnsentError } from '../../calls/session-
 import { InvariantError } from '../../../std/assert.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { Deferred } from '../../../std/deferred.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

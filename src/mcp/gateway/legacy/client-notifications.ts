@@ -1,5 +1,5 @@
 import type { ControlMessage } from '../../calls/call.ts'
-import { jsonMember, jsonScalar, jsonScalarAt, sliceJson } from '../../../std/json-text.ts'
+import { jsonMember, jsonScalar, jsonScalarAt, sliceJson } from '../../../std/json/json-text.ts'
 import type { ServerRequestId } from '../../../model/ids.ts'
 import { requestId } from '../../protocol/client-messages.ts'
 import type { Notification, Response } from '../../protocol/client-messages.ts'

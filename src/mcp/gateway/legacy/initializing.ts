@@ -9,8 +9,8 @@ import {
   sliceJson,
   toJsonText,
   withJsonMember,
-} from '../../../std/json-text.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sessionTextBytesMax } from '../../../model/session-limits.ts'

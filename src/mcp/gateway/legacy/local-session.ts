@@ -1,6 +1,6 @@
 import type { SessionRecord } from '../../../model/client-session.ts'
 import { assert } from '../../../std/assert.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { ListDigests } from '../shared/event-ids.ts'
 import type { ListWatcher } from '../shared/list-changes.ts'

@@ -1,4 +1,4 @@
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 
 /**

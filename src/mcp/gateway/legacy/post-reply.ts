@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import type { CallEvent, Flow } from '../../calls/call.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import type { Json } from '../../../std/large-json.ts'
+import type { Json } from '../../../std/json/large-json.ts'
 import { printCallEventId, resumableRequestIdBytesMax } from '../shared/event-ids.ts'
 import type { CallEventId } from '../shared/event-ids.ts'
 import { EventStream } from '../shared/event-stream.ts'

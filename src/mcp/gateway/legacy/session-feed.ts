@@ -1,6 +1,6 @@
 import type { QueuedNotification, QueuePosition, NotificationSource } from '../../calls/call.ts'
 import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'

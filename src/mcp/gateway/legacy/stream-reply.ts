@@ -1,5 +1,5 @@
 import type { CallEvent, Flow } from '../../calls/call.ts'
-import type { Json } from '../../../std/large-json.ts'
+import type { Json } from '../../../std/json/large-json.ts'
 import type { EventStream } from '../shared/event-stream.ts'
 import type { Reply } from './reply.ts'
 

@@ -1,6 +1,6 @@
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { isJson } from '../../../std/json-syntax.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
 import {
   asJsonText,
   jsonElements,
@@ -11,8 +11,8 @@ import {
   toJsonText,
   withJsonMember,
   withoutJsonMember,
-} from '../../../std/json-text.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { compareIds } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'

@@ -1,5 +1,5 @@
 import { isObject } from '../../../std/is-object.ts'
-import { toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { emptyObject, metaKeys, objectAt, tasksExtension, withMeta } from '../../protocol/modern.ts'
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
 import type { Scope } from '../shared/scope.ts'

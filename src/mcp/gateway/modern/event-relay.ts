@@ -1,5 +1,5 @@
 import type { RequestContext } from '../../../model/principal.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { CallEvent, Caller, Flow, Outcome } from '../../calls/call.ts'
 import { lossNotice } from '../../calls/loss-notice.ts'

@@ -8,7 +8,14 @@
 import { compareIds, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { traceIdOf } from '../../../model/trace.ts'
-import { asJsonText, jsonKind, jsonScalarAt, sliceJson, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import {
+  asJsonText,
+  jsonKind,
+  jsonScalarAt,
+  sliceJson,
+  toJsonText,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 import type { Call, Caller, Outcome } from '../../calls/call.ts'
 import { eventCodes, eventMethods, eventsExtension } from '../../protocol/events.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'

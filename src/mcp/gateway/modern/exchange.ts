@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { CallEvent, Caller, Flow } from '../../calls/call.ts'
 import { closedByClient } from '../../calls/cancellation.ts'
@@ -16,7 +16,7 @@ import type { Scope } from '../shared/scope.ts'
 import { httpStatusOf, sendJson } from '../shared/send-json.ts'
 import type { ModernRequest } from './request.ts'
 import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
-import { editOutline, type Json } from '../../../std/large-json.ts'
+import { editOutline, type Json } from '../../../std/json/large-json.ts'
 
 /**
  * One modern request and its HTTP response. The response is plain JSON until a notification or a long wait turns it

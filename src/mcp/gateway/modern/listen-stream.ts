@@ -11,7 +11,7 @@ import {
   toJsonText,
   withJsonMember,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { TimeSlice } from '../../../std/time-slice.ts'
 import type { Call, Outcome } from '../../calls/call.ts'

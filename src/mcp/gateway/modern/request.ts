@@ -10,7 +10,7 @@ import {
   jsonScalarAt,
   sliceJson,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import type { IncomingBody, Request } from '../../protocol/client-messages.ts'
 import { rpcCodes } from '../../protocol/json-rpc.ts'
 import { decodeHeader, nameMemberOf } from '../../protocol/modern-headers.ts'

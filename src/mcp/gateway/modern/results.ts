@@ -7,7 +7,7 @@ import {
   toJsonText,
   mayContain,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import { continuationMember, continuationOf } from '../../calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import {
@@ -29,7 +29,7 @@ import type { Call } from '../../calls/call.ts'
 import { isWork } from '../../routing/demand.ts'
 import type { Exchange } from './exchange.ts'
 import type { Tickets } from './tickets.ts'
-import { editOutline, outlineOf, type Json } from '../../../std/large-json.ts'
+import { editOutline, outlineOf, type Json } from '../../../std/json/large-json.ts'
 
 /** Gives the results and errors of servers of either era the form that a modern client expects. */
 export class Results {

@@ -1,7 +1,7 @@
 import { callerKeys } from '../../../model/caller.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { normalizedJson } from '../../../std/json-normalize.ts'
+import { normalizedJson } from '../../../std/json/json-normalize.ts'
 import { inputTimeoutMs, type Continuation } from '../../calls/stateless.ts'
 import { textAt } from '../../protocol/modern.ts'
 import type { Exchange } from './exchange.ts'

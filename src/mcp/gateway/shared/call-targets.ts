@@ -13,8 +13,8 @@ import {
   toJsonText,
   withJsonMember,
   withoutJsonMember,
-} from '../../../std/json-text.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Request } from '../../protocol/client-messages.ts'

@@ -5,7 +5,7 @@
  */
 import type { RequestContext } from '../../../model/principal.ts'
 import type { ToolChoice } from '../../../model/tool-choice.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { QueuedNotification } from '../../calls/call.ts'
 import { chosenCatalog } from '../../routing/catalog-subset.ts'
 import type { GatewayAccess } from './access-port.ts'

@@ -1,4 +1,4 @@
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 

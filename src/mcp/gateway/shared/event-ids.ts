@@ -1,5 +1,5 @@
 import type { QueuePosition } from '../../calls/call.ts'
-import { asJsonText } from '../../../std/json-text.ts'
+import { asJsonText } from '../../../std/json/json-text.ts'
 import { isNodeId, isServerName } from '../../../model/ids.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { requestId } from '../../protocol/client-messages.ts'

@@ -1,10 +1,10 @@
 import type { ServerResponse } from 'node:http'
 import type { Flow } from '../../calls/call.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { jsonLine } from '../../../std/json-text.ts'
+import { jsonLine } from '../../../std/json/json-text.ts'
 import type { GatewayLimits } from './limits.ts'
-import type { LargeJson } from '../../../std/large-json.ts'
-import { writeCharged, type Content } from '../../../std/response-writer.ts'
+import type { LargeJson } from '../../../std/json/large-json.ts'
+import { writeCharged, type Content } from '../../../net/flow/response-writer.ts'
 
 /**
  * One Server-Sent Events response. It sends its headers immediately and keep-alive comments when idle. For a slow

@@ -6,7 +6,14 @@
 import { callToolName, searchToolName, type FixedArguments } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { asJsonText, jsonKind, jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import {
+  asJsonText,
+  jsonKind,
+  jsonMembers,
+  jsonScalarAt,
+  toJsonText,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 import { isAppOnly } from '../../protocol/apps.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, membersOf, objectAt, objectText, patched, textAt } from '../../protocol/modern.ts'

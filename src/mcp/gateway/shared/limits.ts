@@ -1,4 +1,4 @@
-import { heapShare } from '../../../std/heap-share.ts'
+import { heapShare } from '../../../std/heap/heap-share.ts'
 
 /**
  * The gateway's limits. They keep any one client from starving the others. The header timeout belongs to the HTTP

@@ -1,5 +1,5 @@
 /** Recognizes list requests, which are the same in both eras. */
-import { jsonAt, jsonScalar, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { jsonAt, jsonScalar, sliceJson, type JsonText } from '../../../std/json/json-text.ts'
 import type { ListKind } from '../../routing/listing.ts'
 
 export const listMethods: Readonly<Record<string, ListKind>> = {

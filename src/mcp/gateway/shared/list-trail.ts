@@ -1,6 +1,6 @@
 /** The trail of an endpoint's lists. See `protocol/cluster-trail.ts`. */
 import type { ServerName } from '../../../model/ids.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import {
   endpointTrail,
   everyServer,

@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { HandoffResponse } from '../../calls/call.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { errorMessage } from '../../protocol/client-messages.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'

@@ -8,8 +8,8 @@ import {
   jsonScalarAt,
   toJsonText,
   mayContain,
-} from '../../../std/json-text.ts'
-import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonEdit, JsonRange, JsonText } from '../../../std/json/json-text.ts'
 import { labelFor, linkTo, qualifiedUri, withViewLinks, type Endpoint } from '../../routing/links.ts'
 import { MatchBudget } from '../../routing/resource-template.ts'
 

@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
-import { byteLengthOf, endWhole } from '../../../std/response-writer.ts'
-import { contentOf, type Json } from '../../../std/large-json.ts'
+import { byteLengthOf, endWhole } from '../../../net/flow/response-writer.ts'
+import { contentOf, type Json } from '../../../std/json/large-json.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 
 /** Sends a JSON response in one write, with a Content-Length. */

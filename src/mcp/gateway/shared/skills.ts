@@ -4,8 +4,8 @@
  * where to go on.
  */
 import { compareIds, isServerName, type ServerName } from '../../../model/ids.ts'
-import { editJson, jsonAt, jsonKind, jsonScalarAt, toJsonText, withJsonMember } from '../../../std/json-text.ts'
-import type { JsonRange, JsonText } from '../../../std/json-text.ts'
+import { editJson, jsonAt, jsonKind, jsonScalarAt, toJsonText, withJsonMember } from '../../../std/json/json-text.ts'
+import type { JsonRange, JsonText } from '../../../std/json/json-text.ts'
 import { extensionsOf, skillsExtension } from '../../routing/capabilities.ts'
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
 import { qualifiedUri } from '../../routing/links.ts'

@@ -6,8 +6,8 @@ import {
   sliceJson,
   toJsonText,
   mayContain,
-} from '../../../std/json-text.ts'
-import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonEdit, JsonRange, JsonText } from '../../../std/json/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { withQualifiedContents } from './result-links.ts'
 import { skillsToClient } from './skills.ts'

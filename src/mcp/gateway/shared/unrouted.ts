@@ -1,6 +1,6 @@
 /** Reports the requests that the gateway answers with a failure itself, because they lead to no server. */
 import { OperatingError } from '../../../model/operating-error.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Outcome } from '../../calls/call.ts'
 import type { UnroutedCall } from '../../calls/unrouted-call.ts'
 import { isToolError } from '../../protocol/results.ts'

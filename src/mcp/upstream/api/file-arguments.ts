@@ -1,6 +1,6 @@
 /** The arguments that `api.files` adds to a tool. A name means one of the step's files, and never a path of the node. */
 import { fileArgumentPrefix, type ApiUploads, type FileArgument } from '../../../model/http-api.ts'
-import { shortList } from '../../../std/short-list.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 import type { StepFiles } from '../../calls/step-files.ts'
 import { digestOf, multipartBody } from './multipart.ts'
 import { ArgumentError, quoted, type ApiRequest, type Arguments, type BodyPart } from './tool.ts'

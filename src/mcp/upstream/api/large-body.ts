@@ -1,5 +1,5 @@
 /** Reads a large body into the bytes of a result, which the main thread then passes on without decoding them. */
-import { jsonLine } from '../../../std/json-text.ts'
+import { jsonLine } from '../../../std/json/json-text.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Masking } from './masked-values.ts'
 import { readBody, type BodyFacts, type BodyProblem, type ReadBody } from './response-body.ts'

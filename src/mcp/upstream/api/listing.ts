@@ -1,7 +1,7 @@
 /** Lists the tools of an API that its filters allow. A list that does not fit is refused, never cut short. */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { shortList } from '../../../std/short-list.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 import { defaultLimits } from '../limits.ts'
 import { ListingFilter } from '../listings/listing-filter.ts'
 import type { ApiTools } from './tool.ts'

@@ -1,6 +1,6 @@
 /** Hides the server's secrets in a response, and says whether that may have damaged data. */
 import { redacted, type MaskedSetting } from '../../../model/secrets.ts'
-import { asJsonText, editJson, jsonStrings, type JsonEdit } from '../../../std/json-text.ts'
+import { asJsonText, editJson, jsonStrings, type JsonEdit } from '../../../std/json/json-text.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { maskJson } from '../connection/mask-message.ts'
 

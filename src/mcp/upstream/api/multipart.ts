@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto'
 import type { ApiMultipart, MultipartField } from '../../../model/http-api.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { refuseMethodOverride } from './base-url.ts'
 import { headerValue } from './request-rules.ts'
 import { ArgumentError, quoted, type Arguments, type BodyPart, type BytesBody } from './tool.ts'

@@ -8,7 +8,7 @@ import type {
   OperationTable,
 } from '../../../model/http-api.ts'
 import { servedOperations } from '../../../model/http-api.ts'
-import { parseExact } from '../../../std/exact-json.ts'
+import { parseExact } from '../../../std/json/exact-json.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { StepFiles } from '../../calls/step-files.ts'

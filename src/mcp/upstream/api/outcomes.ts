@@ -2,7 +2,7 @@
 import type { ApiMethod, ApiSettings } from '../../../model/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { describeWait, requestedWaitMs, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
-import type { Json } from '../../../std/large-json.ts'
+import type { Json } from '../../../std/json/large-json.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import type { LinkFailure } from '../connection/link.ts'
 import { cutShort, notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'

@@ -1,10 +1,10 @@
 /** Turns the bytes of a response into a JSON value without the server's secrets. It also runs on the body thread. */
 import { isUtf8 } from 'node:buffer'
 import { isObject } from '../../../std/is-object.ts'
-import { JsonLimitError, parseJson } from '../../../std/json-budget.ts'
-import { closingQuote, skipSpace } from '../../../std/json-syntax.ts'
+import { JsonLimitError, parseJson } from '../../../std/json/json-budget.ts'
+import { closingQuote, skipSpace } from '../../../std/json/json-syntax.ts'
 import { SearchLimitError } from '../../../std/log/known-secrets.ts'
-import { spansMax } from '../../../std/text-search.ts'
+import { spansMax } from '../../../std/text/text-search.ts'
 import { mediaType, textOf } from '../http/http-body.ts'
 import { maskedBytes, maskedJson, maskedText, type BodyValue, type Masking } from './masked-values.ts'
 

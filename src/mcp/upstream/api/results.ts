@@ -1,8 +1,8 @@
 /** Writes a response as a tool's result, whose value is `{status, headers, body, next}`. */
 import { maskedFromKey, maskedSettingKey, retryAfterKey, type ApiSettings } from '../../../model/http-api.ts'
-import { stringifyExact } from '../../../std/exact-json.ts'
-import { asJsonText, toJsonText, type JsonText } from '../../../std/json-text.ts'
-import { LargeJson, type Json } from '../../../std/large-json.ts'
+import { stringifyExact } from '../../../std/json/exact-json.ts'
+import { asJsonText, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
+import { LargeJson, type Json } from '../../../std/json/large-json.ts'
 import type { ApiResponse, ResponseHead } from './api-response.ts'
 import { asBuffer, type LargeBody } from './large-body.ts'
 import { maskedJson, type BodyValue } from './masked-values.ts'

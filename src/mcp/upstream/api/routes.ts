@@ -3,7 +3,7 @@
  * call `/users/export`, which a filter or a policy may forbid.
  */
 import type { OperationTable } from '../../../model/http-api.ts'
-import { wildcardMatcher } from '../../../std/wildcard.ts'
+import { wildcardMatcher } from '../../../std/text/wildcard.ts'
 
 type Operation = Readonly<Record<'name' | 'method' | 'path', string>>
 type Route = { readonly name: string; readonly literals: number; readonly segments: ((text: string) => boolean)[] }

@@ -3,7 +3,7 @@
  * still masks them with its own secrets, and shares a list only with those that arrive at the same text.
  */
 import type { ApiDocument } from '../../../model/http-api.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { maskListing } from '../connection/mask-message.ts'
 import { fetchList, type FetchedList, type ListReply } from '../listings/listings.ts'
 import type { ApiServer } from './api-server.ts'

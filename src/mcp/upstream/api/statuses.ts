@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { hidesWriteOutcome, type ApiMethod, type ApiSettings, type StatusMeaning } from '../../../model/http-api.ts'
 import { requestedWaitMaxMs } from '../../../model/requested-wait.ts'
-import { parseHttpDate } from '../../../std/http-date.ts'
+import { parseHttpDate } from '../../../std/text/http-date.ts'
 import { firstValue } from '../http/http-body.ts'
 
 /** `unknown`: the request may have been executed. `forbidden`: a wait if the response names one, or else an error. */

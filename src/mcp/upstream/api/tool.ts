@@ -1,7 +1,7 @@
 /** What a link needs from the tools of an API, whether they are the five methods or a document's operations. */
 import { fileArgumentOf, type ApiMethod, type ApiSettings } from '../../../model/http-api.ts'
-import { suggestion } from '../../../std/suggestion.ts'
-import { shortList } from '../../../std/short-list.ts'
+import { suggestion } from '../../../std/text/suggestion.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 import type { InputFile, OutputFile, StepFiles } from '../../calls/step-files.ts'
 
 export type Arguments = Readonly<Record<string, unknown>>

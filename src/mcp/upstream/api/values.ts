@@ -1,10 +1,10 @@
 /** Writes JSON values into queries, forms, paths and headers, in the styles of OpenAPI. Numbers keep their digits. */
 import type { ValueStyle } from '../../../model/http-api.ts'
-import { ExactNumber, stringifyExact } from '../../../std/exact-json.ts'
+import { ExactNumber, stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { percentDecoded } from './paths.ts'
 import { ArgumentError, quoted, type Arguments, type Pair } from './tool.ts'
-import { checkValue } from '../../../std/json-budget.ts'
+import { checkValue } from '../../../std/json/json-budget.ts'
 
 export function isMap(value: unknown): value is Arguments {
   return isObject(value) && !(value instanceof ExactNumber)

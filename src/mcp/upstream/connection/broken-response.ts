@@ -1,6 +1,6 @@
 /** Finds out whether text that is no message was meant as a response, and to which request. */
-import { isJson } from '../../../std/json-syntax.ts'
-import { jsonKind, jsonMembers } from '../../../std/json-text.ts'
+import { isJson } from '../../../std/json/json-syntax.ts'
+import { jsonKind, jsonMembers } from '../../../std/json/json-text.ts'
 import { hasLogMember } from '../../protocol/server-messages.ts'
 
 export type BrokenResponse = {

@@ -1,5 +1,5 @@
-import { asJsonText, jsonKind, jsonMember, mayContain, replaceJson, sliceJson } from '../../../std/json-text.ts'
-import { withJsonMember, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonKind, jsonMember, mayContain, replaceJson, sliceJson } from '../../../std/json/json-text.ts'
+import { withJsonMember, type JsonText } from '../../../std/json/json-text.ts'
 
 /**
  * Replaces `_meta.progressToken` with the upstream request id, because different clients may choose the same token.

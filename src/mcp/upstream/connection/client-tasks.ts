@@ -1,7 +1,7 @@
 import { isOfTask } from '../../calls/affinity.ts'
 import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { ExpiringMap, type ExpiringMapOptions } from '../../../std/expiring-map.ts'
-import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { paramOf, type ServerRequest } from '../../protocol/server-messages.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import type { Requester } from './server-requests.ts'

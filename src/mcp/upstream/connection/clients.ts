@@ -1,6 +1,6 @@
 import { acceptsServerRequests } from '../../../model/isolation.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import type { ClientSession, ClientSessions } from '../server/upstream.ts'
 

@@ -1,6 +1,13 @@
 import type { SessionId } from '../../../model/ids.ts'
 import { ExpiringMap, type ExpiringMapOptions } from '../../../std/expiring-map.ts'
-import { jsonAt, jsonElements, jsonMember, jsonScalar, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import {
+  jsonAt,
+  jsonElements,
+  jsonMember,
+  jsonScalar,
+  jsonScalarAt,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 import { paramOf, type ServerNotification, type ServerRequest } from '../../protocol/server-messages.ts'
 
 /**

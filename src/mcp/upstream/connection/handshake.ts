@@ -1,7 +1,7 @@
 /** What a node sends in `initialize`, and what it requires of the result. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { asJsonText, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { latestSessionRevision, serverRevisions } from '../../protocol/revisions.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'

@@ -1,10 +1,10 @@
-import { exceededLimit, jsonBudget } from '../../../std/json-budget.ts'
-import { toJsonText } from '../../../std/json-text.ts'
+import { exceededLimit, jsonBudget } from '../../../std/json/json-budget.ts'
+import { toJsonText } from '../../../std/json/json-text.ts'
 import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { textAt } from '../../protocol/modern.ts'
 import type { Link, LinkEvents, LinkSource } from './link.ts'
 import type { Call } from '../../calls/call.ts'
-import { wholeText } from '../../../std/large-json.ts'
+import { wholeText } from '../../../std/json/large-json.ts'
 import { withWholeParams } from '../../calls/large-params.ts'
 
 /** Links to an MCP server that runs inside the node's process and exchanges JSON-RPC messages as text. */

@@ -1,5 +1,5 @@
 /** Reads what a server sends on one connection, masks its secrets, and passes each message to its recipient. */
-import { asJsonText } from '../../../std/json-text.ts'
+import { asJsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import {
@@ -16,7 +16,7 @@ import { LogBudget } from '../../../process/child/log-budget.ts'
 import type { InFlightCall, Requests } from './requests.ts'
 import { isListing, maskFailure, maskListing, maskMessage } from './mask-message.ts'
 import { rootsResponse } from './roots.ts'
-import { wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { jsonOf, resultOutcome } from '../../protocol/results.ts'
 import type { ConnectionOptions, McpConnection } from './mcp-connection.ts'
 

@@ -3,7 +3,7 @@ import type { RefusalSource } from '../../../model/refusal.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { FetchedList } from '../listings/listings.ts'
-import type { RawMessage } from '../../../std/large-json.ts'
+import type { RawMessage } from '../../../std/json/large-json.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'
 import type { VolumeContent } from '../../../model/volume-access.ts'
 

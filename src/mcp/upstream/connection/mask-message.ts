@@ -7,12 +7,12 @@ import {
   sliceJson,
   toJsonText,
   mayContain,
-} from '../../../std/json-text.ts'
-import type { JsonEdit, JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonEdit, JsonText } from '../../../std/json/json-text.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
-import type { Span } from '../../../std/text-search.ts'
+import type { Span } from '../../../std/text/text-search.ts'
 import type { Mask } from '../mask.ts'
 import type { LinkFailure } from './link.ts'
 import { resultOutline } from '../../protocol/results.ts'

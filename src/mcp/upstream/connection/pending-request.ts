@@ -4,7 +4,7 @@
  */
 import type { Principal } from '../../../model/principal.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'

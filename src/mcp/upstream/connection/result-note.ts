@@ -1,5 +1,5 @@
-import { asJsonText, jsonElements, jsonKind, jsonMember, replaceJson } from '../../../std/json-text.ts'
-import { sliceJson, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonElements, jsonKind, jsonMember, replaceJson } from '../../../std/json/json-text.ts'
+import { sliceJson, toJsonText, withJsonMember, type JsonText } from '../../../std/json/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 
 /** `member` is set to true in `_meta`, for programs. `text` follows the server's own content, for the model. */

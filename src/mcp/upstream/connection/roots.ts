@@ -10,7 +10,7 @@ import {
   toJsonText,
   type JsonRange,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { errorText, resultText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { patched } from '../../protocol/modern.ts'

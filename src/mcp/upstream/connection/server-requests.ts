@@ -7,7 +7,7 @@ import {
   sliceJson,
   toJsonText,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import {
   edited,
   paramRange,

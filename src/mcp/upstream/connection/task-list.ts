@@ -1,4 +1,11 @@
-import { editJson, jsonElements, jsonMember, jsonScalar, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import {
+  editJson,
+  jsonElements,
+  jsonMember,
+  jsonScalar,
+  sliceJson,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 
 /** Filters the tasks of a `tasks/list` result by id. The rest of the result is unchanged. */
 export function withTasks(result: JsonText, isShown: (taskId: unknown) => boolean): JsonText {

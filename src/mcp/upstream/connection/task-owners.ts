@@ -1,6 +1,6 @@
 import type { SessionId } from '../../../model/ids.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
 import type { AnsweredCall } from './requests.ts'
 import { withTasks } from './task-list.ts'

@@ -1,7 +1,7 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Isolation } from '../../../model/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'

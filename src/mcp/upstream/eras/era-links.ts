@@ -1,4 +1,4 @@
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call } from '../../calls/call.ts'
@@ -18,7 +18,7 @@ import {
   type EraOptions,
 } from './session-emulator.ts'
 import { declares } from '../server/isolation-of.ts'
-import { outlineOf, wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { outlineOf, wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { startTimeoutsMax } from '../../../process/start-turns.ts'
 import { RepeatDelays } from '../connection/repeat-delays.ts'
 import { pause } from '../../../std/pause.ts'

@@ -7,7 +7,7 @@ import { isErrorFor } from '../http/http-session-loss.ts'
 import { isWork } from '../connection/call-params.ts'
 import type { LinkEvents, OutgoingCall, RequestTransport } from '../connection/link.ts'
 import { cutShort, failedWithStatus, notSent, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
-import { bodyOf, type RawMessage } from '../../../std/large-json.ts'
+import { bodyOf, type RawMessage } from '../../../std/json/large-json.ts'
 
 /** Modern requests over HTTP. Each is one POST that cannot be resumed, and closing its response cancels it. */
 export class ModernHttpTransport implements RequestTransport {

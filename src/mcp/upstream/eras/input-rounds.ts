@@ -1,7 +1,7 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Signal } from '../../../std/signal.ts'

@@ -1,4 +1,4 @@
-import { jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, membersOf, objectAt, objectText, patched, resultTypeOf, textAt } from '../../protocol/modern.ts'

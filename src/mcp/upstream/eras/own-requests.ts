@@ -1,12 +1,12 @@
 import type { Clock } from '../../../std/clock.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { notificationText, requestText } from '../../protocol/json-rpc.ts'
 import { standardHeaders } from '../../protocol/modern-headers.ts'
 import { emptyObject, metaKeys, objectAt, withEnvelope, withMeta } from '../../protocol/modern.ts'
 import { ownId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { LinkFailure, RequestTransport } from '../connection/link.ts'
-import { outlineOf, type RawMessage } from '../../../std/large-json.ts'
+import { outlineOf, type RawMessage } from '../../../std/json/large-json.ts'
 
 /** The requests that a link itself sends to a modern server: discovery and listen streams. */
 export class InternalRequests {

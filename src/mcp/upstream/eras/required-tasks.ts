@@ -1,6 +1,6 @@
 /** Runs a tool that a legacy server offers only as a task, for a caller that expects a plain result. */
 import { OperatingError } from '../../../model/operating-error.ts'
-import { jsonMember, jsonScalarAt, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
+import { jsonMember, jsonScalarAt, toJsonText, withJsonMember, type JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'
 import { emptyObject, withMeta } from '../../protocol/modern.ts'

@@ -1,6 +1,6 @@
 import { Backoff } from '../../../std/backoff.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Random } from '../../../std/random.ts'
 import { notificationText, rpcCodes } from '../../protocol/json-rpc.ts'
 import { acknowledgedMethod, listenMethod, textAt } from '../../protocol/modern.ts'

@@ -1,6 +1,6 @@
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
 import { errorText, parseObject, resultText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'

@@ -1,7 +1,7 @@
 import type { NodeId, ServerRequestId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
-import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { inputTimeoutMs, withContinuationPart } from '../../calls/stateless.ts'

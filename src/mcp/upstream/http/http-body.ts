@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { createParser, type EventSourceMessage, type EventSourceParser } from 'eventsource-parser'
-import { JsonBuffer } from '../../../std/json-buffer.ts'
-import { wholeText, type LargeJson, type RawMessage } from '../../../std/large-json.ts'
+import { JsonBuffer } from '../../../std/json/json-buffer.ts'
+import { wholeText, type LargeJson, type RawMessage } from '../../../std/json/large-json.ts'
 import { resultBulk } from '../../protocol/bulk.ts'
 
 /** Splits an HTTP response body into messages. `feed` returns false when a message exceeds the size limit. */

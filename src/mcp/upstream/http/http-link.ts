@@ -18,7 +18,7 @@ import { notSent, cutShort, failedWithStatus, unknownOutcome, withoutResult } fr
 import { SessionCookies } from './http-cookies.ts'
 import { firstValue } from './http-body.ts'
 import { confirmsLostSession, isErrorFor, suggestsLostSession, wasRejectedUnread } from './http-session-loss.ts'
-import { bodyOf, type RawMessage } from '../../../std/large-json.ts'
+import { bodyOf, type RawMessage } from '../../../std/json/large-json.ts'
 
 /**
  * One Streamable HTTP session. Each message is a POST, each request has its own response stream, and one GET stream

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { isTransient, type ExchangeEnd, type ExchangeEvents, type HttpExchange } from './http-exchange.ts'
 import type { UpstreamLimits } from '../limits.ts'
-import type { RawMessage } from '../../../std/large-json.ts'
+import type { RawMessage } from '../../../std/json/large-json.ts'
 
 /**
  * One request over Streamable HTTP: its POST, and the GET requests that resume its stream if the server sent event ids.

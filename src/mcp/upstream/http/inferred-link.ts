@@ -3,7 +3,7 @@ import type { HttpServer, HttpServerOptions } from './http-server.ts'
 import type { Call } from '../../calls/call.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
 import { SseLink } from './sse-link.ts'
-import { wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { asksToWait } from '../../../model/requested-wait.ts'
 import { errorStatusIn } from '../connection/unanswered.ts'
 

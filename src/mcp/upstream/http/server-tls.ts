@@ -1,5 +1,5 @@
 import { statSync } from 'node:fs'
-import { readClientTls } from '../../../std/pem-files.ts'
+import { readClientTls } from '../../../std/os/pem-files.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { tlsParts, type TlsSettings } from '../../../model/server-tls.ts'
 import type { ClientTls } from '../../../net/http-client/trust.ts'

@@ -6,7 +6,7 @@ import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../co
 import { failedWithStatus, notSent, unknownOutcome } from '../connection/unanswered.ts'
 import { mediaType } from './http-body.ts'
 import { SessionCookies } from './http-cookies.ts'
-import { wholeText, type RawMessage } from '../../../std/large-json.ts'
+import { wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { describeStatus } from '../../../model/requested-wait.ts'
 import { RepeatDelays } from '../connection/repeat-delays.ts'
 

@@ -1,6 +1,6 @@
 /** The filters that a server's settings ask for. They follow a change while the server's processes go on. */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { ListingFilter } from './listing-filter.ts'
 import { PinFilter, type ToolPins } from './pin-filter.ts'

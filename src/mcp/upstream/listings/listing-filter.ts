@@ -9,14 +9,14 @@ import {
   jsonScalarAt,
   sliceJson,
   toJsonText,
-} from '../../../std/json-text.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
 import { allLists, listAskedBy, namingOf, type ListKind } from './listings.ts'
 import type { OfferedNames } from '../../../model/configured-server.ts'
 import type { PinFilter } from './pin-filter.ts'
-import { wildcardMatcher } from '../../../std/wildcard.ts'
+import { wildcardMatcher } from '../../../std/text/wildcard.ts'
 
 /**
  * Applies a server's `allow` and `deny` patterns. Hidden entries are left out of the published listings, and a call

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'

@@ -11,8 +11,8 @@ import {
   jsonScalar,
   jsonScalarAt,
   toJsonText,
-} from '../../../std/json-text.ts'
-import { exceededLimit, jsonBudget, measureJson, type JsonLimitError } from '../../../std/json-budget.ts'
+} from '../../../std/json/json-text.ts'
+import { exceededLimit, jsonBudget, measureJson, type JsonLimitError } from '../../../std/json/json-budget.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { headerParamProblem } from '../../protocol/modern-headers.ts'
 import type { UpstreamLimits } from '../limits.ts'

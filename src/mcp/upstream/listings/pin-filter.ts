@@ -1,8 +1,15 @@
 import { canonicalize } from 'json-canonicalize'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { jsonBudget, parseJson } from '../../../std/json-budget.ts'
+import { jsonBudget, parseJson } from '../../../std/json/json-budget.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { asJsonText, detachJson, jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import {
+  asJsonText,
+  detachJson,
+  jsonElements,
+  jsonScalarAt,
+  sliceJson,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 import { exceedsDepth } from '../../protocol/json-depth.ts'
 
 /**

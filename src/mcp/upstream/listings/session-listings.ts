@@ -7,7 +7,7 @@ import {
   jsonScalarAt,
   sliceJson,
   type JsonText,
-} from '../../../std/json-text.ts'
+} from '../../../std/json/json-text.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Offer } from '../../../model/offer.ts'

@@ -12,7 +12,7 @@ import { ProcessLifecycle, type Event, type Restart } from '../../../process/lif
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'

@@ -1,6 +1,6 @@
 import type { Isolation } from '../../../model/isolation.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
+import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { FixedDefinition } from '../../../model/server-keys.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { modernRevision } from '../../protocol/revisions.ts'

@@ -17,7 +17,7 @@ import { OperatingError, operatingErrorOf } from '../../../model/operating-error
 import { isSessionOf } from '../../../model/session-owner.ts'
 import { withErrorStatus } from '../../../model/requested-wait.ts'
 import type { RoomRequest, Quota } from '../../../process/pool.ts'
-import { toJsonText } from '../../../std/json-text.ts'
+import { toJsonText } from '../../../std/json/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { isListingPing, type Call, type CallListener, type Outcome } from '../../calls/call.ts'

@@ -1,7 +1,14 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import { isLogLevel, type LogLevel } from '../../../model/log-level.ts'
-import { editJson, jsonMember, jsonScalar, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import {
+  editJson,
+  jsonMember,
+  jsonScalar,
+  jsonScalarAt,
+  toJsonText,
+  type JsonText,
+} from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
 import { emptyResult } from '../../protocol/results.ts'

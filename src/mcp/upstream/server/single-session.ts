@@ -1,5 +1,5 @@
 import type { SessionId } from '../../../model/ids.ts'
-import { toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import type { ServerNotification, ServerRequest } from '../../protocol/server-messages.ts'
 import { isSubscribed } from '../connection/clients.ts'

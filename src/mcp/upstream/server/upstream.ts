@@ -1,6 +1,6 @@
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import type { LogLevel } from '../../../model/log-level.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
 
 /** The part of the replicated session record that upstreams need. */
 export type ClientSession = {

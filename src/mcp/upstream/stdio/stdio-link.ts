@@ -1,4 +1,4 @@
-import { jsonLine } from '../../../std/json-text.ts'
+import { jsonLine } from '../../../std/json/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
@@ -15,8 +15,8 @@ import { ResourceRefusal } from '../../../process/resources/watch.ts'
 import { SandboxRefusal } from '../../../process/sandbox/host.ts'
 import { toolOf } from '../../../process/site/tools.ts'
 import { resultBulk } from '../../protocol/bulk.ts'
-import { contentOf, type RawMessage } from '../../../std/large-json.ts'
-import { byteLengthOf } from '../../../std/response-writer.ts'
+import { contentOf, type RawMessage } from '../../../std/json/large-json.ts'
+import { byteLengthOf } from '../../../net/flow/response-writer.ts'
 
 /**
  * Newline-delimited JSON-RPC over a child's pipes. While the child is not reading, messages queue here instead of in

@@ -6,8 +6,8 @@
  */
 import { mkdirSync, readdirSync, rmdirSync, statSync } from 'node:fs'
 import path from 'node:path'
-import { fieldOf, readKernelFile, writeKernelFile } from '../../../std/kernel-files.ts'
-import { processTree } from '../../../std/process-tree.ts'
+import { fieldOf, readKernelFile, writeKernelFile } from '../../../std/os/kernel-files.ts'
+import { processTree } from '../../../std/os/process-tree.ts'
 import { weightOf } from '../core/priorities.ts'
 import { cacheBytesIn } from './supplies.ts'
 

@@ -1,8 +1,8 @@
 /** The real machine. Nothing here needs a privilege. Without /proc, only the disk is measured. */
 import { readdirSync, statfsSync } from 'node:fs'
-import { fieldOf, readKernelFile } from '../../../std/kernel-files.ts'
-import { machineLimits } from '../../../std/machine-limits.ts'
-import { readStat } from '../../../std/process-tree.ts'
+import { fieldOf, readKernelFile } from '../../../std/os/kernel-files.ts'
+import { machineLimits } from '../../../std/os/machine-limits.ts'
+import { readStat } from '../../../std/os/process-tree.ts'
 import { signalGroup } from '../../child/process-group.ts'
 import type { Resource, Scheduler, Supply } from '../core/model.ts'
 import type { Machine, TreeControl } from '../machine.ts'

@@ -9,8 +9,8 @@
  */
 import { existsSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
-import { cgroupsOf, readKernelFile, writeKernelFile } from '../../../std/kernel-files.ts'
-import { readStat, threadsOf } from '../../../std/process-tree.ts'
+import { cgroupsOf, readKernelFile, writeKernelFile } from '../../../std/os/kernel-files.ts'
+import { readStat, threadsOf } from '../../../std/os/process-tree.ts'
 import type { TreeReader } from './tree-reader.ts'
 
 const retryMs = 105

@@ -1,6 +1,6 @@
 /** How much memory and how many processes are left, under the tightest limit of the machine, a cgroup or the user. */
-import { cgroupsOf, fieldOf, type ReadFile } from '../../../std/kernel-files.ts'
-import { memoryLimits, type MemoryLimit } from '../../../std/machine-limits.ts'
+import { cgroupsOf, fieldOf, type ReadFile } from '../../../std/os/kernel-files.ts'
+import { memoryLimits, type MemoryLimit } from '../../../std/os/machine-limits.ts'
 import type { Supply } from '../core/model.ts'
 
 /** The limits change rarely, so they are read apart from the use. */

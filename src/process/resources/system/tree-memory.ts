@@ -8,8 +8,8 @@
  * `smaps_rollup` shows the last two, but takes time in proportion to a process's size. So it is read only for large
  * processes, at a bounded rate, and the overlap is remembered in between.
  */
-import { fieldOf, readKernelFile, type ReadFile } from '../../../std/kernel-files.ts'
-import type { ProcessStat } from '../../../std/process-tree.ts'
+import { fieldOf, readKernelFile, type ReadFile } from '../../../std/os/kernel-files.ts'
+import type { ProcessStat } from '../../../std/os/process-tree.ts'
 
 export type ProcessMemory = { readonly stat: ProcessStat; readonly status: string }
 

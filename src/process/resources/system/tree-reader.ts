@@ -1,7 +1,7 @@
 /** Measures one tree through /proc. A process that was once seen in the tree stays in it when its parent exits. */
 import { statfsSync, statSync } from 'node:fs'
-import { fieldOf, readKernelFile } from '../../../std/kernel-files.ts'
-import { readStat, threadsOf, type ProcessStat } from '../../../std/process-tree.ts'
+import { fieldOf, readKernelFile } from '../../../std/os/kernel-files.ts'
+import { readStat, threadsOf, type ProcessStat } from '../../../std/os/process-tree.ts'
 import { emptyReading, type Reading } from '../machine.ts'
 import { TreeMemory, type ProcessMemory } from './tree-memory.ts'
 

@@ -8,7 +8,7 @@ import type { ProposalContent, RefusalReason } from '../../../../src/cluster/raf
 import { decodeCommand } from '../../../../src/features/cluster-state/command.ts'
 import type { Command } from '../../../../src/features/cluster-state/command.ts'
 import type { SessionOpening } from '../../../../src/model/client-session.ts'
-import { asJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import type { NodeId, ProposalId, ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { SessionRecord } from '../../../../src/model/client-session.ts'
-import { asJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { sessionIdOf } from '../../../state/arbitrary.ts'
 import { sessionViews } from '../../../../src/features/clients/sessions/views.ts'
 import { startAdmin } from '../../../api/http/scripted.ts'

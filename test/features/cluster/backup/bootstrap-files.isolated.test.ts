@@ -20,7 +20,7 @@ import { LevelLogStore } from '../../../../src/cluster/storage/level-log-store.t
 import { SnapshotFileStore } from '../../../../src/cluster/storage/snapshot-file-store.ts'
 import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { savedSnapshot } from '../../../fixtures/saved-snapshot.ts'
 
 /** This many renames succeed. Every later one fails, as if the process had died there. */

@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { refuseUnfinished } from '../../../../src/features/cluster/membership/data-dir.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { runAgainst } from '../../../cli/fake-node.ts'
 import { savedCluster, savedSnapshot } from '../../../fixtures/saved-snapshot.ts'
 

@@ -16,7 +16,7 @@ import { sharedSettings } from '../../../../src/features/cluster/enrolment/share
 import { openAuthority } from '../../../../src/features/security/tls/authority.ts'
 import { formatJoinLink, parseJoinLink } from '../../../../src/model/join-link.ts'
 import { realClock } from '../../../../src/std/clock.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'

@@ -17,7 +17,7 @@ import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import type { JoinGrant } from '../../../../src/model/join.ts'
 import { describeError, OperatingError } from '../../../../src/model/operating-error.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../../src/net/wire/join-codec.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { recordingLog } from '../../../net/transport/rig.ts'
 import { postJoin } from '../../../../src/net/peers/join-post.ts'
 

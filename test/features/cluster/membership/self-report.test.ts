@@ -4,7 +4,7 @@ import { SelfReport } from '../../../../src/features/cluster/membership/self-rep
 import type { SelfReportOptions } from '../../../../src/features/cluster/membership/self-report.ts'
 import type { ServerName } from '../../../../src/model/ids.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
-import { realLoad } from '../../../../src/std/load.ts'
+import { realLoad } from '../../../../src/std/os/load.ts'
 
 let report: SelfReport | undefined
 afterEach(() => report?.stop())

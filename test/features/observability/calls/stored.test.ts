@@ -10,7 +10,7 @@ import { CallSearch } from '../../../../src/features/observability/calls/stored/
 import { chained, genesis } from '../../../../src/features/security/audit/core/chain.ts'
 import { AuditFiles } from '../../../../src/features/security/audit/files.ts'
 import { realClock as clock } from '../../../../src/std/clock.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { quoteRemover } from '../../../../src/features/observability/calls/stored/quotes.ts'

@@ -7,7 +7,7 @@ import { addProcessMetrics } from '../../../../src/features/observability/metric
 import { addStateMetrics } from '../../../../src/features/observability/metrics/state-metrics.ts'
 import { Metrics } from '../../../../src/std/metrics.ts'
 import { startAdmin } from '../../../api/http/scripted.ts'
-import { realLoad } from '../../../../src/std/load.ts'
+import { realLoad } from '../../../../src/std/os/load.ts'
 
 const configuration = { voters: ['n1', 'n2', 'n3'], learners: ['n4'], votersOutgoing: [] }
 const leading = {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { downSince } from '../../../../src/features/cluster/membership/down-since.ts'
 import { healthVerdict } from '../../../../src/features/observability/status/core/verdict.ts'
-import { durationInWords } from '../../../../src/std/duration.ts'
+import { durationInWords } from '../../../../src/std/text/duration.ts'
 
 const now = 1_000_000_000
 const down = (minutes: number) => ({ contact: 'down', downSince: now - minutes * 60_000 })

@@ -10,7 +10,7 @@ import { usageState } from '../../../../src/features/observability/usage/state.t
 import { UsageStore } from '../../../../src/features/observability/usage/store.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { usageCsv } from '../../../../src/features/observability/usage/report.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'

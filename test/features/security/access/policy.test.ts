@@ -14,7 +14,7 @@ import { systemContext } from '../../../../src/model/principal.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
-import { matchesWildcard } from '../../../../src/std/wildcard.ts'
+import { matchesWildcard } from '../../../../src/std/text/wildcard.ts'
 import { Random } from '../../../../src/std/random.ts'
 
 const key = (name, roles = ['client']) => ({ name, key: `${name}-0123456789abcdef`, roles })

@@ -9,7 +9,7 @@ import { AuditRecorder } from '../../../../src/features/security/audit/recorder.
 import { search } from '../../../../src/features/security/audit/search.ts'
 import { auditState } from '../../../../src/features/security/audit/state.ts'
 import { realClock } from '../../../../src/std/clock.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'

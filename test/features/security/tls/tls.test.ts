@@ -9,7 +9,7 @@ import { loadConfigObject } from '../../../../src/config/load.ts'
 import { canRetire } from '../../../../src/features/security/tls/core/completion.ts'
 import { HeldSecrets } from '../../../../src/features/security/tls/held-secrets.ts'
 import { initialFiles } from '../../../../src/features/security/tls/initial-files.ts'
-import { realFiles } from '../../../../src/std/files.ts'
+import { realFiles } from '../../../../src/std/os/files.ts'
 
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-tls-'))
 afterAll(() => rmSync(dir, { recursive: true }))

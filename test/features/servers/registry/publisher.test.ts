@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { realClock } from '../../../../src/std/clock.ts'
-import { asJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { deferred } from '../../../../src/std/deferred.ts'
 import { Random } from '../../../../src/std/random.ts'
 import type { NodeId, ServerName } from '../../../../src/model/ids.ts'

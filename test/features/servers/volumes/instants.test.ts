@@ -10,7 +10,7 @@ import { loadImage } from '../../../../src/features/servers/volumes/layers.ts'
 import { abandonedMs, checkpointIntervalMs, slowCallMs } from '../../../../src/features/servers/volumes/session.ts'
 import { withVolume } from '../../../../src/mcp/upstream/stdio/volume-link.ts'
 import { deferred } from '../../../../src/std/deferred.ts'
-import { readProc } from '../../../../src/std/process-tree.ts'
+import { readProc } from '../../../../src/std/os/process-tree.ts'
 import { waitFor } from '../../../wait.ts'
 import { MiB, result, setUp } from './volume-harness.ts'
 

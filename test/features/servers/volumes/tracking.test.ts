@@ -11,7 +11,7 @@ import { spanBytes } from '../../../../src/features/servers/volumes/core/image.t
 import { checkpointIntervalMs } from '../../../../src/features/servers/volumes/session.ts'
 import { auditIntervalMs } from '../../../../src/features/servers/volumes/survey.ts'
 import { WorkingCopy } from '../../../../src/features/servers/volumes/working-copy.ts'
-import { processTree, readProc } from '../../../../src/std/process-tree.ts'
+import { processTree, readProc } from '../../../../src/std/os/process-tree.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { contentOf, result, setUp } from './volume-harness.ts'
 

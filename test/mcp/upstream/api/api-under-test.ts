@@ -10,7 +10,7 @@ import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
 import { withCredentialValues } from '../../../../src/model/credential-references.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
-import { wholeText } from '../../../../src/std/large-json.ts'
+import { wholeText } from '../../../../src/std/json/large-json.ts'
 
 export const reply =
   (status: number, body: unknown = {}, headers = {}) =>

@@ -5,7 +5,7 @@ import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
 import { levelNeededBy } from '../../../../src/model/key-levels.ts'
 import { guessWarnings } from '../../../../src/model/secrets.ts'
 import { toPolicy } from '../../../../src/model/server-policy.ts'
-import { spansMax } from '../../../../src/std/text-search.ts'
+import { spansMax } from '../../../../src/std/text/text-search.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
 const api = await startApi()

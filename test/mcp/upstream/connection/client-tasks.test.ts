@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText, toJsonText } from '../../../../src/std/json/json-text.ts'
 import { ClientTasks } from '../../../../src/mcp/upstream/connection/client-tasks.ts'
 import type { Requester } from '../../../../src/mcp/upstream/connection/server-requests.ts'
 import type { ServerRequestId, SessionId } from '../../../../src/model/ids.ts'

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { toJsonText } from '../../../../src/std/json-text.ts'
+import { toJsonText } from '../../../../src/std/json/json-text.ts'
 import { ElicitationOwners } from '../../../../src/mcp/upstream/connection/elicitation-owners.ts'
 import { readServerMessages, type ServerNotification } from '../../../../src/mcp/protocol/server-messages.ts'
 import type { SessionId } from '../../../../src/model/ids.ts'

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { toJsonText } from '../../../../src/std/json-text.ts'
+import { toJsonText } from '../../../../src/std/json/json-text.ts'
 import type { AnsweredCall } from '../../../../src/mcp/upstream/connection/requests.ts'
 import { TaskOwners } from '../../../../src/mcp/upstream/connection/task-owners.ts'
 import type { SessionId } from '../../../../src/model/ids.ts'

@@ -3,7 +3,7 @@ import { Pool } from 'undici'
 import { expect, it } from 'vitest'
 import { HttpExchange } from '../../../../src/mcp/upstream/http/http-exchange.ts'
 import { listen } from '../raw-http-server.ts'
-import { Transit } from '../../../../src/std/transit.ts'
+import { Transit } from '../../../../src/net/flow/transit.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 import { waitFor } from '../../../wait.ts'
 

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText, toJsonText } from '../../../../src/std/json/json-text.ts'
 import { ListingFilter } from '../../../../src/mcp/upstream/listings/listing-filter.ts'
 import type { OfferedNames } from '../../../../src/model/configured-server.ts'
 

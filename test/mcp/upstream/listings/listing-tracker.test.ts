@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { deferred, type Deferred } from '../../../../src/std/deferred.ts'
-import { asJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { ListingTracker } from '../../../../src/mcp/upstream/listings/listing-tracker.ts'
 import type { ListReply } from '../../../../src/mcp/upstream/listings/listings.ts'

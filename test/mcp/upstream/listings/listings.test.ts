@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { asJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { defaultLimits, type UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { composeListings, fetchList } from '../../../../src/mcp/upstream/listings/listings.ts'
 

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { deferred } from '../../../../src/std/deferred.ts'
-import { asJsonText } from '../../../../src/std/json-text.ts'
+import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { McpConnection } from '../../../../src/mcp/upstream/connection/mcp-connection.ts'
 import type { ListReply } from '../../../../src/mcp/upstream/listings/listings.ts'

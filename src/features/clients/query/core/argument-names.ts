@@ -1,8 +1,8 @@
 /** Gives aliases to arguments such as `$filter` and `page[size]`. Anthropic refuses a request that has such a name. */
 import { sha256Hex } from '../../../../std/hash.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import { skipSpace } from '../../../../std/json-syntax.ts'
-import { editJson, jsonScalar, jsonStrings } from '../../../../std/json-text.ts'
+import { skipSpace } from '../../../../std/json/json-syntax.ts'
+import { editJson, jsonScalar, jsonStrings } from '../../../../std/json/json-text.ts'
 
 type Schema = Readonly<Record<string, unknown>>
 /** The server's name for each alias. */

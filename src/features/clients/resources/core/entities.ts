@@ -1,5 +1,5 @@
 import { OperatingError } from '../../../../model/operating-error.ts'
-import { isJson } from '../../../../std/json-syntax.ts'
+import { isJson } from '../../../../std/json/json-syntax.ts'
 import {
   asJsonText,
   jsonKind,
@@ -8,7 +8,7 @@ import {
   sliceJson,
   toJsonText,
   type JsonText,
-} from '../../../../std/json-text.ts'
+} from '../../../../std/json/json-text.ts'
 import { RawJson } from '../../../../operations/raw-json.ts'
 import type { View } from '../../../../operations/operation.ts'
 import type { GatheredResource, GatheredServer, resolution } from '../operations.ts'

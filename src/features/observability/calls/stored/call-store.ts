@@ -9,7 +9,7 @@
 import { dirname } from 'node:path'
 import type { CallsConfig } from '../../../../config/sections/calls.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../../state/reconcile-loop.ts'
-import { syncFolder, type Files } from '../../../../std/files.ts'
+import { syncFolder, type Files } from '../../../../std/os/files.ts'
 import type { GapReason } from '../gaps.ts'
 import type { CallRecord } from '../recent-calls.ts'
 import { Coverage, lossMergeMs, type Loss } from './coverage.ts'

@@ -1,7 +1,7 @@
 /** Remembers which calls a node has not stored, so that a list can say so after a restart. */
 import { join } from 'node:path'
 import type { OutcomeName } from '../../../../mcp/calls/outcome-name.ts'
-import { syncFolder, withFile, type Files } from '../../../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../../../std/os/files.ts'
 import type { GapReason } from '../gaps.ts'
 
 export type Loss = {

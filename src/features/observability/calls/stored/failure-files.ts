@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path'
 import type { OutcomeName } from '../../../../mcp/calls/outcome-name.ts'
-import { syncFolder, withFile, type Files } from '../../../../std/files.ts'
+import { syncFolder, withFile, type Files } from '../../../../std/os/files.ts'
 import type { CallRecord } from '../recent-calls.ts'
 import type { Coverage } from './coverage.ts'
 

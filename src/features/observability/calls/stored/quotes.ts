@@ -4,7 +4,7 @@
  */
 import type { CallEnd } from '../../../../mcp/calls/stages.ts'
 import { withoutGuardReason } from '../../../../model/withheld-result.ts'
-import { asJsonText, type JsonText } from '../../../../std/json-text.ts'
+import { asJsonText, type JsonText } from '../../../../std/json/json-text.ts'
 import { argumentsOf, errorLengthMax, shortened } from '../call-texts.ts'
 import type { CallRecord } from '../recent-calls.ts'
 

@@ -1,8 +1,8 @@
 /** The problems of a cluster, each with its next step. `verdict.ts` puts them in order. */
 import { levelOf } from '../../../../model/feature-level.ts'
 import { describeLinkFault } from '../../../../model/links.ts'
-import { durationInWords } from '../../../../std/duration.ts'
-import { namesInWords } from '../../../../std/short-list.ts'
+import { durationInWords } from '../../../../std/text/duration.ts'
+import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { Alert } from '../../alerts/operations.ts'
 import type { Problem } from '../operations.ts'
 import type { HealthFacts, MemberFacts } from './facts.ts'

@@ -1,6 +1,6 @@
 /** Which servers the verdict reports, and why. */
 import { serverState } from '../../../../model/shown-states.ts'
-import { namesInWords } from '../../../../std/short-list.ts'
+import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { ServerView } from '../../../servers/management/operations.ts'
 import { serversDown } from '../../alerts/core/rules.ts'
 import type { ServerFacts } from './facts.ts'

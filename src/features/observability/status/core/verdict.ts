@@ -6,7 +6,7 @@
  * - Degraded: a member, a link or a server is down, or stored data is in danger.
  * - Healthy: none of these. There may be warnings.
  */
-import { namesInWords } from '../../../../std/short-list.ts'
+import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { Problem, Verdict } from '../operations.ts'
 import type { HealthFacts } from './facts.ts'
 import {

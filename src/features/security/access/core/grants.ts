@@ -5,7 +5,7 @@ import type { RateLimit } from '../../../../model/rate-limit.ts'
 import { rolePermissions, type Operation, type Permission } from '../../../../operations/operation.ts'
 import { matchesUri, namesServer } from './patterns.ts'
 import { builtinServerName } from '../../../../model/builtin-server.ts'
-import { matchesWildcard } from '../../../../std/wildcard.ts'
+import { matchesWildcard } from '../../../../std/text/wildcard.ts'
 
 /** Patterns for what a role may use. `operations` also takes permission names. */
 export type Role = Readonly<Record<PatternList, readonly string[]>> & {

@@ -1,5 +1,5 @@
 /** The patterns of roles. */
-import { matchesWildcard } from '../../../../std/wildcard.ts'
+import { matchesWildcard } from '../../../../std/text/wildcard.ts'
 
 /**
  * Whether the part of a `server__name` pattern before the separator matches. Server names may end in one underscore.

@@ -2,7 +2,7 @@
 import type { Catalog } from '../../../../mcp/routing/catalog.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import type { ServerPolicy } from '../../../../model/server-policy.ts'
-import { shortList } from '../../../../std/short-list.ts'
+import { shortList } from '../../../../std/text/short-list.ts'
 import { CatalogView } from './catalog-view.ts'
 import { Grants, type Role } from './grants.ts'
 import { GroupView } from './group-view.ts'

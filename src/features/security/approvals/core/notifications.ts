@@ -1,7 +1,7 @@
 /** What the alert webhook learns of approvals. It gets no arguments and no step's message, which may hold secrets. */
 import { approversText } from '../../../../model/approvers.ts'
 import type { Approval } from './approval.ts'
-import { shellWord } from '../../../../std/shell-word.ts'
+import { shellWord } from '../../../../std/text/shell-word.ts'
 
 type Pending = Pick<Approval, 'id' | 'principal' | 'createdAt'>
 type PendingStep = Pending & {

@@ -6,7 +6,7 @@ import type { RequestContext } from '../../../../model/principal.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import { firstBatch } from '../../../../state/reconcile-loop.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
-import { jsonIdentity } from '../../../../std/json-identity.ts'
+import { jsonIdentity } from '../../../../std/json/json-identity.ts'
 import type { RegistryCredentials } from '../../../servers/registry/credentials-port.ts'
 import { approvalKey, type namedCredentialsState } from './state.ts'
 

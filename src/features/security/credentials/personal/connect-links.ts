@@ -9,7 +9,7 @@ import { isPersonal } from '../../../../model/credential-references.ts'
 import type { SessionId } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { PolicyLookup } from '../../../../model/server-policy.ts'
-import type { JsonText } from '../../../../std/json-text.ts'
+import type { JsonText } from '../../../../std/json/json-text.ts'
 import type { Stage } from '../../../../std/stage.ts'
 import type { Owners } from './owners.ts'
 

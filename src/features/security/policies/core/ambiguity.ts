@@ -1,9 +1,9 @@
 /** Finds JSON that a server could read differently from a policy. Each function returns the reason, or null. */
 import { CostBudget, costPerCharacter } from '../../../../expressions/budget.ts'
-import { ExactNumber } from '../../../../std/exact-json.ts'
+import { ExactNumber } from '../../../../std/json/exact-json.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import { JsonLimitError } from '../../../../std/json-budget.ts'
-import { closeBrace, closingQuote, openBrace, quote, skipSpace } from '../../../../std/json-syntax.ts'
+import { JsonLimitError } from '../../../../std/json/json-budget.ts'
+import { closeBrace, closingQuote, openBrace, quote, skipSpace } from '../../../../std/json/json-syntax.ts'
 import type { SchemaShape } from './schema-shape.ts'
 
 const colon = 0x3a

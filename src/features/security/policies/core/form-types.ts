@@ -4,7 +4,7 @@
  */
 import { comparisonsIn, type Comparison } from '../../../../expressions/comparisons.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
-import { ExactNumber, parseExact, stringifyExact } from '../../../../std/exact-json.ts'
+import { ExactNumber, parseExact, stringifyExact } from '../../../../std/json/exact-json.ts'
 import { isSame, type FieldUse, type Path } from './field-use.ts'
 
 /** What the source of a condition shows of the types that it expects. */

@@ -2,7 +2,7 @@
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
 import type { Principal } from '../../../../model/principal.ts'
-import type { JsonText } from '../../../../std/json-text.ts'
+import type { JsonText } from '../../../../std/json/json-text.ts'
 import { judge, type Finding } from './judge.ts'
 import { PolicySet, type ToolRules } from './policy-set.ts'
 

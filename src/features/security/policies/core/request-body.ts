@@ -1,7 +1,7 @@
 /** Decodes the body that a call will send to an HTTP API, in each way in which the API could read it. */
 import { ArgumentError, type Arguments } from '../../../../mcp/upstream/api/tool.ts'
 import { fieldsOf, isMap, joinPairs } from '../../../../mcp/upstream/api/values.ts'
-import { stringifyExact } from '../../../../std/exact-json.ts'
+import { stringifyExact } from '../../../../std/json/exact-json.ts'
 import { contentTypeIn, type ApiFacts, type BodyEncoding, type BodyForm, type Styles } from './api-facts.ts'
 import { unknown, unreadDocument, type Decoding } from './decoding.ts'
 import type { FieldUse } from './field-use.ts'

@@ -3,9 +3,9 @@
  * that it does not name.
  */
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
-import { parseExact, stringifyExact } from '../../../../std/exact-json.ts'
-import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json-budget.ts'
-import { isJson } from '../../../../std/json-syntax.ts'
+import { parseExact, stringifyExact } from '../../../../std/json/exact-json.ts'
+import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json/json-budget.ts'
+import { isJson } from '../../../../std/json/json-syntax.ts'
 import { foldCase, textAmbiguity } from './ambiguity.ts'
 import { inDeclaredCharsets } from './charsets.ts'
 import { unknown, type Decoding } from './decoding.ts'

@@ -5,7 +5,7 @@
 import { comparisonsIn, type Comparison } from '../../../../expressions/comparisons.ts'
 import { compileExpression } from '../../../../expressions/expression.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
-import { suggestion } from '../../../../std/suggestion.ts'
+import { suggestion } from '../../../../std/text/suggestion.ts'
 import type { Rule, ToolRules } from '../../policies/core/policy-set.ts'
 import { SchemaShape } from '../../policies/core/schema-shape.ts'
 import { placeOf, type Subject } from './subject.ts'

@@ -7,8 +7,8 @@
  * server's `deny`, and a sandbox's hidden paths. The exception is a role that is gone, whose holders cannot tell why.
  * Each finding is a warning and never an error, because servers, tools and keys come and go.
  */
-import { wildcardMatcher } from '../../../../std/wildcard.ts'
-import { suggestion } from '../../../../std/suggestion.ts'
+import { wildcardMatcher } from '../../../../std/text/wildcard.ts'
+import { suggestion } from '../../../../std/text/suggestion.ts'
 import { restrictionWarnings } from '../../../clients/groups/warnings.ts'
 import { Grants } from '../../access/core/grants.ts'
 import { hasKnownTools, placeOf, type Subject } from './subject.ts'

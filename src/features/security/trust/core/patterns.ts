@@ -2,7 +2,7 @@
  * Compares patterns in which `*` matches any run of characters. Where an answer is not certain, it errs towards more
  * access.
  */
-import { matchesWildcard } from '../../../../std/wildcard.ts'
+import { matchesWildcard } from '../../../../std/text/wildcard.ts'
 
 /** Whether one of the patterns matches everything that `pattern` does. */
 export function covers(patterns: readonly string[], pattern: string): boolean {

@@ -11,7 +11,7 @@ import {
   type OperationTable,
   type SkippedOperation,
 } from '../../../../model/http-api.ts'
-import { decodeText } from '../../../../std/decode-text.ts'
+import { decodeText } from '../../../../std/text/decode-text.ts'
 import { bodyOf, parametersOf, type Reading } from './inputs.ts'
 import {
   claimName,

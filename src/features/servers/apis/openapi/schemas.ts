@@ -5,7 +5,7 @@
  */
 import { allowedTypes } from '../../../../mcp/upstream/api/schema-facts.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import { normalizedJson } from '../../../../std/json-normalize.ts'
+import { normalizedJson } from '../../../../std/json/json-normalize.ts'
 import { claimName, listOf, membersOf, resolved, targetOf, type Members } from './references.ts'
 
 type Definition = { readonly text: string; readonly references: ReadonlySet<string> }

@@ -2,7 +2,7 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import ignore, { type Ignore } from 'ignore'
-import { decodeText } from '../../../../std/decode-text.ts'
+import { decodeText } from '../../../../std/text/decode-text.ts'
 import { parentOf } from '../../volumes/core/image.ts'
 
 /** One `.gitignore`. Its patterns see a path without `below`, and with `above` in front. */

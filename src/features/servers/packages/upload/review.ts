@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
-import { readRange, realFiles } from '../../../../std/files.ts'
+import { readRange, realFiles } from '../../../../std/os/files.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { quotedPath } from '../../volumes/core/image.ts'
 import type { PackageTree } from '../core/tree.ts'

@@ -1,5 +1,5 @@
 import type { SequenceValue } from '../../../../std/hash.ts'
-import { asJsonText } from '../../../../std/json-text.ts'
+import { asJsonText } from '../../../../std/json/json-text.ts'
 import { levelOf } from '../../../../model/feature-level.ts'
 import { groupLengthMax, groupsMax } from '../../../../model/group-limits.ts'
 import { compareIds, isNodeId } from '../../../../model/ids.ts'

@@ -11,7 +11,7 @@
 import type { NodeId } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { acrossElection } from '../../../../state/across-election.ts'
-import { Freshness } from '../../../../std/freshness.ts'
+import { Freshness } from '../../../../state/freshness.ts'
 import { pause } from '../../../../std/pause.ts'
 import type { Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'

@@ -2,7 +2,7 @@
 import { ValueError } from '../../../../expressions/budget.ts'
 import { withinBudget } from '../../../../expressions/value.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import { stringifyJson } from '../../../../std/json-budget.ts'
+import { stringifyJson } from '../../../../std/json/json-budget.ts'
 import type { Draft, TaskRef } from '../../core/draft.ts'
 import { evaluate, unexpected } from '../../core/evaluate.ts'
 import type { FileRequest } from '../../state/records.ts'

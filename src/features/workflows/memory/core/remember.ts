@@ -1,6 +1,6 @@
 /** The engine's part of `remember`. state/tables.ts has the design. */
 import { ValueError } from '../../../../expressions/budget.ts'
-import { stringifyExact } from '../../../../std/exact-json.ts'
+import { stringifyExact } from '../../../../std/json/exact-json.ts'
 import type { Draft } from '../../core/draft.ts'
 import { evaluate } from '../../core/evaluate.ts'
 import { limits } from '../../limits.ts'

@@ -1,0 +1,161 @@
+/**
+ * Decides when a link is in doubt. A call that is written to a frozen node has an unknown outcome, while one that was
+ * never written can go anywhere. So a sender doubts a link long before it gives the link up, and keeps new calls off it
+ * meanwhile. Nodes use this for their peers, and the stdio bridge for its nodes.
+ *
+ * After a request, the other end owes an answer, and anything that it sends will do. If the answer is overdue, it gets
+ * a ping, which a node with a slow tool answers at once. If that is overdue too, the link is in doubt until something
+ * arrives. Overdue means twice the measured round trip, so a distant or busy node gets more time.
+ *
+ * That alone would cost each sender its first call. So a call that must not run twice asks first: unless something has
+ * arrived within the same allowance, it waits for the answer to a ping. A busy link never waits. The wait is no doubt,
+ * and becomes one no sooner than an unanswered request would.
+ *
+ * A link has at most one timer and one ping, however many requests it carries. An idle link has neither, once
+ * it is calibrated.
+ */
+import type { Clock, Timer } from '../../std/clock.ts'
+
+export type LinkDoubtOptions = {
+  readonly clock: Pick<Clock, 'after' | 'monotonic'>
+  /** No answer is overdue sooner. */
+  readonly allowanceMinMs: number
+  /** How often a slow link that is in use is pinged, to notice that it has become faster. */
+  readonly remeasureMs: number
+  /** Calls `ended` once, when the ping is answered or has failed. */
+  ping(ended: (isAnswered: boolean) => void): void
+  /** The other end has answered, after a doubt or after `ask`. */
+  cleared(): void
+  /** A doubt has begun. */
+  doubted?(): void
+}
+
+/** Until the first measurement, the link may span continents. */
+const assumedRoundTripMs = 150
+/** Enough to recover from a first measurement of any length. */
+const calibrationPingsMax = 8
+
+export class LinkDoubt {
+  readonly #options: LinkDoubtOptions
+  #state: 'settled' | 'owed' | 'pinged' | 'confirming' | 'doubted' | 'stopped' = 'settled'
+  /** When the next state begins, unless something arrives. */
+  #dueAt = 0
+  #timer: Timer | null = null
+  #calibration: Timer | null = null
+  #roundTripMs: number | null = null
+  #pingedAt = -Infinity
+  #heardAt = -Infinity
+  #isAsking = false
+  #isPinging = false
+
+  constructor(options: LinkDoubtOptions) {
+    this.#options = options
+  }
+
+  get isDoubted(): boolean {
+    return this.#state === 'doubted'
+  }
+
+  /** Whether a call that must not run twice has to `ask` first. */
+  get isQuiet(): boolean {
+    if (this.#state === 'stopped') return false
+    return this.#isAsking || this.isDoubted || this.#options.clock.monotonic() - this.#heardAt > this.#allowanceMs
+  }
+
+  /** Asks for a sign of life. `cleared` follows when it arrives. */
+  ask(): void {
+    this.#isAsking = true
+    this.expectAnswer()
+    this.#ping()
+  }
+
+  /**
+   * Measures a new link, whose first request may meet a freeze. A peer that has just started answers slowly, so a slow
+   * link is measured several times.
+   */
+  calibrate(pingsLeft = calibrationPingsMax): void {
+    const { clock, allowanceMinMs, remeasureMs } = this.#options
+    if (pingsLeft === 0 || this.#allowanceMs === allowanceMinMs) return
+    this.#calibration = clock.after(remeasureMs, () => this.calibrate(pingsLeft - 1))
+    this.#ping()
+  }
+
+  /** A request has been sent. */
+  expectAnswer(): void {
+    if (this.#state !== 'settled') return
+    const { clock, allowanceMinMs, remeasureMs } = this.#options
+    const allowanceMs = this.#allowanceMs
+    this.#enter('owed', allowanceMs)
+    if (allowanceMs > allowanceMinMs && clock.monotonic() - this.#pingedAt > remeasureMs) this.#ping()
+  }
+
+  /** Something has arrived. */
+  heard(): void {
+    if (this.#state === 'stopped') return
+    const isAwaited = this.isDoubted || this.#isAsking
+    this.#state = 'settled'
+    this.#isAsking = false
+    this.#heardAt = this.#options.clock.monotonic()
+    if (isAwaited) this.#options.cleared()
+  }
+
+  /** A request was answered in this time, so the round trip is no longer. */
+  answeredWithin(ms: number): void {
+    if (this.#roundTripMs === null || ms < this.#roundTripMs) this.#measured(ms)
+  }
+
+  stop(): void {
+    this.#state = 'stopped'
+    this.#timer?.cancel()
+    this.#calibration?.cancel()
+  }
+
+  get #allowanceMs(): number {
+    return Math.max(this.#options.allowanceMinMs, 2 * (this.#roundTripMs ?? assumedRoundTripMs))
+  }
+
+  /** One pause must not hide the next freeze, so a measurement at most doubles the allowance. */
+  #measured(ms: number): void {
+    const sampleMs = Math.min(ms, this.#allowanceMs)
+    this.#roundTripMs = Math.max(sampleMs, (this.#roundTripMs ?? 0) / 2)
+  }
+
+  #enter(state: 'owed' | 'pinged' | 'confirming', forMs: number): void {
+    const { clock } = this.#options
+    this.#state = state
+    this.#dueAt = clock.monotonic() + forMs
+    this.#timer ??= clock.after(Math.ceil(forMs), this.#check)
+  }
+
+  readonly #check = (): void => {
+    const { clock } = this.#options
+    this.#timer = null
+    if (this.#state === 'settled') return
+    const lateMs = clock.monotonic() - this.#dueAt
+    if (lateMs < 0) {
+      this.#timer = clock.after(Math.ceil(-lateMs), this.#check)
+    } else if (this.#state === 'owed') {
+      this.#enter('pinged', this.#allowanceMs)
+      this.#ping()
+    } else if (this.#state === 'pinged') {
+      // After a stall of this process, timers run before the sockets are read. The answer may be there already.
+      this.#enter('confirming', Math.max(1, Math.min(lateMs, this.#allowanceMs)))
+    } else {
+      this.#state = 'doubted'
+      this.#options.doubted?.()
+    }
+  }
+
+  #ping(): void {
+    if (this.#isPinging) return
+    const { clock } = this.#options
+    this.#isPinging = true
+    this.#pingedAt = clock.monotonic()
+    this.#options.ping((isAnswered) => {
+      this.#isPinging = false
+      if (isAnswered) this.#measured(clock.monotonic() - this.#pingedAt)
+      // After a failed ping, nothing else would end the doubt. The next request finds out what became of the link.
+      this.heard()
+    })
+  }
+}

@@ -1,0 +1,69 @@
+import type { Clock, Timer } from '../clock.ts'
+
+/**
+ * Decides when heaps may grow far beyond their live size. That saves a busy process many collections. A quiet process
+ * has few to save, and would only fill the room with garbage.
+ *
+ * The old generation gets its room at the first sign of load, and keeps it across pauses. A wrong guess costs little,
+ * because the room is taken back. A young generation shrinks only when the process is almost idle, so it may grow only
+ * while the load lasts.
+ */
+export class HeapGrowth {
+  readonly #options: HeapGrowthOptions
+  #timer: Timer
+  #last: { readonly atMs: number; readonly cpuMs: number }
+  #generousUntilMs = -Infinity
+  #room: HeapRoom = { isOldGenerous: false, isYoungGrowing: false }
+
+  constructor(options: HeapGrowthOptions) {
+    this.#options = options
+    this.#last = { atMs: options.clock.monotonic(), cpuMs: options.cpuMs() }
+    options.setRoom(this.#room)
+    this.#timer = options.clock.after(sampleMs, () => this.#sample())
+  }
+
+  stop(): void {
+    this.#timer.cancel()
+  }
+
+  #sample(): void {
+    const { clock, setRoom } = this.#options
+    this.#timer = clock.after(sampleMs, () => this.#sample())
+    const isBusy = this.#measureLoad()
+    const nowMs = this.#last.atMs
+    if (isBusy) this.#generousUntilMs = nowMs + pauseMsMax
+    const before = this.#room
+    this.#room = { isOldGenerous: nowMs < this.#generousUntilMs, isYoungGrowing: isBusy }
+    if (this.#room.isOldGenerous !== before.isOldGenerous || isBusy !== before.isYoungGrowing) setRoom(this.#room)
+  }
+
+  /**
+   * Returns whether the process was busy since the last sample. CPU time covers all threads, but a busy process gets
+   * little of it on a saturated machine. Allocations cover only the main thread, but do not depend on the machine.
+   */
+  #measureLoad(): boolean {
+    const { clock, cpuMs, takeAllocatedBytes } = this.#options
+    const before = this.#last
+    this.#last = { atMs: clock.monotonic(), cpuMs: cpuMs() }
+    const elapsedMs = this.#last.atMs - before.atMs
+    const allocatedBytes = takeAllocatedBytes()
+    return allocatedBytes > elapsedMs * busyBytesPerMs || this.#last.cpuMs - before.cpuMs > elapsedMs * busyCoreShare
+  }
+}
+
+export type HeapRoom = { readonly isOldGenerous: boolean; readonly isYoungGrowing: boolean }
+
+export type HeapGrowthOptions = {
+  readonly clock: Clock
+  /** The CPU time of the process so far. */
+  readonly cpuMs: () => number
+  /** The bytes that the main thread has allocated since the last call. */
+  readonly takeAllocatedBytes: () => number
+  readonly setRoom: (room: HeapRoom) => void
+}
+
+const sampleMs = 1000
+/** Light work takes about a third of each of these. */
+const busyCoreShare = 0.3
+const busyBytesPerMs = 3000
+const pauseMsMax = 10_000

@@ -1,0 +1,59 @@
+import { expect, it } from 'vitest'
+import { HeapGrowth } from '../../../src/std/heap/heap-growth.ts'
+import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
+
+const small = { isOldGenerous: false, isYoungGrowing: false }
+const growing = { isOldGenerous: true, isYoungGrowing: true }
+const paused = { isOldGenerous: true, isYoungGrowing: false }
+const light = { cores: 0.1, megabytes: 1.5 }
+
+function watched() {
+  const clock = new ManualClock()
+  const rooms = []
+  let cpuMs = 5000
+  let allocatedBytes = 0
+  const growth = new HeapGrowth({
+    clock,
+    cpuMs: () => cpuMs,
+    takeAllocatedBytes: () => allocatedBytes,
+    setRoom: (room) => void rooms.push(room),
+  })
+  const work = (seconds: number, { cores, megabytes }) => {
+    allocatedBytes = megabytes * 1e6
+    for (let second = 0; second < seconds; second += 1) {
+      cpuMs += cores * 1000
+      clock.advance(1000)
+    }
+  }
+  return { growth, rooms, work }
+}
+
+it('keeps heaps small during light work', () => {
+  const { rooms, work } = watched()
+  work(600, light)
+  expect(rooms).toEqual([small])
+})
+
+it.each([
+  ['another thread is busy', { cores: 0.6, megabytes: 0.5 }],
+  ['a saturated machine leaves the process little CPU time', { cores: 0.15, megabytes: 6 }],
+])('lets heaps grow after one second in which %s', (_, load) => {
+  const { rooms, work } = watched()
+  work(1, load)
+  expect(rooms).toEqual([small, growing])
+})
+
+it('keeps the room of the old generation across pauses, until the load ends', () => {
+  const { growth, rooms, work } = watched()
+  const heavy = { cores: 1, megabytes: 50 }
+  for (let round = 0; round < 2; round += 1) {
+    work(3, heavy)
+    work(9, light)
+  }
+  expect(rooms).toEqual([small, growing, paused, growing, paused])
+  work(1, light)
+  expect(rooms.splice(0).at(-1)).toEqual(small)
+  growth.stop()
+  work(60, heavy)
+  expect(rooms).toEqual([])
+})
