@@ -37,7 +37,7 @@ async function addToList(): Promise<Release> {
   const { version } = JSON.parse(checkout.read('package.json'))
   const frozen = releases.find((each) => each.version === version)
   if (frozen !== undefined) refuse(`${version} is frozen as ${frozen.commit}. Give a commit with a new version.`)
-  const { supportedFeatureLevel } = await checkout.load('src/model/feature-level.ts')
+  const { supportedFeatureLevel } = await checkout.load('src/model/cluster/feature-level.ts')
   const file = path.join(import.meta.dirname, 'lib/released-build.ts')
   const row = `  { commit: '${commit}', version: '${version}', featureLevel: ${supportedFeatureLevel} },\n`
   writeFileSync(file, readFileSync(file, 'utf8').replace(/^(?=\] as const)/m, row))

@@ -155,7 +155,7 @@ const importPattern =
  * with the CLI.
  */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|server-defaults|shown-states|upload|verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/state\/verification|features\/servers\/tool-history\/text|std\/text\/(?:decode-text|duration)))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|shown-states|server\/(?:server-defaults|upload)|cluster\/verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/state\/verification|features\/servers\/tool-history\/text|std\/text\/(?:decode-text|duration)))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -17,7 +17,7 @@ import { CallStore } from '../../src/features/observability/calls/stored/call-st
 import { CallSearch } from '../../src/features/observability/calls/stored/search.ts'
 import { chained, genesis } from '../../src/features/security/audit/core/chain.ts'
 import { AuditFiles } from '../../src/features/security/audit/files.ts'
-import { credentialKey } from '../../src/model/caller.ts'
+import { credentialKey } from '../../src/model/identity/caller.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import { realClock as clock } from '../../src/std/clock.ts'
 import { realFiles } from '../../src/std/os/files.ts'

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { balancingStrategies } from '../../src/model/configured-server.ts'
+import { balancingStrategies } from '../../src/model/server/configured-server.ts'
 import { waitFor } from '../../test/wait.ts'
 import { startLocalCluster, type LocalCluster, type LocalClusterOptions } from '../lib/local-cluster.ts'
 import { openAlerts, register, untilServers } from './lib/many-servers.ts'

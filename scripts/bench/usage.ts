@@ -14,7 +14,7 @@ import { dayMs, dayOf, DaySums, keptDays } from '../../src/features/observabilit
 import { countUsage } from '../../src/features/observability/usage/counting.ts'
 import { UsageFiles } from '../../src/features/observability/usage/files.ts'
 import { UsageStore } from '../../src/features/observability/usage/store.ts'
-import { credentialKey } from '../../src/model/caller.ts'
+import { credentialKey } from '../../src/model/identity/caller.ts'
 import { realClock } from '../../src/std/clock.ts'
 import { realFiles } from '../../src/std/os/files.ts'
 import { silentLog } from '../../src/std/log/log.ts'

@@ -12,7 +12,7 @@
  * every blob that any node can supply. A member is demoted or removed only if a majority of the remaining voters has
  * every blob that it may hold.
  */
-import { levelOf } from '../model/feature-level.ts'
+import { levelOf } from '../model/cluster/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'

@@ -6,7 +6,7 @@
 import type { Command } from 'commander'
 import type { ApiClient } from '../api/client/client.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { needsTls } from '../model/port-mixups.ts'
+import { needsTls } from '../model/cluster/port-mixups.ts'
 import { makeClient } from './client.ts'
 import { defaultUrl } from './cluster-address.ts'
 import { printsJson, urlOption, type CommandContext, type NodeOptions } from './command.ts'

@@ -1,6 +1,6 @@
 /** Rules that span the keys of a server, or several servers. */
-import type { ConfiguredServer } from '../model/configured-server.ts'
-import { groupsMax } from '../model/group-limits.ts'
+import type { ConfiguredServer } from '../model/server/configured-server.ts'
+import { groupsMax } from '../model/server/group-limits.ts'
 import { isServerName, reservedServerNames } from '../model/ids.ts'
 import { checkPersonalServer } from './credential-references.ts'
 import { legalServerName } from './dialects/normalize.ts'

@@ -1,6 +1,6 @@
 /** Where a configuration may refer to stored credentials. */
-import { credentialNamePattern, credentialNameRule, referencesIn } from '../model/credential-references.ts'
-import { hasSharedVolume } from '../model/volume.ts'
+import { credentialNamePattern, credentialNameRule, referencesIn } from '../model/server/credential-references.ts'
+import { hasSharedVolume } from '../model/server/volume.ts'
 import type { Path } from './document/tree.ts'
 import type { ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'

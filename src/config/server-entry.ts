@@ -1,5 +1,5 @@
 /** Validates one `mcpServers` entry that arrived through the API or the library. Never reads a file. */
-import type { ConfiguredServer } from '../model/configured-server.ts'
+import type { ConfiguredServer } from '../model/server/configured-server.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { checkServer } from './check-server.ts'
 import { normalizeServer } from './dialects/server.ts'

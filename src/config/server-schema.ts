@@ -13,9 +13,9 @@ import {
   type EndpointTier,
   type LostStatePolicy,
   type UserPlacement,
-} from '../model/configured-server.ts'
+} from '../model/server/configured-server.ts'
 import { isServerName } from '../model/ids.ts'
-import type { ServerKey, serverKeys } from '../model/server-keys.ts'
+import type { ServerKey, serverKeys } from '../model/server/server-keys.ts'
 import {
   amount,
   filled,
@@ -262,7 +262,7 @@ export type ServerConfig = Classified<z.output<typeof serverSchema>> & {
   [writingTools]?: string[]
 }
 
-/** A compile error here names a key that `model/server-keys.ts` lacks, or one that only that table has. */
+/** A compile error here names a key that `model/server/server-keys.ts` lacks, or one that only that table has. */
 type Classified<Config, _ extends never = Mismatch<PathsOf<z.output<typeof serverSchema>>, TablePaths>> = Config
 type Mismatch<A, B> = Exclude<A, B> | Exclude<B, A>
 type PathsOf<Config> = { [Key in keyof Config & string]: Key | `${Key}.${MembersOf<Config[Key]>}` }[keyof Config &

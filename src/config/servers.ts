@@ -1,5 +1,5 @@
-import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../model/configured-server.ts'
-import { withCredentialUse } from '../model/credential-references.ts'
+import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../model/server/configured-server.ts'
+import { withCredentialUse } from '../model/server/credential-references.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Config } from './schema.ts'

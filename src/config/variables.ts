@@ -1,9 +1,9 @@
 /** Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. `$${` is a literal `${`. */
 import { mayReferToCredentials, referenceProblem } from './credential-references.ts'
 import type { Path } from './document/tree.ts'
-import { packageReference, packageVariable } from '../model/package.ts'
+import { packageReference, packageVariable } from '../model/server/package.ts'
 import { inputPrefix } from '../model/secrets.ts'
-import { volumeReference, volumeVariable } from '../model/volume.ts'
+import { volumeReference, volumeVariable } from '../model/server/volume.ts'
 import { homedir } from 'node:os'
 import path from 'node:path'
 

@@ -3,7 +3,7 @@
  * file into a bundle of its own that is required on first use. Its classes are copies: use it only for messages, never
  * to evaluate.
  */
-import { levelOf } from '../model/feature-level.ts'
+import { levelOf } from '../model/cluster/feature-level.ts'
 import { compileExpression } from './expression.ts'
 
 /** Null if the expression compiles and reads only the given variables. */

@@ -1,5 +1,5 @@
 /** The variable `principal` of policies and groups. This file does not load the evaluator. */
-import type { Principal } from '../model/principal.ts'
+import type { Principal } from '../model/identity/principal.ts'
 
 export type PrincipalVariable = Required<Pick<Principal, 'id' | 'roles' | 'claims' | 'data'>>
 

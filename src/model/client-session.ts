@@ -1,7 +1,7 @@
 import type { JsonText } from '../std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from './ids.ts'
 import type { LogLevel } from './log-level.ts'
-import type { Revision } from './revision.ts'
+import type { Revision } from './cluster/revision.ts'
 
 /** The properties of a client session that are fixed when it opens. */
 export type SessionOpening = {

@@ -1,5 +1,5 @@
 /** W3C Trace Context values: `00-TRACE_ID-SPAN_ID-FLAGS`. */
-import type { RequestContext } from './principal.ts'
+import type { RequestContext } from './identity/principal.ts'
 
 const pattern = /^(?!ff)([\da-f]{2})(-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2})(-|$)/
 

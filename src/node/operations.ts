@@ -25,7 +25,7 @@ import { startAlerts } from './observability/alerts.ts'
 import { downSinceOf, healthFacts } from './observability/health.ts'
 import { healthVerdict } from '../features/observability/status/core/verdict.ts'
 import { shareLastRequests } from '../features/clients/sessions/last-requests.ts'
-import { levelOf } from '../model/feature-level.ts'
+import { levelOf } from '../model/cluster/feature-level.ts'
 import { serverViewParts } from './servers/servers.ts'
 import { wireMetrics } from './observability/metrics.ts'
 

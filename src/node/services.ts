@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { pathOf } from '../api/http/http-front.ts'
-import { levelOf } from '../model/feature-level.ts'
+import { levelOf } from '../model/cluster/feature-level.ts'
 import type { OperatingError } from '../model/operating-error.ts'
 import { OperationRegistry } from '../operations/registry.ts'
 import { Metrics } from '../std/metrics.ts'

@@ -1,10 +1,10 @@
 import type { z } from 'zod'
 import type { Call, CallOrigin, Flow } from '../mcp/calls/call.ts'
 import type { JsonText } from '../std/json/json-text.ts'
-import type { RequestContext } from '../model/principal.ts'
+import type { RequestContext } from '../model/identity/principal.ts'
 import type { RawJson } from './raw-json.ts'
 import type { ByteStream, EventStream } from './streams.ts'
-import type { Proposal } from '../model/proposal.ts'
+import type { Proposal } from '../model/cluster/proposal.ts'
 import type { CallEffect } from '../model/call-effect.ts'
 
 /**

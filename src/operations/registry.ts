@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import { OperatingError } from '../model/operating-error.ts'
-import type { Principal } from '../model/principal.ts'
+import type { Principal } from '../model/identity/principal.ts'
 import { timeoutDefaultMs } from './operation.ts'
 import type { Operation, OperationContext, View } from './operation.ts'
 import { parseInput } from './validation.ts'

@@ -1,5 +1,5 @@
-import { callerKeys } from '../model/caller.ts'
-import type { RequestContext } from '../model/principal.ts'
+import { callerKeys } from '../model/identity/caller.ts'
+import type { RequestContext } from '../model/identity/principal.ts'
 import { sha256Hex } from '../std/hash.ts'
 
 /** An idempotency key that no other principal's request can match. Stored keys depend on this form. */

@@ -6,7 +6,7 @@
 import type { UpstreamLimits } from '../mcp/upstream/limits.ts'
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
 import { isolationOf } from '../mcp/upstream/server/isolation-of.ts'
-import { reasonFor, type Phase } from '../model/replica.ts'
+import { reasonFor, type Phase } from '../model/server/replica.ts'
 import { Backoff } from '../std/backoff.ts'
 import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'

@@ -17,8 +17,8 @@
  */
 import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
 import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
-import { acceptsCalls, isSleeping } from '../model/replica.ts'
-import { rolloutSettingsOf } from '../model/rollout-settings.ts'
+import { acceptsCalls, isSleeping } from '../model/server/replica.ts'
+import { rolloutSettingsOf } from '../model/server/rollout-settings.ts'
 import { unreachable } from '../std/assert.ts'
 import { Instance, sessionCheckMs, type InstanceOptions } from './instance.ts'
 import { Agenda, type Command, type Effect, type Gate, type Lease } from './model.ts'

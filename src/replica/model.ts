@@ -1,6 +1,6 @@
 /** The events and effects of a replica's state machine. */
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
-import type { Replica } from '../model/replica.ts'
+import type { Replica } from '../model/server/replica.ts'
 import type { LogFields } from '../std/log/log.ts'
 import type { Instance } from './instance.ts'
 import type { ReplicaSpec } from './spec.ts'

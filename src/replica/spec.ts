@@ -2,10 +2,10 @@
 import type { LookupFunction } from 'node:net'
 import type { LinkSource } from '../mcp/upstream/connection/link.ts'
 import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
-import type { ConfiguredServer } from '../model/configured-server.ts'
-import { isPersonal } from '../model/credential-references.ts'
-import type { Amounts } from '../model/routing-policy.ts'
-import { keyPaths, partOf } from '../model/server-keys.ts'
+import type { ConfiguredServer } from '../model/server/configured-server.ts'
+import { isPersonal } from '../model/server/credential-references.ts'
+import type { Amounts } from '../model/server/routing-policy.ts'
+import { keyPaths, partOf } from '../model/server/server-keys.ts'
 import { sameValue } from '../std/same-value.ts'
 
 /** Everything that decides whether a running process can stay. */

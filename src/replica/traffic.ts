@@ -15,7 +15,7 @@ import { LightSignal, type Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { eventStreamsMax, isEventStream } from '../mcp/calls/event-streams.ts'
 import { Budget } from '../std/budget.ts'
-import { holderOf } from '../model/caller.ts'
+import { holderOf } from '../model/identity/caller.ts'
 import { refusalOfSlot } from '../model/over-share.ts'
 
 export type TrafficOptions = {

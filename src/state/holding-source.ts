@@ -1,8 +1,8 @@
 /** How a feature reports what it holds for a principal. `features/security/holdings/` reads all sources. */
 import type { SessionRecord } from '../model/client-session.ts'
-import type { HoldingKind, Origin } from '../model/holding.ts'
+import type { HoldingKind, Origin } from '../model/identity/holding.ts'
 import type { SessionId } from '../model/ids.ts'
-import type { Principal } from '../model/principal.ts'
+import type { Principal } from '../model/identity/principal.ts'
 import type { StateModule } from './machine/module.ts'
 import type { ModuleHandle } from './module-handle.ts'
 

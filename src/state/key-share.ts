@@ -1,7 +1,7 @@
 /** Idempotency keys are never dropped early, so their tables hold a reserve back from the largest holders. */
 import type { OperatingError } from '../model/operating-error.ts'
 import { overShare } from '../model/over-share.ts'
-import { largerHeap, mebibytes } from '../model/stored-limits.ts'
+import { largerHeap, mebibytes } from '../model/cluster/stored-limits.ts'
 import type { Usage } from './machine/module.ts'
 
 type KeyLimits = { readonly what: string; readonly keysMax: number; readonly bytesMax: number }

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { parse as parseToml } from 'smol-toml'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { formatLink } from '../../src/model/cluster-link.ts'
+import { formatLink } from '../../src/model/cluster/cluster-link.ts'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
 const nodes = [new FakeNode(), new FakeNode(), new FakeNode()]

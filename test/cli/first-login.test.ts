@@ -8,7 +8,7 @@ import { withSignInAdvice } from '../../src/cli/node-command.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
 import { SavedLogins } from '../../src/cli/saved-logins.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
-import { needsTls } from '../../src/model/port-mixups.ts'
+import { needsTls } from '../../src/model/cluster/port-mixups.ts'
 
 const refusal = new OperatingError('bad-request', needsTls)
 

@@ -8,7 +8,7 @@ import { packForUpload } from '../../src/cli/commands/servers/upload-directory.t
 import { itemsOf, withJoinedLists } from '../../src/cli/lists.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
 import { tarMembers } from '../../src/features/servers/packages/archive.ts'
-import { uploadLimits } from '../../src/model/upload.ts'
+import { uploadLimits } from '../../src/model/server/upload.ts'
 import { changedEnvironment, localNetworkHint, userConfigFolder, userShell } from '../../src/std/os/platform.ts'
 import { directoryWith } from '../features/servers/packages/archives.ts'
 

@@ -14,7 +14,7 @@ import { authWhoami } from '../../src/features/security/access/operations.ts'
 import { SavedLogins, type SavedLogin, type Secrets } from '../../src/cli/saved-logins.ts'
 import { caFingerprint } from '../../src/features/security/invitations/certificates.ts'
 import { createAuthority, type Authority } from '../../src/features/security/tls/authority.ts'
-import { formatLink, type ClusterLink } from '../../src/model/cluster-link.ts'
+import { formatLink, type ClusterLink } from '../../src/model/cluster/cluster-link.ts'
 import { runAgainst } from './fake-node.ts'
 
 const [ourCa, otherCa] = [await createAuthority('ours', Date.now()), await createAuthority('other', Date.now())]

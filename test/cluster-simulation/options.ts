@@ -1,5 +1,5 @@
 /** The options of the seeds' servers and clients, and what follows from them. A new feature adds its options here. */
-import { levelOf } from '../../src/model/feature-level.ts'
+import { levelOf } from '../../src/model/cluster/feature-level.ts'
 
 export const slowStartMs = 4000
 /** A server with the option `sleep` falls asleep after this long. */

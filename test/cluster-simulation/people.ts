@@ -1,7 +1,7 @@
 /**
  * Events that concern people and their keys. Below its feature level, the cluster refuses a rotation or an invitation.
  */
-import { levelOf } from '../../src/model/feature-level.ts'
+import { levelOf } from '../../src/model/cluster/feature-level.ts'
 import { connect } from './callers.ts'
 import type { EventContext } from './events.ts'
 import { beginsBelow } from './options.ts'

@@ -7,7 +7,7 @@
  * This is swarm testing: a seed switches most options, kinds of clients and kinds of events off, and repeats the rest.
  * That is cheaper than a little of everything, and reaches states that a feature which is always on would hide.
  */
-import { levelOf, supportedFeatureLevel } from '../../src/model/feature-level.ts'
+import { levelOf, supportedFeatureLevel } from '../../src/model/cluster/feature-level.ts'
 import { faultNames, plannedNames } from './events.ts'
 import { momentsOf } from './moments.ts'
 import { allowed, clientKinds, isRun, serverOptions } from './options.ts'

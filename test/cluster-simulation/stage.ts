@@ -1,6 +1,6 @@
 /** One seed's cluster with its servers, staff and users, and the record of what happens to them. */
 import { EventEmitter } from 'node:events'
-import { levelOf } from '../../src/model/feature-level.ts'
+import { levelOf } from '../../src/model/cluster/feature-level.ts'
 import { History } from './history.ts'
 import { beginsBelow, drainTimeoutMs, idleMs, tightRoom } from './options.ts'
 import type { Plan } from './plan.ts'

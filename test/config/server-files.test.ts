@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
-import { withPackageDirectory } from '../../src/model/package.ts'
+import { withPackageDirectory } from '../../src/model/server/package.ts'
 import { readServerFile } from '../../src/config/server-files/read.ts'
 
 function read(document, { inputs = [], ...options } = {}) {

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../src/model/key-levels.ts'
-import { toPolicy } from '../../src/model/server-policy.ts'
-import { defaultVolume } from '../../src/model/server-defaults.ts'
+import { levelNeededBy } from '../../src/model/server/key-levels.ts'
+import { toPolicy } from '../../src/model/server/server-policy.ts'
+import { defaultVolume } from '../../src/model/server/server-defaults.ts'
 
 const parse = (entry) => parseServerEntry('s', { command: 'x', ...entry }).server
 

@@ -1,4 +1,4 @@
-import { supportedFeatureLevel } from '../../src/model/feature-level.ts'
+import { supportedFeatureLevel } from '../../src/model/cluster/feature-level.ts'
 import type { AutopilotPlan } from './autopilot-plan.ts'
 import { spell, target } from './draws.ts'
 import type { Target } from './draws.ts'

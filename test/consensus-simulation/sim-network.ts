@@ -1,4 +1,4 @@
-import type { AdmitPeer, PeerHello } from '../../src/model/handshake.ts'
+import type { AdmitPeer, PeerHello } from '../../src/model/cluster/handshake.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import { lanes, SimConnection } from './sim-connection.ts'
 import type { SimProcess } from './sim-process.ts'

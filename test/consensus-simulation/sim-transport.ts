@@ -1,6 +1,6 @@
 import { parseAddress } from '../../src/model/addresses.ts'
 import type { Address } from '../../src/model/addresses.ts'
-import type { AdmitPeer, PeerHello } from '../../src/model/handshake.ts'
+import type { AdmitPeer, PeerHello } from '../../src/model/cluster/handshake.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import type { Transport, TransportEvents } from '../../src/net/transport/transport.ts'

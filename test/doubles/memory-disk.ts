@@ -1,6 +1,6 @@
 /** The disk of one simulated machine. It outlives the runs of its node, each of which gets a port from `mount`. */
 import path from 'node:path'
-import { volumeVariable } from '../../src/model/volume.ts'
+import { volumeVariable } from '../../src/model/server/volume.ts'
 import type { Disk } from '../../src/node/disk.ts'
 import { memoryFiles, MemoryFileSystem, through, type Access } from './memory-files.ts'
 import { memoryPackages, memoryRegistry, receiveUpload } from './memory-packages.ts'

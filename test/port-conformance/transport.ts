@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Transport } from '../../src/net/transport/transport.ts'
-import type { AdmitPeer, PeerHello } from '../../src/model/handshake.ts'
+import type { AdmitPeer, PeerHello } from '../../src/model/cluster/handshake.ts'
 import type { ClusterId, NodeId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { helloOf, Recorder } from '../net/transport/rig.ts'

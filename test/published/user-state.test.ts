@@ -8,7 +8,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
 import { descendantsOf, isRunning } from '../../scripts/lib/processes.ts'
-import { serverKeys } from '../../src/model/server-keys.ts'
+import { serverKeys } from '../../src/model/server/server-keys.ts'
 import { waitFor } from '../wait.ts'
 import { publish } from './registries.ts'
 

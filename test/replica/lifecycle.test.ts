@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { phaseOf, reasonForCallers } from '../../src/model/replica.ts'
+import { phaseOf, reasonForCallers } from '../../src/model/server/replica.ts'
 import { deferred } from '../../src/std/deferred.ts'
 import { simulatedReplica } from './simulated-replica.ts'
 

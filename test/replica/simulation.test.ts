@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
-import { acceptsCalls } from '../../src/model/replica.ts'
+import { acceptsCalls } from '../../src/model/server/replica.ts'
 import { bySuite } from '../suite.ts'
 import { simulatedCall } from './simulated-processes.ts'
 import { simulatedReplica } from './simulated-replica.ts'

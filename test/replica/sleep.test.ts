@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { isSleeping } from '../../src/model/replica.ts'
+import { isSleeping } from '../../src/model/server/replica.ts'
 import { waitFor } from '../wait.ts'
 import {
   addSession,

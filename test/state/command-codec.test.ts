@@ -5,7 +5,7 @@ import { decodeCommand, encodeCommand } from '../../src/features/cluster-state/c
 import type { Command, Envelope } from '../../src/features/cluster-state/command.ts'
 import { asJsonText, toJsonText } from '../../src/std/json/json-text.ts'
 import type { NodeId, ServerName } from '../../src/model/ids.ts'
-import { keyBytesMax, valueBytesMax } from '../../src/model/kv-limits.ts'
+import { keyBytesMax, valueBytesMax } from '../../src/model/cluster/kv-limits.ts'
 import { anyEnvelope, sessionIdOf } from './arbitrary.ts'
 import { bySuite } from '../suite.ts'
 

@@ -11,7 +11,7 @@ import {
   joinTokenLifetimeMaxMs,
   joinTokensKnownMax,
   joinTokensMax,
-} from '../../src/model/join-token-limits.ts'
+} from '../../src/model/cluster/join-token-limits.ts'
 import { bySuite } from '../suite.ts'
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { supportedFeatureLevel } from '../../src/model/feature-level.ts'
+import { supportedFeatureLevel } from '../../src/model/cluster/feature-level.ts'
 import { decodeSnapshot, encodeSnapshot } from '../../src/features/cluster-state/snapshot.ts'
 import type { StateImage } from '../../src/features/cluster-state/snapshot.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'

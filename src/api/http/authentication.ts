@@ -8,7 +8,7 @@ import type { OpenResponses } from '../../features/security/access/open-response
 import type { StartGate } from '../../features/security/access/start-gate.ts'
 import { inboundKey, type InboundContext } from '../../features/security/identity/inbound.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { anonymousContext, type RequestContext } from '../../model/principal.ts'
+import { anonymousContext, type RequestContext } from '../../model/identity/principal.ts'
 import type { Log } from '../../std/log/log.ts'
 import { answerError } from './error-response.ts'
 import { rawPath } from './request-input.ts'

@@ -1,4 +1,4 @@
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import type { OperationContext } from '../../operations/operation.ts'
 
 /**

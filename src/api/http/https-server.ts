@@ -4,7 +4,7 @@ import { Server } from 'node:https'
 import type { Socket } from 'node:net'
 import type { SecureContextOptions } from 'node:tls'
 import { OperatingError } from '../../model/operating-error.ts'
-import { needsTls } from '../../model/port-mixups.ts'
+import { needsTls } from '../../model/cluster/port-mixups.ts'
 import { detectTls } from '../../std/detect-tls.ts'
 import { answerError } from './error-response.ts'
 

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { OperatingError } from '../../model/operating-error.ts'
-import { valueBytesMax } from '../../model/kv-limits.ts'
+import { valueBytesMax } from '../../model/cluster/kv-limits.ts'
 import { kvDelete, kvGet, kvPut } from '../../features/kv/operations.ts'
 import type { Consistency } from '../../operations/fields.ts'
 import { RawJson } from '../../operations/raw-json.ts'
@@ -20,7 +20,7 @@ import {
   timeoutOf,
 } from './request-input.ts'
 import { discardBody, jsonHeaders as headers, send, sendError } from './responses.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 
 /**
  * The fast path for `/v1/kv/{key}`. It skips the router and the generic input reader, but invokes the same

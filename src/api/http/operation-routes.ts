@@ -1,7 +1,7 @@
 /** Serves the operations of a registry as HTTP routes. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Clock } from '../../std/clock.ts'
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import type { Operation, OperationContext } from '../../operations/operation.ts'
 import { outputJson } from '../../operations/raw-json.ts'
 import { operationContext, type OperationRegistry } from '../../operations/registry.ts'
@@ -18,7 +18,7 @@ import type { Exchange, Route } from './router.ts'
 import { sendBytes, sendEvents } from './stream-responses.ts'
 import { streamProgress } from './progress-stream.ts'
 import { contentOf } from '../../std/json/large-json.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 import { UnverifiedRequests } from './unverified-requests.ts'
 import { routeHeader } from '../../model/call-route.ts'
 

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock } from '../../std/clock.ts'
 import { contextOf, type AuthenticationOptions } from './authentication.ts'

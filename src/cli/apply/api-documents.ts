@@ -1,6 +1,6 @@
 /** Recognizes the OpenAPI documents that lie among the files of `apply`. They declare nothing themselves. */
 import { readFile, stat } from 'node:fs/promises'
-import { documentBytesMax } from '../../model/http-api.ts'
+import { documentBytesMax } from '../../model/server/http-api.ts'
 import { decodeText } from '../../std/text/decode-text.ts'
 import { isObject } from '../../std/is-object.ts'
 

@@ -2,8 +2,8 @@
 import { changedPaths, valueAt } from '../../features/servers/rollout/core/differences.ts'
 import type { UpdatePlan } from '../../features/servers/rollout/operations.ts'
 import { sectionRules, settingsIn } from '../../features/settings/core/sections.ts'
-import { objectOfSetting, type ManagedObject } from '../../model/managed.ts'
-import type { SettingSection } from '../../model/settings.ts'
+import { objectOfSetting, type ManagedObject } from '../../model/cluster/managed.ts'
+import type { SettingSection } from '../../model/cluster/settings.ts'
 import { affectedText, type SettingChange } from '../printers/setting-changes.ts'
 import type { Sections } from './steps.ts'
 

@@ -2,7 +2,7 @@
 import type { z } from 'zod'
 import { changePreview } from '../../features/consequences/operations.ts'
 import { serverApply } from '../../features/servers/management/operations.ts'
-import { managedKey, type ManagedKind } from '../../model/managed.ts'
+import { managedKey, type ManagedKind } from '../../model/cluster/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import type { Declaration } from './declarations.ts'

@@ -1,7 +1,7 @@
 /** Lays one owner's settings over the stored sections, which also hold the roles and policies of others. */
 import { sectionOf, settingsIn, type Setting } from '../../features/settings/core/sections.ts'
-import { sectionOfObject, type ManagedObject } from '../../model/managed.ts'
-import { settingSections } from '../../model/settings.ts'
+import { sectionOfObject, type ManagedObject } from '../../model/cluster/managed.ts'
+import { settingSections } from '../../model/cluster/settings.ts'
 import type { Sections } from './steps.ts'
 
 type Declared = ManagedObject & { readonly value: unknown }

@@ -2,8 +2,8 @@
  * The overlap of two versions of a role, a group or the policies: a version that allows nothing that either of them
  * refuses. It may refuse more than that, because patterns are compared as text.
  */
-import { builtinServerName } from '../../model/builtin-server.ts'
-import { builtinRoleNames } from '../../model/principal.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
+import { builtinRoleNames } from '../../model/identity/principal.ts'
 import { sha256Hex } from '../../std/hash.ts'
 import { sameValue } from '../../std/same-value.ts'
 

@@ -1,5 +1,5 @@
 /** Decides from the cluster's claims what an owner may change, what it must claim, and what it may prune. */
-import { managedKey, type ManagedObject } from '../../model/managed.ts'
+import { managedKey, type ManagedObject } from '../../model/cluster/managed.ts'
 import { interimName, isInterimName } from './overlap.ts'
 
 export type OwnedObject = ManagedObject & {

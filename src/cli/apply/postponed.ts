@@ -3,7 +3,7 @@
  * changed server cannot wait, because it would let its holders in meanwhile. Patterns are compared as text, so a doubt
  * counts as reach.
  */
-import { builtinServerName, workflowServerName } from '../../model/builtin-server.ts'
+import { builtinServerName, workflowServerName } from '../../model/server/builtin-server.ts'
 import type { Group, Role, Roles } from './overlap.ts'
 import type { Moves, SettingsMove } from './steps.ts'
 

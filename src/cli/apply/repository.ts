@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { stat } from 'node:fs/promises'
 import path from 'node:path'
 import type { Environment } from '../../config/variables.ts'
-import { sourceLengthMax } from '../../model/managed.ts'
+import { sourceLengthMax } from '../../model/cluster/managed.ts'
 
 /**
  * `HOST/PATH` of the remote, followed by `//FOLDER` if `given` lies in a folder of the repository. Null without Git, a

@@ -1,5 +1,5 @@
 /** Explains what a run does with claims whose source is another one, or unknown. */
-import { managedKey, type ManagedObject } from '../../model/managed.ts'
+import { managedKey, type ManagedObject } from '../../model/cluster/managed.ts'
 import { shortList } from '../../std/text/short-list.ts'
 import { objectText } from '../printers/apply-plan.ts'
 import { isLeftover, type OwnedObject, type Intent, type Ownership, type Provenance } from './ownership.ts'

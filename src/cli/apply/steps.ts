@@ -8,8 +8,8 @@
  *
  * Removals come after the servers have started, so that execute.ts can stop before them if one does not work.
  */
-import { workflowServerName } from '../../model/builtin-server.ts'
-import type { SettingSection } from '../../model/settings.ts'
+import { workflowServerName } from '../../model/server/builtin-server.ts'
+import type { SettingSection } from '../../model/cluster/settings.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { overlapOfGroups, overlapOfPolicies, overlapOfRoles, type Group, type Policy, type Roles } from './overlap.ts'
 import { postponedRemovals } from './postponed.ts'

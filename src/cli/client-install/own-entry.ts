@@ -2,7 +2,7 @@
  * Recognizes an entry that `quorate connect` may have written: it runs the bridge with the saved login, and with
  * nothing else.
  */
-import type { ToolChoice } from '../../model/tool-choice.ts'
+import type { ToolChoice } from '../../model/server/tool-choice.ts'
 import { isObject } from '../../std/is-object.ts'
 import { launcherName } from './bridge-command.ts'
 

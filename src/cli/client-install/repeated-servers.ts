@@ -1,7 +1,7 @@
 /** Warns of servers that a client reaches both by itself and through the cluster. */
 import { legalServerName } from '../../config/dialects/normalize.ts'
 import type { offerShow } from '../../features/clients/offer/operations.ts'
-import { builtinServerName } from '../../model/builtin-server.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
 import type { View } from '../../operations/operation.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Entry } from './clients.ts'

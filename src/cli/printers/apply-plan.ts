@@ -1,6 +1,6 @@
 /** Prints what `apply` would change. */
 import { createColors } from 'picocolors'
-import type { ManagedObject } from '../../model/managed.ts'
+import type { ManagedObject } from '../../model/cluster/managed.ts'
 import type { Plan } from '../apply/plan.ts'
 import type { Change, KeyChange } from '../apply/change.ts'
 import { hasColour, oneLine, say, writeStyled, type Terminal } from './terminal.ts'

@@ -3,7 +3,7 @@
  * field names their kind. It reads loosely, because an older node's answer lacks the newer fields.
  */
 import { createColors } from 'picocolors'
-import { verdictRules } from '../../model/verdict-rules.ts'
+import { verdictRules } from '../../model/cluster/verdict-rules.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { autopilotPairs, memberStateText } from './member-printers.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'

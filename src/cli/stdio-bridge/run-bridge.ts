@@ -16,7 +16,7 @@ import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 import { silenceDefaults } from './silence-watch.ts'
 import { StdioBridge } from './stdio-bridge.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { problemOfServers, queryOf } from '../../model/tool-choice.ts'
+import { problemOfServers, queryOf } from '../../model/server/tool-choice.ts'
 import { itemsOf } from '../lists.ts'
 
 export type BridgeRunOptions = {

@@ -16,7 +16,7 @@ import { pause } from '../../std/pause.ts'
 import { NodeProbe } from './node-probe.ts'
 import { Patience, quickProbeMs } from './patience.ts'
 import { SilenceWatch, type Silence } from './silence-watch.ts'
-import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
+import { choiceHeader, choiceIn } from '../../model/server/tool-choice.ts'
 
 /**
  * The nodes that `quorate stdio` can use. This module performs single HTTP exchanges, and can abort all of them at

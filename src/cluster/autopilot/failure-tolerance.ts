@@ -1,6 +1,6 @@
 /** How many nodes may fail without ending the quorum, given that some voters reach each other only through a relay. */
 import type { NodeId } from '../../model/ids.ts'
-import type { LinkFault } from '../../model/links.ts'
+import type { LinkFault } from '../../model/cluster/links.ts'
 
 export type RaftLinks = {
   /** The pairs without a direct link between their Raft listeners. */

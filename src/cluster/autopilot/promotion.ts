@@ -6,7 +6,7 @@
  * Voters are added one at a time, so the choice evaluates the odd set of voters at which the promotions will end.
  */
 import { compareIds, type NodeId } from '../../model/ids.ts'
-import type { LinkFault } from '../../model/links.ts'
+import type { LinkFault } from '../../model/cluster/links.ts'
 import { failureToleranceOf, type RaftLinks } from './failure-tolerance.ts'
 import { candidatesMax } from './limits.ts'
 

@@ -6,8 +6,8 @@ import type { ProposalContent, RefusalReason } from '../raft/messages.ts'
 import type { RaftStatus, SnapshotMeta } from '../raft/effects.ts'
 import type { Quarantine } from '../storage/log-store.ts'
 import type { ClusterTimeStatus } from './cluster-time.ts'
-import type { Secrets } from '../../model/handshake.ts'
-import type { BrokenLink } from '../../model/links.ts'
+import type { Secrets } from '../../model/cluster/handshake.ts'
+import type { BrokenLink } from '../../model/cluster/links.ts'
 
 /**
  * The asynchronous interface between consensus and the rest of a node. thread.ts implements it with a worker thread.

@@ -1,4 +1,4 @@
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import { LogThrottle } from '../../std/log-throttle.ts'
 import type { Message, MessageKind } from '../raft/messages.ts'

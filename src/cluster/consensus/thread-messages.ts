@@ -8,7 +8,7 @@ import type { NodeId, ProposalId } from '../../model/ids.ts'
 import { OperatingError, describeError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import type { ConsensusEvents, ConsensusStarted, ConsensusStatus } from './consensus.ts'
-import type { Secrets } from '../../model/handshake.ts'
+import type { Secrets } from '../../model/cluster/handshake.ts'
 
 /**
  * The ordered messages between the main thread and the consensus thread. Commands and entries are packed into blocks,

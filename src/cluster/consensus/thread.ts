@@ -9,7 +9,7 @@ import type { Consensus, ConsensusEvents, ConsensusOptions, ConsensusStarted } f
 import { appliedLagMax, appliedLagMs, portBytesMax, portProposalsMax, portReadsMax, stopDeadlineMs } from './limits.ts'
 import { fromPlainError, ownBytes, packCommands, unpackEntries } from './thread-messages.ts'
 import type { Command, FromThread, Taken, ToThread } from './thread-messages.ts'
-import type { Secrets } from '../../model/handshake.ts'
+import type { Secrets } from '../../model/cluster/handshake.ts'
 
 /**
  * Runs consensus in a worker thread, so that the main thread cannot delay heartbeats. If the thread dies, the node

@@ -1,7 +1,7 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { parentPort, workerData } from 'node:worker_threads'
 import type { MessagePort } from 'node:worker_threads'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { parseSecrets } from '../../net/identity/secret.ts'
 import type { Log, LogFields } from '../../std/log/log.ts'
 import { assert, unreachable } from '../../std/assert.ts'

@@ -1,7 +1,7 @@
 import type { GossipMessage } from '../gossip/messages.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Transport } from '../../net/transport/transport.ts'
-import type { PeerHello } from '../../model/handshake.ts'
+import type { PeerHello } from '../../model/cluster/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { encodeGossipMessage } from './gossip-codec.ts'
 

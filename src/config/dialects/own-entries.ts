@@ -1,5 +1,5 @@
 /** Skips the entries with which a client reaches Quorate. They stand among the servers of its file, but are none. */
-import { builtinServerName } from '../../model/builtin-server.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
 import type { MapEditor } from './editor.ts'
 
 /** Whether a URL belongs to the cluster that is going to run the file. */

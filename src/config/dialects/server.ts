@@ -2,7 +2,7 @@
  * Translates one server entry from the spellings of other MCP clients. Unrecognized keys are left for the schema to
  * reject.
  */
-import { isLoopbackRedirect } from '../../model/oauth-settings.ts'
+import { isLoopbackRedirect } from '../../model/server/oauth-settings.ts'
 import { isObject } from '../../std/is-object.ts'
 import { walk } from '../document/tree.ts'
 import { passThrough } from '../pass-through.ts'

@@ -1,7 +1,7 @@
 /** The `auth.authorizationServer.assertions` key: who may trade identity assertions, and for which roles. */
 import { z } from 'zod'
-import { accessNamePattern } from '../../model/principal.ts'
-import { isEditableClaim } from '../../model/realm.ts'
+import { accessNamePattern } from '../../model/identity/principal.ts'
+import { isEditableClaim } from '../../model/identity/realm.ts'
 import { filled, optionalFlag, optionalText, requiredText, structure, textList } from '../keys.ts'
 import type { Source } from '../source.ts'
 import { secureUrl } from './secure-url.ts'

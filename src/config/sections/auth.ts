@@ -1,8 +1,8 @@
 /** The `auth` section: API keys, the JWT issuer and roles. */
 import { z } from 'zod'
-import { groupNamePattern } from '../../model/group.ts'
-import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
-import { isEditableClaim } from '../../model/realm.ts'
+import { groupNamePattern } from '../../model/server/group.ts'
+import { accessNamePattern, builtinRoleNames } from '../../model/identity/principal.ts'
+import { isEditableClaim } from '../../model/identity/realm.ts'
 import { suggestion } from '../../std/text/suggestion.ts'
 import { filled, optionalText, optionalWholeNumber, requiredText, structure, text, textList } from '../keys.ts'
 import type { Source } from '../source.ts'

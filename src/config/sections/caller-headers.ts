@@ -1,7 +1,7 @@
 /** The `forwardHeaders` and `identityHeaders` keys of an HTTP server. */
 import { z } from 'zod'
-import { forwardedPairs, forwardsAuthorization, identityFields } from '../../model/caller-headers.ts'
-import { basicAuthorization } from '../../model/url-credentials.ts'
+import { forwardedPairs, forwardsAuthorization, identityFields } from '../../model/identity/caller-headers.ts'
+import { basicAuthorization } from '../../model/identity/url-credentials.ts'
 import { structure } from '../keys.ts'
 import type { Source } from '../source.ts'
 

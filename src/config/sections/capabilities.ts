@@ -1,5 +1,5 @@
 /** `enforceCapabilities`: a server offers only the kinds, and the names, that its `capabilities` declare. */
-import type { OfferedNames } from '../../model/configured-server.ts'
+import type { OfferedNames } from '../../model/server/configured-server.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'

@@ -10,7 +10,7 @@ import {
   groupNamePattern,
   searchToolName,
   type GroupDefinition,
-} from '../../model/group.ts'
+} from '../../model/server/group.ts'
 import { mayBeSecretVariable } from '../../model/secrets.ts'
 import { isObject } from '../../std/is-object.ts'
 import { keyText, type Path } from '../document/tree.ts'

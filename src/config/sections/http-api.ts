@@ -7,7 +7,7 @@ import {
   isProtectedHeader,
   statusMeanings,
   type ApiSettings,
-} from '../../model/http-api.ts'
+} from '../../model/server/http-api.ts'
 import { optionalFlag, optionalText, structure, textList } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'

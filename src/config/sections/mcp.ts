@@ -1,6 +1,6 @@
 /** The `mcp` section: what MCP clients see. */
 import { z } from 'zod'
-import { namings, type Naming } from '../../model/naming.ts'
+import { namings, type Naming } from '../../model/server/naming.ts'
 import { clientSessionsMax, sessionIdleMaxMs, sessionIdleMinMs } from '../../model/session-limits.ts'
 import { flag, oneOf, text, textList, wholeNumber } from '../keys.ts'
 

@@ -6,7 +6,7 @@ import {
   oauthGrants,
   oauthOwners,
   type OAuthSettings,
-} from '../../model/oauth-settings.ts'
+} from '../../model/server/oauth-settings.ts'
 import { filled, oneOf, optionalText, structure, text, textList } from '../keys.ts'
 
 const url = {

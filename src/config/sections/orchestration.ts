@@ -1,6 +1,10 @@
 /** The `orchestration` section: default routing policies and the order of server priorities. */
 import { z } from 'zod'
-import { balancingStrategies, type BalancingStrategy, type HealthCheckPolicy } from '../../model/configured-server.ts'
+import {
+  balancingStrategies,
+  type BalancingStrategy,
+  type HealthCheckPolicy,
+} from '../../model/server/configured-server.ts'
 import { logLevels, type LogLevel } from './log.ts'
 import { flag, oneOf, optionalText, text, wholeNumber } from '../keys.ts'
 

@@ -1,13 +1,13 @@
 /** The `package` key of a stdio server. */
 import { z } from 'zod'
-import { isInstallSetting, readLauncherCommand } from '../../model/launcher-command.ts'
+import { isInstallSetting, readLauncherCommand } from '../../model/server/launcher-command.ts'
 import {
   installTimeoutMsDefault,
   isPackageDigest,
   packageReference,
   refersToPackage,
   type PackageSettings,
-} from '../../model/package.ts'
+} from '../../model/server/package.ts'
 import { sha256Hex } from '../../std/hash.ts'
 import { optionalText, structure, textList, wholeNumber } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'

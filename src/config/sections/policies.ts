@@ -1,8 +1,8 @@
 /** The `policies` section: rules that deny, hold or check tool calls. */
 import { z } from 'zod'
 import { expressionProblem } from '../../expressions/for-config.ts'
-import { builtinServerName } from '../../model/builtin-server.ts'
-import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
+import { accessNamePattern, builtinRoleNames } from '../../model/identity/principal.ts'
 import { filled, oneOf, optionalText, requiredText, structure, text, textList, wholeNumber } from '../keys.ts'
 import type { Source } from '../source.ts'
 import { hasAuthentication, type AuthConfig } from './auth.ts'

@@ -1,6 +1,6 @@
 /** The `rollout` key of a server. */
 import { z } from 'zod'
-import { defaultRolloutSettings as defaults, type RolloutSettings } from '../../model/rollout-settings.ts'
+import { defaultRolloutSettings as defaults, type RolloutSettings } from '../../model/server/rollout-settings.ts'
 import { oneOf, structure, text, wholeNumber } from '../keys.ts'
 
 const duration = { unit: 'ms', min: 0, max: 86_400_000 }

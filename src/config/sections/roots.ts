@@ -1,7 +1,7 @@
 /** The `roots` key of a server. */
 import path from 'node:path'
 import { z } from 'zod'
-import { isRootsMode, type RootsSetting } from '../../model/roots.ts'
+import { isRootsMode, type RootsSetting } from '../../model/server/roots.ts'
 import { structure } from '../keys.ts'
 
 const rootsMax = 256

@@ -1,7 +1,7 @@
 /** The `sandbox` key of a stdio server. */
 import { z } from 'zod'
 import { oneOf, optionalBytes, structure, text, textList } from '../keys.ts'
-import type { SandboxSettings } from '../../model/sandbox.ts'
+import type { SandboxSettings } from '../../model/server/sandbox.ts'
 
 export const pathList = {
   expected: 'a list of paths without wildcards, for example [/srv/notes]',

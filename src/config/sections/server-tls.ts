@@ -1,7 +1,7 @@
 /** The `tls` key of an HTTP server. */
 import { z } from 'zod'
-import { credentialNamePattern } from '../../model/credential-references.ts'
-import { tlsParts, type TlsSettings } from '../../model/server-tls.ts'
+import { credentialNamePattern } from '../../model/server/credential-references.ts'
+import { tlsParts, type TlsSettings } from '../../model/server/server-tls.ts'
 import { filled, optionalText, structure } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'

@@ -6,7 +6,7 @@ import {
   volumeReference,
   volumeVariable,
   type VolumeSettings,
-} from '../../model/volume.ts'
+} from '../../model/server/volume.ts'
 import { flag, optionalBytes, structure, textList } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'

@@ -2,7 +2,7 @@
  * Turns the manifest of an MCP bundle (`.mcpb`, formerly `.dxt`) into the entry that runs in an upload of the bundle.
  */
 import { z } from 'zod'
-import { packageReference } from '../../model/package.ts'
+import { packageReference } from '../../model/server/package.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Settings, Translation } from './settings.ts'
 

@@ -1,5 +1,5 @@
 /** Decides what the Overview lists as needing a person. The problems of the node's health verdict come first. */
-import { verdictRules } from '../../model/verdict-rules.ts'
+import { verdictRules } from '../../model/cluster/verdict-rules.ts'
 import type { Alert, Output, Server, Status } from '../client/operations.ts'
 import { plural } from './format.ts'
 

@@ -3,7 +3,7 @@
  * written back, so an entry keeps the keys that the form lacks and the exact values that the user left alone. The node
  * validates the result.
  */
-import { defaultVolume, hasUserVolumesKey, userVolumeKeys } from '../../model/server-defaults.ts'
+import { defaultVolume, hasUserVolumesKey, userVolumeKeys } from '../../model/server/server-defaults.ts'
 import { isObject, listOf, objectOf, parseField, stringOf, type JsonObject } from './json.ts'
 
 /** `toValue` returns undefined for a key that should be absent. */

@@ -1,5 +1,5 @@
 import type { SessionRecord } from '../../model/client-session.ts'
-import type { Replica } from '../../model/replica.ts'
+import type { Replica } from '../../model/server/replica.ts'
 import type { Malformed } from '../../state/machine/command-codec.ts'
 import { idempotencyRecords } from '../../state/machine/idempotency-cache.ts'
 import { SnapshotCodec } from '../../state/machine/snapshot-codec.ts'

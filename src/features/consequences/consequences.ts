@@ -13,12 +13,12 @@
  *
  * A caller learns only of objects that they may read. The others are counted.
  */
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { RequestContext } from '../../model/principal.ts'
-import type { Proposal } from '../../model/proposal.ts'
-import { realmOf } from '../../model/realm.ts'
-import { hasSharedVolume, hasUserVolumes } from '../../model/volume.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
+import type { Proposal } from '../../model/cluster/proposal.ts'
+import { realmOf } from '../../model/identity/realm.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../model/server/volume.ts'
 import type { Operation, OperationContext } from '../../operations/operation.ts'
 import { groupApply, groupDelete, groupShow } from '../clients/groups/operations.ts'
 import { keyList, keyRevoke, keyUpdate } from '../security/access/operations.ts'

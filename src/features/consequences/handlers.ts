@@ -1,6 +1,6 @@
 /** Serves the preview of a change, and adds its answer to the operations that make one. */
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Proposal } from '../../model/proposal.ts'
+import type { Proposal } from '../../model/cluster/proposal.ts'
 import type { Invocation, Invoke, OperationRegistry } from '../../operations/registry.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Consequences } from './consequences.ts'

@@ -1,5 +1,5 @@
 /** Reverting a mistaken prune adds the server anew, which looks like a repair but leaves its users' files behind. */
-import { hasFilesPerUser } from '../../model/step-directory.ts'
+import { hasFilesPerUser } from '../../model/server/step-directory.ts'
 import { removalsOf } from '../servers/registry/state/removed.ts'
 import type { Consequence } from './operations.ts'
 import type { ConsequencePorts } from './ports.ts'

@@ -1,6 +1,6 @@
 /** The operation that says what a change would strand. */
 import { z } from 'zod'
-import { settingSections } from '../../model/settings.ts'
+import { settingSections } from '../../model/cluster/settings.ts'
 import { defineOperation, type View } from '../../operations/operation.ts'
 
 const consequence = z.object({

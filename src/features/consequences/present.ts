@@ -1,7 +1,7 @@
 /** Reads the present situation, and what is stored for users, from this node's state. */
-import { workflowServerName } from '../../model/builtin-server.ts'
-import { credentialKey } from '../../model/caller.ts'
-import { realmOf } from '../../model/realm.ts'
+import { workflowServerName } from '../../model/server/builtin-server.ts'
+import { credentialKey } from '../../model/identity/caller.ts'
+import { realmOf } from '../../model/identity/realm.ts'
 import { personalCredentialsState } from '../security/credentials/personal/state.ts'
 import type { Uses } from '../security/trust/core/reach.ts'
 import { readUserVolumeKey, userVolumesState } from '../servers/volumes/users/state.ts'

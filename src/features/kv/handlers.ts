@@ -1,5 +1,5 @@
-import { holderOf } from '../../model/caller.ts'
-import { keyBytesMax, valueBytesMax } from '../../model/kv-limits.ts'
+import { holderOf } from '../../model/identity/caller.ts'
+import { keyBytesMax, valueBytesMax } from '../../model/cluster/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { RawJson } from '../../operations/raw-json.ts'
 import type { OperationRegistry } from '../../operations/registry.ts'

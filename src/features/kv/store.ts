@@ -1,11 +1,11 @@
 import type { JsonText } from '../../std/json/json-text.ts'
-import { kvBytesMax } from '../../model/kv-limits.ts'
+import { kvBytesMax } from '../../model/cluster/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Cluster } from '../cluster-state/cluster.ts'
 import type { Command } from '../cluster-state/command.ts'
 import type { Consistency } from '../../operations/fields.ts'
 import type { KvWatch, WatchRequest } from './watches.ts'
-import { largerHeap, type StoredLimits } from '../../model/stored-limits.ts'
+import { largerHeap, type StoredLimits } from '../../model/cluster/stored-limits.ts'
 
 /**
  * Reads and writes keys through the cluster. A write rejects with `no-leader`, `no-quorum`, `overloaded` or `stopped`

@@ -1,7 +1,7 @@
 import { Budget } from '../../std/budget.ts'
 import { deferred } from '../../std/deferred.ts'
 import type { Deferred } from '../../std/deferred.ts'
-import { keyBytesMax } from '../../model/kv-limits.ts'
+import { keyBytesMax } from '../../model/cluster/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { refusalOfSlot } from '../../model/over-share.ts'
 import type { KvEvent } from './state/key-values.ts'

@@ -5,8 +5,8 @@
  * therefore exist without its object, as it also does after a deletion by hand. Whoever else then creates the object
  * ends the claim first: a request of `apply` names its `owner`, and no other request does.
  */
-import { levelOf } from '../../model/feature-level.ts'
-import { isSetting, managedKey, type ManagedKind, type ManagedObject } from '../../model/managed.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
+import { isSetting, managedKey, type ManagedKind, type ManagedObject } from '../../model/cluster/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { OperationContext } from '../../operations/operation.ts'
 import { pageOf } from '../../operations/paging.ts'

@@ -1,5 +1,11 @@
 /** Tells whoever changes a managed object by hand that `apply` will undo the change. */
-import { editWarning, managedKey, objectOfSetting, type ManagedKind, type ManagedObject } from '../../model/managed.ts'
+import {
+  editWarning,
+  managedKey,
+  objectOfSetting,
+  type ManagedKind,
+  type ManagedObject,
+} from '../../model/cluster/managed.ts'
 import type { Invoke } from '../../operations/registry.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
 import type { Stage } from '../../std/stage.ts'

@@ -1,6 +1,6 @@
 /** The operations on the record of which set of files manages which object. */
 import { z } from 'zod'
-import { managedKinds, managedOwner, sourceLengthMax } from '../../model/managed.ts'
+import { managedKinds, managedOwner, sourceLengthMax } from '../../model/cluster/managed.ts'
 import { consistency } from '../../operations/fields.ts'
 import { defineOperation, type AuditRule } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'

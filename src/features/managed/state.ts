@@ -1,6 +1,6 @@
 /** Which set of files manages which object. */
-import { levelOf } from '../../model/feature-level.ts'
-import { managedKey, type ManagedObject } from '../../model/managed.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
+import { managedKey, type ManagedObject } from '../../model/cluster/managed.ts'
 import { defineModule, table, type Tables } from '../../state/machine/module.ts'
 
 export type OwnershipRecord = ManagedObject & {

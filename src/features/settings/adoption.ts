@@ -1,8 +1,8 @@
 /** Stores what a node's file declares, and ends the precedence of a file that no node has any more. */
 import type { NodeId } from '../../model/ids.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { isLostFile, nodeOfFile, settingSections } from '../../model/settings.ts'
+import { isLostFile, nodeOfFile, settingSections } from '../../model/cluster/settings.ts'
 import type { OperationContext } from '../../operations/operation.ts'
 import { changeSettings, type Outcome } from './changes.ts'
 import { requireAdmin, type GivenSections } from './checks.ts'

@@ -2,9 +2,9 @@
  * Changes the stored sections. One log entry holds the whole change, and counts only at the revision that it was
  * checked against.
  */
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { SettingSection } from '../../model/settings.ts'
+import type { SettingSection } from '../../model/cluster/settings.ts'
 import type { OperationContext, View } from '../../operations/operation.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { checkSections, requireAdmin, type Checked, type GivenSections } from './checks.ts'

@@ -5,7 +5,7 @@
 import type { JwtConfig } from '../../config/sections/auth.ts'
 import type { PolicyConfig } from '../../config/sections/policies.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { isLostFile, withLostFiles } from '../../model/settings.ts'
+import { isLostFile, withLostFiles } from '../../model/cluster/settings.ts'
 import type { Sealer } from '../../state/sealer.ts'
 import { commandFor } from '../security/access/core/extended-keys.ts'
 import { loginContext, withoutAudienceClaim, type PolicyStore } from '../security/access/policy-store.ts'

@@ -1,6 +1,6 @@
 /** Tries an issuer before it is stored. Its discovery document names addresses that the section does not. */
 import type { JwtConfig, LoginConfig } from '../../config/sections/auth.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { fetchIssuerMetadata, tryKeysOf } from '../security/access/issuer-metadata.ts'
 import { tokenSigner } from '../security/access/signer-keys.ts'

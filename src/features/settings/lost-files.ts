@@ -6,7 +6,7 @@
  * for a moment. They stay until the cluster stores them, a member's file has them, or an admin discards them. API keys
  * are not kept, because a new file is how a lost machine's keys are replaced.
  */
-import { belongsToCluster, isLostFile } from '../../model/settings.ts'
+import { belongsToCluster, isLostFile } from '../../model/cluster/settings.ts'
 import type { FileSection } from '../../state/file-section.ts'
 import type { Log } from '../../std/log/log.ts'
 import { fileToKeep, nextToPrune } from './core/lost-files.ts'

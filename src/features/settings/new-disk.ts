@@ -4,7 +4,7 @@
  * as deleted.
  */
 import path from 'node:path'
-import { newDiskFileName } from '../../model/settings.ts'
+import { newDiskFileName } from '../../model/cluster/settings.ts'
 import { syncFolder, withFile, type Files } from '../../std/os/files.ts'
 
 export type NewDisk = {

@@ -1,6 +1,6 @@
 /** The operations on the settings that the cluster stores. */
 import { z } from 'zod'
-import { settingSections } from '../../model/settings.ts'
+import { settingSections } from '../../model/cluster/settings.ts'
 import { consistency, managingOwner, nodeId } from '../../operations/fields.ts'
 import { defineOperation } from '../../operations/operation.ts'
 

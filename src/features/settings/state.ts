@@ -1,8 +1,8 @@
 /**
  * The sections that admins have stored. One entry can change several, so that roles and policies take effect together.
  */
-import { levelOf } from '../../model/feature-level.ts'
-import type { SettingSection } from '../../model/settings.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
+import type { SettingSection } from '../../model/cluster/settings.ts'
 import { defineModule, table } from '../../state/machine/module.ts'
 
 /** A section with secrets is sealed as a whole. The others stay readable after a restore without the cluster secret. */

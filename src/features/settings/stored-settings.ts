@@ -12,7 +12,7 @@
 import { readSections, type SectionValues, type StoredSections } from '../../config/stored-sections.ts'
 import type { AddressGuard } from '../../model/address-guard.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { settingSections, type SettingSection } from '../../model/settings.ts'
+import { settingSections, type SettingSection } from '../../model/cluster/settings.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
 import type { Sealer } from '../../state/sealer.ts'
 import { sameValue } from '../../std/same-value.ts'

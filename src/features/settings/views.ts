@@ -1,7 +1,7 @@
 /** Says where each setting in force comes from, and what the removal of a node would take away. */
 import { masked } from '../../config/secret-keys.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { isLostFile, nodeOfFile, settingSections } from '../../model/settings.ts'
+import { isLostFile, nodeOfFile, settingSections } from '../../model/cluster/settings.ts'
 import type { View } from '../../operations/operation.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { withMarkers } from './core/secrets.ts'

@@ -1,5 +1,5 @@
 /** Warns about settings that depend on one node or on a lost file, and about stored settings that are not in force. */
-import { isLostFile, nodeOfFile } from '../../model/settings.ts'
+import { isLostFile, nodeOfFile } from '../../model/cluster/settings.ts'
 import { stillNeeded } from './core/lost-files.ts'
 import { filesByKey, isStorable, keyOf } from './core/sections.ts'
 import type { SettingsPorts } from './ports.ts'

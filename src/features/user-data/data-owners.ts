@@ -3,9 +3,9 @@
  * keys that have expired or left the files, and a subject in earlier realms. This file knows those, and tells a key
  * that has lapsed, whose data is kept, from one that an admin has ended.
  */
-import { credentialIn, credentialKey } from '../../model/caller.ts'
-import { keyNameOf } from '../../model/principal.ts'
-import { realmOf } from '../../model/realm.ts'
+import { credentialIn, credentialKey } from '../../model/identity/caller.ts'
+import { keyNameOf } from '../../model/identity/principal.ts'
+import { realmOf } from '../../model/identity/realm.ts'
 import type { HoldingPorts } from '../../state/holding-source.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
 import { principalOf, type KnownKey, type Policy } from '../security/access/core/policy.ts'

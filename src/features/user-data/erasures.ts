@@ -3,7 +3,7 @@
  * again, and those of removed servers of that name. The order is replicated, so a node that is away follows it later.
  */
 import type { NodeId } from '../../model/ids.ts'
-import { hasSharedVolume, hasUserVolumes } from '../../model/volume.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../model/server/volume.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
 import type { Registry } from '../servers/registry/registry.ts'
 import { catchUpMs, catchUpOnFiles } from '../servers/user-files/file-mover.ts'

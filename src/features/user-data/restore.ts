@@ -2,14 +2,14 @@
  * Undoes the removal of a server. If its name is free, one log entry registers it again, and it finds its files in
  * place. If the name was added again, the files move to the present server, provided that nobody gains by that.
  */
-import { callerKeys, nameOf, nameOfAuthor } from '../../model/caller.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { callerKeys, nameOf, nameOfAuthor } from '../../model/identity/caller.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { systemContext, type RequestContext } from '../../model/principal.ts'
-import type { ReplicaIndex } from '../../model/replica-table.ts'
-import type { ServerPolicy } from '../../model/server-policy.ts'
-import { hasFilesPerUser } from '../../model/step-directory.ts'
-import { hasSharedVolume, hasUserVolumes } from '../../model/volume.ts'
+import { systemContext, type RequestContext } from '../../model/identity/principal.ts'
+import type { ReplicaIndex } from '../../model/server/replica-table.ts'
+import type { ServerPolicy } from '../../model/server/server-policy.ts'
+import { hasFilesPerUser } from '../../model/server/step-directory.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../model/server/volume.ts'
 import type { OperationContext, View } from '../../operations/operation.ts'
 import { pageOf } from '../../operations/paging.ts'
 import { quoted } from '../../operations/validation.ts'

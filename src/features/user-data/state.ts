@@ -1,5 +1,5 @@
 /** The replicated records of what is kept for users after its last use, and of deletions that nodes still owe. */
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../state/machine/module.ts'
 
 /** An API key that can end without a revocation. `removals` is that of its principal. */

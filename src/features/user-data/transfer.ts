@@ -3,10 +3,10 @@
  * Stored accounts are rights at other services, so they never move. Each step may be interrupted and repeated.
  */
 import pLimit from 'p-limit'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
-import { keyNameOf, type RequestContext } from '../../model/principal.ts'
-import { partsOfRealm, realmOf } from '../../model/realm.ts'
+import { keyNameOf, type RequestContext } from '../../model/identity/principal.ts'
+import { partsOfRealm, realmOf } from '../../model/identity/realm.ts'
 import type { OperationContext, View } from '../../operations/operation.ts'
 import type { Authorizer } from '../security/access/authorizer.ts'
 import type { PeopleDirectory } from '../security/people/directory.ts'

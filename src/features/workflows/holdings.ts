@@ -1,5 +1,5 @@
 /** A principal's runs and triggers, and the workflows that it has stored. */
-import { nameOf } from '../../model/caller.ts'
+import { nameOf } from '../../model/identity/caller.ts'
 import { tablesOf, type Held, type HoldingPorts, type HoldingSource } from '../../state/holding-source.ts'
 import { effectOf, mayBeInPlace } from './state/effect.ts'
 import type { Definition } from './definition/schema.ts'

@@ -1,6 +1,6 @@
-import { callerKeys } from '../../model/caller.ts'
+import { callerKeys } from '../../model/identity/caller.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { isGuardCall, type Principal, type RequestContext } from '../../model/principal.ts'
+import { isGuardCall, type Principal, type RequestContext } from '../../model/identity/principal.ts'
 import { isOneOff, type Run, type RunSpec } from './state/records.ts'
 
 /** A run belongs to the principal that its steps act as. Undefined if there is no such run. */

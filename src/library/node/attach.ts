@@ -15,7 +15,7 @@ import { NodeSessions } from './node-sessions.ts'
 import { serverRoots } from './roots.ts'
 import { callOf } from './sdk-bridge.ts'
 import type { CreateNodeOptions } from './types.ts'
-import { anonymousContext, systemContext } from '../../model/principal.ts'
+import { anonymousContext, systemContext } from '../../model/identity/principal.ts'
 
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {

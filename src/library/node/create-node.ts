@@ -14,7 +14,7 @@ import { localBackend } from './local-backend.ts'
 import { awaitStart, hasSettled, waitUntil } from './readiness.ts'
 import { checkRoots } from './roots.ts'
 import type { CreateNodeOptions, MountOptions, NodeEvents, QuorateNode } from './types.ts'
-import { systemContext } from '../../model/principal.ts'
+import { systemContext } from '../../model/identity/principal.ts'
 import { packageVersion } from '../version.ts'
 
 /** Starts a node in this process and waits until it can serve calls. A failed start leaves nothing open. */

@@ -1,5 +1,5 @@
 import type { CallerFilter } from '../../features/security/access/core/caller-filter.ts'
-import { systemContext, type Principal } from '../../model/principal.ts'
+import { systemContext, type Principal } from '../../model/identity/principal.ts'
 import { realClock } from '../../std/clock.ts'
 import { LogThrottle } from '../../std/log-throttle.ts'
 import type { Log } from '../../std/log/log.ts'

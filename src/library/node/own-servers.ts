@@ -6,7 +6,7 @@ import { Listing, type ListingEntry, type ListKind } from '../../mcp/routing/lis
 import { qualifiedEntry } from '../../mcp/routing/public-lists.ts'
 import type { SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import type { NodeParts } from '../../node/parts.ts'
 import { toJsonText } from '../../std/json/json-text.ts'
 import { ServerSet } from '../remote/server-set.ts'

@@ -1,6 +1,6 @@
 import { pathToFileURL } from 'node:url'
 import type { ServerRoots } from '../../mcp/upstream/connection/roots.ts'
-import { isRootsMode } from '../../model/roots.ts'
+import { isRootsMode } from '../../model/server/roots.ts'
 import type { Root } from '../content.ts'
 import { callerOf } from './filter.ts'
 import type { Roots } from './types.ts'

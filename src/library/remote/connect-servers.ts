@@ -2,7 +2,7 @@
 import { catalogDiff, emptyScope } from '../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../mcp/routing/listing.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { isRootsMode } from '../../model/roots.ts'
+import { isRootsMode } from '../../model/server/roots.ts'
 import { isObject } from '../../std/is-object.ts'
 import { toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import type { JsonObject } from '../content.ts'

@@ -1,7 +1,7 @@
 import { parseServerEntry } from '../../config/server-entry.ts'
 import type { Environment } from '../../config/variables.ts'
-import type { ConfiguredServer } from '../../model/configured-server.ts'
-import type { Naming } from '../../model/naming.ts'
+import type { ConfiguredServer } from '../../model/server/configured-server.ts'
+import type { Naming } from '../../model/server/naming.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
 

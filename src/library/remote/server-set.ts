@@ -1,10 +1,10 @@
 /** Runs and lists servers outside a cluster. */
 import { buildCatalog, type Catalog } from '../../mcp/routing/catalog.ts'
-import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
-import type { Naming } from '../../model/naming.ts'
+import type { Naming } from '../../model/server/naming.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Replica } from '../../model/replica.ts'
+import type { Replica } from '../../model/server/replica.ts'
 import type { LocalReplicas } from '../../replica/local-replicas.ts'
 import type { ReplicaStatus } from '../../replica/model.ts'
 import type { ReplicaOptions } from '../../replica/replica.ts'

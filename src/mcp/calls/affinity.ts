@@ -1,10 +1,10 @@
-import { callerKeys } from '../../model/caller.ts'
+import { callerKeys } from '../../model/identity/caller.ts'
 import type { Affinity } from '../routing/choose.ts'
 import type { ServerRoute } from '../routing/router.ts'
 import type { View } from '../routing/view.ts'
 import { jsonMember, mayContain } from '../../std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
-import { isIsolated, type Isolation } from '../../model/isolation.ts'
+import { isIsolated, type Isolation } from '../../model/server/isolation.ts'
 import { isListingPing, type Call, type Outcome } from './call.ts'
 import { isLeaseMethod } from '../protocol/events.ts'
 

@@ -1,6 +1,6 @@
 import type { CallId, NodeId, ServerRequestId, ServerName, SessionId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import type { JsonText } from '../../std/json/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 import type { MirrorHeaders } from '../protocol/modern-headers.ts'

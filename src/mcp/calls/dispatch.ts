@@ -1,4 +1,4 @@
-import { builtinServerName } from '../../model/builtin-server.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'

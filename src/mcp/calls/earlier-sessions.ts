@@ -4,8 +4,8 @@
  * anything was lost, and says so.
  */
 import type { ServerName } from '../../model/ids.ts'
-import type { RequestContext } from '../../model/principal.ts'
-import type { PolicyLookup } from '../../model/server-policy.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
+import type { PolicyLookup } from '../../model/server/server-policy.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Receive } from './stages.ts'
 

@@ -7,7 +7,7 @@
  * Fallbacks of a fallback do not apply.
  */
 import type { ServerName } from '../../model/ids.ts'
-import type { RoutingPolicy } from '../../model/routing-policy.ts'
+import type { RoutingPolicy } from '../../model/server/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
 import { jsonMember, jsonScalarAt, toJsonText } from '../../std/json/json-text.ts'
 import type { Stage } from '../../std/stage.ts'

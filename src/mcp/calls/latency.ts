@@ -1,6 +1,6 @@
 /** Tells a server's latency from a wait for a person. */
-import { builtinServerName } from '../../model/builtin-server.ts'
-import { callToolName } from '../../model/group.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
+import { callToolName } from '../../model/server/group.ts'
 import { jsonScalarAt, type JsonText } from '../../std/json/json-text.ts'
 import type { CallEnd } from './stages.ts'
 import type { Call, Outcome } from './call.ts'

@@ -8,7 +8,7 @@
  * - The record is not stored. A node ends the processes of its earlier run before it starts any, and hands out nothing
  *   while one of them survives.
  */
-import type { Amounts } from '../../model/routing-policy.ts'
+import type { Amounts } from '../../model/server/routing-policy.ts'
 import type { Signal } from '../../std/signal.ts'
 import type { UnitClaim } from '../routing/admission-queue.ts'
 

@@ -1,5 +1,5 @@
 /** What a call does when the node that it is pinned to cannot take it. */
-import { callerKeys } from '../../model/caller.ts'
+import { callerKeys } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock } from '../../std/clock.ts'

@@ -8,7 +8,7 @@ import type { Call, Caller, CallRef, Calls, Flow, Outcome, Resumable, Upstreams 
 import { ResumableCall } from './resumable-call.ts'
 import type { ResumableCallOwner } from './resumable-call.ts'
 import { Budget } from '../../std/budget.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 
 /**
  * The calls that this node executes on its upstreams, for its own clients or for peers. The events and outcome of a

@@ -1,7 +1,7 @@
 import type { ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Resumable } from './call.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 import { refusalOfSlot } from '../../model/over-share.ts'
 import { Budget } from '../../std/budget.ts'
 import { isEventStream } from './event-streams.ts'

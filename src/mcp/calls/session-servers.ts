@@ -1,5 +1,5 @@
 import type { SessionId } from '../../model/ids.ts'
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import type { Catalog } from '../routing/catalog.ts'
 import type { Call, Caller, Outcome } from './call.ts'
 import type { Receive } from './stages.ts'

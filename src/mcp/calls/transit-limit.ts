@@ -5,7 +5,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { Transit } from '../../net/flow/transit.ts'
 import type { CallGuard } from './stages.ts'
 import { overShare } from '../../model/over-share.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 
 export const transitLimit = 'bytes-in-transit'
 

@@ -1,5 +1,5 @@
 import type { CallId, ServerName, SessionId } from '../../model/ids.ts'
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import type { Signal } from '../../std/signal.ts'
 import type { Call, Outcome } from './call.ts'
 

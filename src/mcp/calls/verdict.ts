@@ -1,4 +1,4 @@
-import { meansOutage } from '../../model/http-api.ts'
+import { meansOutage } from '../../model/server/http-api.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { errorStatusOf } from '../../model/requested-wait.ts'
 import { jsonScalarAt } from '../../std/json/json-text.ts'

@@ -12,7 +12,7 @@ import { InFlightCalls } from './in-flight-calls.ts'
 import type { CallLimits } from './in-flight-calls.ts'
 import type { CallSender } from './call-sender.ts'
 import { crowdedOut } from '../calls/transit-limit.ts'
-import { holderOf } from '../../model/caller.ts'
+import { holderOf } from '../../model/identity/caller.ts'
 import { isEventStream } from '../calls/event-streams.ts'
 
 /**

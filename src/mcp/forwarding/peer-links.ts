@@ -1,6 +1,6 @@
 import type { Log } from '../../std/log/log.ts'
 import type { Address } from '../../model/addresses.ts'
-import type { PeerHello } from '../../model/handshake.ts'
+import type { PeerHello } from '../../model/cluster/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { ErrorCode, OperatingError } from '../../model/operating-error.ts'
 import type { Transport } from '../../net/transport/transport.ts'

@@ -15,11 +15,11 @@ import { refusalOfEra } from './shared/served-eras.ts'
 import { SseTransport } from './legacy/sse-transport.ts'
 import { ListChanges } from './shared/list-changes.ts'
 import { StreamableHttp } from './streamable-http.ts'
-import { anonymousContext, type RequestContext } from '../../model/principal.ts'
+import { anonymousContext, type RequestContext } from '../../model/identity/principal.ts'
 import { openAccess } from './shared/access-port.ts'
 import type { SessionId } from '../../model/ids.ts'
 import { ModernEra } from './modern/modern-era.ts'
-import { choiceHeader, choiceIn } from '../../model/tool-choice.ts'
+import { choiceHeader, choiceIn } from '../../model/server/tool-choice.ts'
 import { withChoice, withChoices } from './shared/choosing.ts'
 
 /**

@@ -1,5 +1,5 @@
 /** Reads and writes `_meta.traceparent` in the params of a request. */
-import type { RequestContext } from '../../model/principal.ts'
+import type { RequestContext } from '../../model/identity/principal.ts'
 import { parseTraceparent } from '../../model/trace.ts'
 import {
   asJsonText,

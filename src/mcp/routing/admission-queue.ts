@@ -1,4 +1,4 @@
-import type { Amounts } from '../../model/routing-policy.ts'
+import type { Amounts } from '../../model/server/routing-policy.ts'
 import { Budget } from '../../std/budget.ts'
 import { limitOf } from './demand.ts'
 

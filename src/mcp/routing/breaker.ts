@@ -1,4 +1,4 @@
-import type { CircuitBreakerPolicy } from '../../model/configured-server.ts'
+import type { CircuitBreakerPolicy } from '../../model/server/configured-server.ts'
 
 /** A circuit breaker for one replica. Time is an argument, so an open breaker needs no timer. */
 export class Breaker {

@@ -1,6 +1,6 @@
 import type { Catalog, CatalogScope } from './catalog.ts'
 import { Listing, type ListKind } from './listing.ts'
-import { queryOf, type ToolChoice } from '../../model/tool-choice.ts'
+import { queryOf, type ToolChoice } from '../../model/server/tool-choice.ts'
 
 /** The catalog without some servers. The remaining entries keep their public names. */
 export function withoutServers(catalog: Catalog, hidden: readonly string[] | undefined): Catalog {

@@ -1,6 +1,6 @@
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { reasonForCallers, refusalOf, type Replica } from '../../model/replica.ts'
+import { reasonForCallers, refusalOf, type Replica } from '../../model/server/replica.ts'
 import { SequenceHash } from '../../std/hash.ts'
 import type { Target } from './pool.ts'
 import type { View } from './view.ts'

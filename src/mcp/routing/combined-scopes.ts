@@ -6,9 +6,9 @@
  * has none of the caller's servers. So its cost depends on what the caller has connected, and not on the size of the
  * catalog.
  */
-import type { GroupDefinition } from '../../model/group.ts'
+import type { GroupDefinition } from '../../model/server/group.ts'
 import { compareIds, type ServerName } from '../../model/ids.ts'
-import type { Naming } from '../../model/naming.ts'
+import type { Naming } from '../../model/server/naming.ts'
 import { sharedCapabilities } from './capabilities.ts'
 import type { CatalogScope, Parts } from './catalog.ts'
 import { curatedGroup, type CuratedGroup } from './curated-group.ts'

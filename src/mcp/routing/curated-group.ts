@@ -1,5 +1,5 @@
 /** Builds the lists of a group that has a definition. */
-import type { GroupDefinition } from '../../model/group.ts'
+import type { GroupDefinition } from '../../model/server/group.ts'
 import type { ServerName } from '../../model/ids.ts'
 import { toJsonText, withJsonMember } from '../../std/json/json-text.ts'
 import { includesServer, namesServer, selectionOf } from './group-selection.ts'

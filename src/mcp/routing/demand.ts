@@ -1,5 +1,5 @@
-import type { ToolPolicy } from '../../model/configured-server.ts'
-import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
+import type { ToolPolicy } from '../../model/server/configured-server.ts'
+import type { Amounts, RoutingPolicy } from '../../model/server/routing-policy.ts'
 import { jsonScalarAt, type JsonText } from '../../std/json/json-text.ts'
 
 /** What a call asks of the node that executes it. */

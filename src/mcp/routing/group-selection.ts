@@ -1,6 +1,6 @@
 /** Decides which of a server's entries a curated group serves, and builds the tools that it renames. */
-import { builtinServerName } from '../../model/builtin-server.ts'
-import type { FixedArguments, GroupDefinition, GroupTool } from '../../model/group.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
+import type { FixedArguments, GroupDefinition, GroupTool } from '../../model/server/group.ts'
 import type { ServerName } from '../../model/ids.ts'
 import {
   asJsonText,
@@ -19,7 +19,7 @@ import type { OwnEntry } from './listing-contents.ts'
 import type { ListingSource } from './public-lists.ts'
 import { isPlaceholder } from './personal-servers.ts'
 import { publicName } from './public-name.ts'
-import { startingToolOf } from '../../model/result-tool.ts'
+import { startingToolOf } from '../../model/server/result-tool.ts'
 
 export type Selection = {
   /** The server's listings, reduced to the entries that keep their names. */

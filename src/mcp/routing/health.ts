@@ -1,4 +1,4 @@
-import type { Replica } from '../../model/replica.ts'
+import type { Replica } from '../../model/server/replica.ts'
 import type { BreakerState } from './breaker.ts'
 
 /** A replica's health, derived from what its node publishes and what this node observes. */

@@ -1,6 +1,6 @@
 /** What a list request returns, which can be less than a client may call. */
-import { builtinServerName } from '../../model/builtin-server.ts'
-import { callToolName, searchToolName } from '../../model/group.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
+import { callToolName, searchToolName } from '../../model/server/group.ts'
 import { toJsonText } from '../../std/json/json-text.ts'
 import { isAppOnly } from '../protocol/apps.ts'
 import type { CatalogScope } from './catalog.ts'

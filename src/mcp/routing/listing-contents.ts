@@ -1,7 +1,7 @@
 import { isObject } from '../../std/is-object.ts'
 import { asJsonText, jsonElements, sliceJson } from '../../std/json/json-text.ts'
 import type { JsonText } from '../../std/json/json-text.ts'
-import type { Offer } from '../../model/offer.ts'
+import type { Offer } from '../../model/server/offer.ts'
 import { viewUrisOf } from '../protocol/apps.ts'
 import { exceedsDepth } from '../protocol/json-depth.ts'
 import type { Capabilities } from './capabilities.ts'

@@ -1,7 +1,7 @@
 import { largeBytesMin } from '../../std/json/json-buffer.ts'
 import { LargeJson, wholeText, type Json } from '../../std/json/large-json.ts'
 import type { JsonText } from '../../std/json/json-text.ts'
-import type { FixedArguments } from '../../model/group.ts'
+import type { FixedArguments } from '../../model/server/group.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { ServerName } from '../../model/ids.ts'
 

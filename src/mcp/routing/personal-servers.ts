@@ -3,7 +3,7 @@
  * placeholder, which each principal's catalog replaces with what that principal's connection has listed.
  */
 import type { ServerName } from '../../model/ids.ts'
-import type { Offer } from '../../model/offer.ts'
+import type { Offer } from '../../model/server/offer.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import { withMeta } from '../protocol/modern.ts'
 import { latestSessionRevision } from '../protocol/revisions.ts'

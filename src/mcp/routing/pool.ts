@@ -1,4 +1,4 @@
-import type { BalancingStrategy, CircuitBreakerPolicy } from '../../model/configured-server.ts'
+import type { BalancingStrategy, CircuitBreakerPolicy } from '../../model/server/configured-server.ts'
 import type { Random } from '../../std/random.ts'
 import { Breaker, type BreakerState, type Verdict } from './breaker.ts'
 import { balance, leastBusy, movingAverage, type Balanced } from './strategies.ts'

@@ -1,4 +1,4 @@
-import type { Naming } from '../../model/naming.ts'
+import type { Naming } from '../../model/server/naming.ts'
 import {
   jsonMember,
   sliceJson,

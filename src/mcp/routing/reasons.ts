@@ -2,7 +2,7 @@
  * The words for why an attempt went to its replica. Callers read them, so they count the other replicas and never name
  * their nodes.
  */
-import type { BalancingStrategy } from '../../model/configured-server.ts'
+import type { BalancingStrategy } from '../../model/server/configured-server.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Affinity } from './choose.ts'
 

@@ -1,4 +1,4 @@
-import type { BalancingStrategy } from '../../model/configured-server.ts'
+import type { BalancingStrategy } from '../../model/server/configured-server.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import type { Random } from '../../std/random.ts'
 

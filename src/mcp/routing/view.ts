@@ -1,6 +1,13 @@
-import type { Member } from '../../model/member.ts'
-import { acceptsCalls, causeOf, isSleeping, reasonFor, type NodeCondition, type Replica } from '../../model/replica.ts'
-import type { ReplicasByServer } from '../../model/replica-table.ts'
+import type { Member } from '../../model/cluster/member.ts'
+import {
+  acceptsCalls,
+  causeOf,
+  isSleeping,
+  reasonFor,
+  type NodeCondition,
+  type Replica,
+} from '../../model/server/replica.ts'
+import type { ReplicasByServer } from '../../model/server/replica-table.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 
 /**

@@ -1,6 +1,6 @@
-import type { ConfiguredServer, ToolPolicy } from '../../model/configured-server.ts'
-import type { Offer } from '../../model/offer.ts'
-import type { Replica } from '../../model/replica.ts'
+import type { ConfiguredServer, ToolPolicy } from '../../model/server/configured-server.ts'
+import type { Offer } from '../../model/server/offer.ts'
+import type { Replica } from '../../model/server/replica.ts'
 import { jsonScalarAt } from '../../std/json/json-text.ts'
 import { listingContents } from './listing-contents.ts'
 

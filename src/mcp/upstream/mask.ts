@@ -7,7 +7,7 @@ import {
   type ServerSettings,
   type TextKind,
 } from '../../model/secrets.ts'
-import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import type { Mask } from '../../process/child/mask.ts'

@@ -3,9 +3,9 @@
  * and what they cost. `real-programs.ts` implements it. With a stand-in, running a server touches no process, file or
  * socket.
  */
-import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import type { ServerName } from '../../model/ids.ts'
-import type { SandboxSettings } from '../../model/sandbox.ts'
+import type { SandboxSettings } from '../../model/server/sandbox.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import type { ChildRecords } from '../../process/child/child-records.ts'
 import type { ResourceWatch } from '../../process/resources/watch.ts'
@@ -15,7 +15,7 @@ import type { LinkSource } from './connection/link.ts'
 import type { HttpServerOptions } from './http/http-server.ts'
 import type { StdioOptions } from './stdio/stdio-link.ts'
 import type { Home } from '../../process/sandbox/homes.ts'
-import type { ApiDocument } from '../../model/http-api.ts'
+import type { ApiDocument } from '../../model/server/http-api.ts'
 import type { ApiOptions } from './api/api-server.ts'
 
 export type ApiLinks = (options: ApiOptions) => LinkSource

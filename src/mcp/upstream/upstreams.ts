@@ -4,8 +4,8 @@
  * starts, sleeps or stops is decided above it, by the server's replica.
  */
 import type { LookupFunction } from 'node:net'
-import { forwardedNames } from '../../model/caller-headers.ts'
-import { isPersonal } from '../../model/credential-references.ts'
+import { forwardedNames } from '../../model/identity/caller-headers.ts'
+import { isPersonal } from '../../model/server/credential-references.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
 import { Pool } from '../../process/pool.ts'
 import { assert } from '../../std/assert.ts'

@@ -1,6 +1,6 @@
 /** Says which settings of an HTTP API have values that are masked in its results, without showing a value. */
-import type { ConfiguredServer } from '../configured-server.ts'
-import { referencesIn } from '../credential-references.ts'
+import type { ConfiguredServer } from '../server/configured-server.ts'
+import { referencesIn } from '../server/credential-references.ts'
 import { guessedSecrets, secretsIn, type ServerSettings } from './server.ts'
 import type { Environment } from './settings.ts'
 import { secretLengthMin } from './shapes.ts'

@@ -1,6 +1,6 @@
 /** Decides which of a server's configured values are hidden in each kind of text that the server produces. */
-import type { ConfiguredServer } from '../configured-server.ts'
-import type { ApiSettings } from '../http-api.ts'
+import type { ConfiguredServer } from '../server/configured-server.ts'
+import type { ApiSettings } from '../server/http-api.ts'
 import { isDescriptiveHeader, isScopeHeader, isSecretName, isSecretVariable, mayBeSecretVariable } from './names.ts'
 import {
   cookieValues,

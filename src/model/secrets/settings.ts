@@ -1,5 +1,5 @@
 /** Finds the secret values within single settings: a URL, a header, a variable or a command's arguments. */
-import { basicAuthorization } from '../url-credentials.ts'
+import { basicAuthorization } from '../identity/url-credentials.ts'
 import { isSecretName, isSecretVariable, mayBeSecretVariable } from './names.ts'
 import { generatedTokens, secretLengthMin } from './shapes.ts'
 import { connectionPasswords } from './text.ts'

@@ -1,6 +1,6 @@
 /** Explains why TLS with an MCP server failed, and names the key of its entry that mends it. */
 import { X509Certificate } from 'node:crypto'
-import { tlsKeyOf, type TlsSettings } from '../../model/server-tls.ts'
+import { tlsKeyOf, type TlsSettings } from '../../model/server/server-tls.ts'
 import { isUntrusted, tlsHint, type ClientTls } from './trust.ts'
 
 export type TlsUse = {

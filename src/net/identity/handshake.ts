@@ -1,4 +1,4 @@
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import type {
   AdmitPeer,
@@ -8,7 +8,7 @@ import type {
   PeerHello,
   SentHello,
   WireVersions,
-} from '../../model/handshake.ts'
+} from '../../model/cluster/handshake.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'

@@ -1,14 +1,14 @@
 import { randomBytes } from 'node:crypto'
-import type { WireVersions } from '../../model/handshake.ts'
+import type { WireVersions } from '../../model/cluster/handshake.ts'
 import type { ClusterId } from '../../model/ids.ts'
-import { clockSkewMaxMs } from '../../model/join.ts'
-import type { JoinAnswer, JoinRequest, SentJoinRequest } from '../../model/join.ts'
+import { clockSkewMaxMs } from '../../model/cluster/join.ts'
+import type { JoinAnswer, JoinRequest, SentJoinRequest } from '../../model/cluster/join.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import { nonceBytes, printable } from './handshake.ts'
 import { ExchangeKey } from './join-key.ts'
 import type { JoinKey } from './join-key.ts'
-import { supportedFeatureLevel } from '../../model/feature-level.ts'
+import { supportedFeatureLevel } from '../../model/cluster/feature-level.ts'
 
 /**
  * The joiner's side of a join, without I/O. It trusts only a response that the token's key proves over this very

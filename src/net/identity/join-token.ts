@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { ClusterId } from '../../model/ids.ts'
-import { isJoinTokenId } from '../../model/join-token-limits.ts'
+import { isJoinTokenId } from '../../model/cluster/join-token-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { JoinKey } from './join-key.ts'
 import type { ClusterSecret } from './secret.ts'

@@ -1,4 +1,4 @@
-import { secretBytesMin, type Secrets } from '../../model/handshake.ts'
+import { secretBytesMin, type Secrets } from '../../model/cluster/handshake.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isSameProof, proofBy } from './proof.ts'
 

@@ -1,7 +1,7 @@
 /** Sends a join request to a peer listener: over TLS with the token's key, or in plaintext without one. */
 import { request } from 'node:http'
 import { parseAddress } from '../../model/addresses.ts'
-import { joinBytesMax, joinPath } from '../../model/join.ts'
+import { joinBytesMax, joinPath } from '../../model/cluster/join.ts'
 import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import type { LinkKey } from '../identity/link-keys.ts'
 import { connectLink } from '../transport/link-tls.ts'

@@ -1,7 +1,7 @@
 /** Reports a transport's refused and failed connections, and decides whether a refusal is fatal to this node. */
 import { wrongSecret } from '../identity/handshake.ts'
 import type { HandshakeEnd } from '../identity/handshake.ts'
-import type { PeerHello } from '../../model/handshake.ts'
+import type { PeerHello } from '../../model/cluster/handshake.ts'
 import { DuplicateRefusals } from './duplicates.ts'
 import type { LaneConnection } from './lane-connection.ts'
 import { RefusalReports } from './refusal-reports.ts'

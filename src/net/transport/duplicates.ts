@@ -2,7 +2,7 @@
  * Lets a node outlast a copy of itself. A peer keeps the process that it is linked to, and refuses another with the same
  * id. But a short pause of the original ends its links, and the copy could take them.
  */
-import type { PeerHello } from '../../model/handshake.ts'
+import type { PeerHello } from '../../model/cluster/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock, Timer } from '../../std/clock.ts'

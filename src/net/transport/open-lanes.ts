@@ -1,4 +1,4 @@
-import type { PeerHello } from '../../model/handshake.ts'
+import type { PeerHello } from '../../model/cluster/handshake.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { duplicateError, type IdReservations } from './duplicates.ts'

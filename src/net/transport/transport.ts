@@ -1,10 +1,10 @@
 import type { Address } from '../../model/addresses.ts'
-import type { PeerHello } from '../../model/handshake.ts'
+import type { PeerHello } from '../../model/cluster/handshake.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { Relays } from './relay/relays.ts'
 
-export type { AdmitPeer, PeerHello } from '../../model/handshake.ts'
+export type { AdmitPeer, PeerHello } from '../../model/cluster/handshake.ts'
 
 /**
  * Carries frames between nodes. A link to a peer consists of lanes. Each lane is one ordered connection whose ends have

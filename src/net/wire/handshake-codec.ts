@@ -8,7 +8,7 @@ import type {
   HandshakeRefusalCode,
   SentHello,
   WireVersions,
-} from '../../model/handshake.ts'
+} from '../../model/cluster/handshake.ts'
 import type { Malformed } from './frame.ts'
 import { frameTypes } from './frame-types.ts'
 import { copyBytes, isIndex, isText, pack, unpack } from './pack.ts'

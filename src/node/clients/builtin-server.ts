@@ -1,6 +1,6 @@
 import { BuiltinServer, type BuiltinOptions } from '../../api/mcp-tools/server.ts'
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
-import { builtinServerName } from '../../model/builtin-server.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
 import type { NodeParts, Parts } from '../parts.ts'
 import { runBoundsOf } from '../security/run-bounds.ts'
 import { SuspendedCalls } from '../../mcp/upstream/eras/suspended-calls.ts'

@@ -1,4 +1,4 @@
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import { assert } from '../../std/assert.ts'
 import { deferred } from '../../std/deferred.ts'

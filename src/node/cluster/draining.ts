@@ -1,7 +1,7 @@
 import type { HttpListener } from '../../api/http/http-listener.ts'
 import { CopiesMissing } from '../../blobs/copies.ts'
 import { stateValueBytesMax } from '../../cluster/gossip/limits.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { Draining } from '../../features/cluster/drain/draining.ts'

@@ -3,7 +3,7 @@ import { watchFailedServers } from '../../features/cluster/reload/failed-servers
 import { configReload } from '../../features/cluster/reload/operations.ts'
 import { reloadProblemKey, reloadProblems, type ReloadProblem } from '../../features/cluster/reload/problems.ts'
 import { watchFile } from '../../features/cluster/reload/watch-file.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RpcMethod } from '../../net/peers/rpc.ts'
 import type { View } from '../../operations/operation.ts'

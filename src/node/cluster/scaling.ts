@@ -2,7 +2,7 @@
 import { isLive } from '../../cluster/gossip/member.ts'
 import { readScale } from '../../features/cluster/scaling/kubernetes.ts'
 import { Scaling } from '../../features/cluster/scaling/scaling.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { assert } from '../../std/assert.ts'
 import type { Parts } from '../parts.ts'
 

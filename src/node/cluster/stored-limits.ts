@@ -1,5 +1,5 @@
 import type { GossipDriver } from '../../cluster/gossip-driver/gossip-driver.ts'
-import { storedLimits, type StoredLimits } from '../../model/stored-limits.ts'
+import { storedLimits, type StoredLimits } from '../../model/cluster/stored-limits.ts'
 import type { Parts } from '../parts.ts'
 
 /** Gossips this node's heap, and derives the limits from the smallest that a member has announced. */

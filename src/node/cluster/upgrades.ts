@@ -1,6 +1,6 @@
 import { registerUpgradeOperations } from '../../features/cluster/upgrades/handlers.ts'
 import { isHeldBelow } from '../../features/cluster/upgrades/core/readiness.ts'
-import { supportedFeatureLevel } from '../../model/feature-level.ts'
+import { supportedFeatureLevel } from '../../model/cluster/feature-level.ts'
 import type { Parts } from '../parts.ts'
 
 /** Wires the feature level: the leader's reconciliation, operations, the event and the metric. */

@@ -10,7 +10,7 @@ import { ServerAccounts } from '../../features/security/credentials/personal/ser
 import { ServerTokens } from '../../features/security/credentials/server-tokens.ts'
 import { credentialsState } from '../../features/security/credentials/state.ts'
 import { TokenExchange } from '../../features/security/identity/token-exchange.ts'
-import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import { within } from '../../std/within.ts'

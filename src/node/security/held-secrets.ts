@@ -14,7 +14,7 @@ import type { WorkflowServices } from '../../features/workflows/service/index.ts
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
 import type { Catalog } from '../../mcp/routing/catalog.ts'
 import { findTool } from '../../mcp/routing/name-lookup.ts'
-import { builtinServerName } from '../../model/builtin-server.ts'
+import { builtinServerName } from '../../model/server/builtin-server.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isObject } from '../../std/is-object.ts'
 import { jsonScalarAt } from '../../std/json/json-text.ts'

@@ -4,7 +4,7 @@
  */
 import { SessionsOfEndedKeys } from '../../features/clients/sessions/ended-keys.ts'
 import { sessionSettingsState } from '../../features/clients/sessions/state/settings.ts'
-import { isSessionOf } from '../../model/session-owner.ts'
+import { isSessionOf } from '../../model/identity/session-owner.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import type { Parts } from '../parts.ts'
 

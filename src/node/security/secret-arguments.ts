@@ -2,7 +2,7 @@
 import { splitSecrets } from '../../features/workflows/definition/secret-inputs.ts'
 import type { Call } from '../../mcp/calls/call.ts'
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import { redacted } from '../../model/secrets.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Parts } from '../parts.ts'

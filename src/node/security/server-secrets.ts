@@ -2,7 +2,7 @@
 import { makeMask, type Mask } from '../../mcp/upstream/mask.ts'
 import type { ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Principal } from '../../model/principal.ts'
+import type { Principal } from '../../model/identity/principal.ts'
 import type { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Parts } from '../parts.ts'
 

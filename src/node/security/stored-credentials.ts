@@ -19,7 +19,7 @@ import { PersonalCredentials } from '../../features/security/credentials/persona
 import { PersonalListings } from '../../features/security/credentials/personal/personal-listings.ts'
 import { personalCredentialsState } from '../../features/security/credentials/personal/state.ts'
 import { credentialsState } from '../../features/security/credentials/state.ts'
-import type { ReplicaIndex } from '../../model/replica-table.ts'
+import type { ReplicaIndex } from '../../model/server/replica-table.ts'
 import { instanceOf } from '../../mcp/routing/personal-servers.ts'
 import type { Invocation, Invoke } from '../../operations/registry.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'

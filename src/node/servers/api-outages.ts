@@ -1,7 +1,7 @@
 /** Wires the reports on HTTP APIs that are down. */
 import { OutageReporter, outagesKey, outageSubject } from '../../features/servers/apis/outages.ts'
 import type { ServerFeatures } from '../../features/servers/local-servers.ts'
-import { levelOf } from '../../model/feature-level.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Parts } from '../parts.ts'
 
 export function wireApiOutages({

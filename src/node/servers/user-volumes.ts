@@ -6,12 +6,12 @@ import type { EarlierFileParts } from '../../features/servers/volumes/users/earl
 import type { WrittenCopy } from '../../features/servers/volumes/users/left-files.ts'
 import { releaseUserVolume, userVolumesState } from '../../features/servers/volumes/users/state.ts'
 import type { UserVolumes, VolumeServer } from '../../features/servers/volumes/users/user-volumes.ts'
-import { credentialKey } from '../../model/caller.ts'
+import { credentialKey } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
-import { hasUserVolumes } from '../../model/volume.ts'
+import { hasUserVolumes } from '../../model/server/volume.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import type { Parts } from '../parts.ts'
-import { volumeAccessOf } from '../../model/volume-access.ts'
+import { volumeAccessOf } from '../../model/server/volume-access.ts'
 
 export type UserVolumeParts = Parts<
   'access' | 'blobs' | 'cluster' | 'consensus' | 'dataOwners' | 'peers' | 'people' | 'programs' | 'servers'

@@ -7,7 +7,7 @@ import { handleUserVolumes } from '../../features/servers/volumes/users/handlers
 import { scratchPrefix, userVolumesState } from '../../features/servers/volumes/users/state.ts'
 import type { Execute } from '../../mcp/calls/stages.ts'
 import type { ProcessVolume, VolumeProvider } from '../../mcp/upstream/stdio/volume-link.ts'
-import { hasUserVolumes } from '../../model/volume.ts'
+import { hasUserVolumes } from '../../model/server/volume.ts'
 import { assert } from '../../std/assert.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Parts } from '../parts.ts'

@@ -1,6 +1,6 @@
 import { credentialsState } from '../../features/security/credentials/state.ts'
 import { makeInspector, type Inspector } from '../../features/workflows/service/inspector.ts'
-import { isWorkflowServer } from '../../model/builtin-server.ts'
+import { isWorkflowServer } from '../../model/server/builtin-server.ts'
 import { toJsonText } from '../../std/json/json-text.ts'
 import type { Parts } from '../parts.ts'
 

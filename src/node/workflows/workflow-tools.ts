@@ -3,9 +3,9 @@ import { inProcessServer } from '../../features/servers/registry/in-process-serv
 import { ExposedServer } from '../../features/workflows/service/exposed-server.ts'
 import type { WorkflowServices } from '../../features/workflows/service/index.ts'
 import { inProcessLinks } from '../../mcp/upstream/connection/in-process-link.ts'
-import { workflowServerName as name } from '../../model/builtin-server.ts'
+import { workflowServerName as name } from '../../model/server/builtin-server.ts'
 import type { Parts } from '../parts.ts'
-import { startingToolOf } from '../../model/result-tool.ts'
+import { startingToolOf } from '../../model/server/result-tool.ts'
 import { FirstWaits } from '../../features/workflows/service/first-waits.ts'
 
 const callTimeoutMs = 24 * 3_600_000

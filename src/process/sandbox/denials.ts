@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'
-import { isWithin } from '../../model/sandbox.ts'
+import { isWithin } from '../../model/server/sandbox.ts'
 
 export type SandboxFacts = {
   readonly cwd: string

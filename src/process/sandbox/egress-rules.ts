@@ -8,8 +8,8 @@ import {
   splitHostPattern,
   type HostAndPort,
 } from '../../model/hosts.ts'
-import type { Refusal } from '../../model/refusal.ts'
-import { loopbackAdvice } from '../../model/sandbox.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
+import { loopbackAdvice } from '../../model/server/sandbox.ts'
 
 export type EgressPolicy = {
   /** Patterns from the node's own files: an entry there, or the settings of a launcher. They may name loopback. */

@@ -5,7 +5,7 @@ import { request as httpsRequest } from 'node:https'
 import { connect, isIP, type LookupFunction, type Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { bareHost, matchesHost, namesLoopback, type HostAndPort } from '../../model/hosts.ts'
-import type { Refusal } from '../../model/refusal.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
 import { noProxyOf, proxyVariable, type Environment } from '../../net/http-client/proxy-settings.ts'
 import { addressRefusal, hostRefusal, refusalOf, type EgressPolicy } from './egress-rules.ts'
 

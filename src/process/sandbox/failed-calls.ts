@@ -3,8 +3,8 @@
  * node has.
  */
 import path from 'node:path'
-import type { Refusal } from '../../model/refusal.ts'
-import type { SandboxSettings } from '../../model/sandbox.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
+import type { SandboxSettings } from '../../model/server/sandbox.ts'
 import { isWithinAny, mountAround, type Mount } from './mount-plan.ts'
 
 type Failure = { readonly params: string; readonly answer: string }

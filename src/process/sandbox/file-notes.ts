@@ -3,9 +3,9 @@
  * call.
  */
 import path from 'node:path'
-import { mentionedPaths, type Mentioning } from '../../model/mentions.ts'
-import type { Refusal } from '../../model/refusal.ts'
-import { isWithin, singleFileWarning, type SandboxSettings } from '../../model/sandbox.ts'
+import { mentionedPaths, type Mentioning } from '../../model/server/mentions.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
+import { isWithin, singleFileWarning, type SandboxSettings } from '../../model/server/sandbox.ts'
 import { isWithinAny, mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
 

@@ -3,7 +3,7 @@
  */
 import { mkdirSync } from 'node:fs'
 import path from 'node:path'
-import { isWithin, type SandboxBounds, type SandboxSettings } from '../../model/sandbox.ts'
+import { isWithin, type SandboxBounds, type SandboxSettings } from '../../model/server/sandbox.ts'
 import { SandboxRefusal } from './host.ts'
 import { isWithinAny, type Grant, type Symlink, type View } from './mount-plan.ts'
 import {

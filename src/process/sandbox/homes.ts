@@ -9,8 +9,8 @@
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { ConfiguredServer } from '../../model/configured-server.ts'
-import { stepsDirectory } from '../../model/step-directory.ts'
+import type { ConfiguredServer } from '../../model/server/configured-server.ts'
+import { stepsDirectory } from '../../model/server/step-directory.ts'
 import { removeNoFollow } from '../../std/os/no-follow.ts'
 
 export function homeOf(dataDir: string, server: Pick<ConfiguredServer, 'name' | 'trustDomain' | 'account'>): string {

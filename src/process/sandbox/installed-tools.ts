@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
-import { readLauncherCommand, type LauncherCommand } from '../../model/launcher-command.ts'
+import { readLauncherCommand, type LauncherCommand } from '../../model/server/launcher-command.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import type { SiteSettings } from '../site/settings.ts'
 import { readHead, realPath } from './real-path.ts'

@@ -2,7 +2,7 @@
  * Lets processes share a directory and still write to it: an overlay keeps each one's changes in a layer of its own.
  */
 import { mkdirSync, mkdtempSync } from 'node:fs'
-import { isWithin } from '../../model/sandbox.ts'
+import { isWithin } from '../../model/server/sandbox.ts'
 import { assert } from '../../std/assert.ts'
 import { removeNoFollow } from '../../std/os/no-follow.ts'
 import type { Mount } from './mount-plan.ts'

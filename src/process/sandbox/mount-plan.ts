@@ -1,6 +1,6 @@
 /** Decides the mounts of a sandbox. All paths are absolute and free of symbolic links. Reads no files. */
 import path from 'node:path'
-import { isWithin } from '../../model/sandbox.ts'
+import { isWithin } from '../../model/server/sandbox.ts'
 
 export type Grant = {
   readonly path: string

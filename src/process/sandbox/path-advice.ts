@@ -1,7 +1,7 @@
 /** Fits the advice to allow a path to the node's rules, so that following it works. Reads no files. */
 import path from 'node:path'
-import type { Refusal } from '../../model/refusal.ts'
-import { isWithin } from '../../model/sandbox.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
+import { isWithin } from '../../model/server/sandbox.ts'
 import { isWithinAny } from './mount-plan.ts'
 
 export type PathRules = {

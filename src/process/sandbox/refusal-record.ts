@@ -1,5 +1,5 @@
 /** What the sandboxes of one instance of a server have refused, in all of its processes. */
-import type { Refusal } from '../../model/refusal.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
 
 export type RecordedRefusal = Refusal & {
   readonly count: number

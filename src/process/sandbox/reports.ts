@@ -1,4 +1,4 @@
-import type { Refusal } from '../../model/refusal.ts'
+import type { Refusal } from '../../model/server/refusal.ts'
 import type { ChildOptions } from '../child/child-process.ts'
 import { LogBudget } from '../child/log-budget.ts'
 

@@ -5,7 +5,7 @@
 import { statSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { isWithin } from '../../model/sandbox.ts'
+import { isWithin } from '../../model/server/sandbox.ts'
 import { settingsBytesMax } from '../site/ask.ts'
 import { withoutUrlSecrets } from '../../model/secrets.ts'
 import { isWithinAny, type GeneratedFile } from './mount-plan.ts'

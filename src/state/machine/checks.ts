@@ -1,6 +1,6 @@
 import { isNodeId } from '../../model/ids.ts'
 import type { NodeId } from '../../model/ids.ts'
-import type { Revision } from '../../model/revision.ts'
+import type { Revision } from '../../model/cluster/revision.ts'
 import { isText, isWhole } from './fields.ts'
 import type { CommandResult } from './result.ts'
 

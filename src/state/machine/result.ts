@@ -1,4 +1,4 @@
-import type { Revision } from '../../model/revision.ts'
+import type { Revision } from '../../model/cluster/revision.ts'
 
 /** The result of applying a command. The idempotency cache stores it, so a released `reason` must never change. */
 export type CommandResult =

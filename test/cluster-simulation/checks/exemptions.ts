@@ -3,7 +3,7 @@
  * tells users of it, and a run prints how often each was used. If a seed fails and no sentence fits, the product has a
  * fault.
  */
-import { levelOf } from '../../../src/model/feature-level.ts'
+import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import type { History } from '../history.ts'
 import { beginsBelow, drainTimeoutMs, idleMs, isRun, slowStartMs, stopsFirst, tightRoom } from '../options.ts'
 import { changes, moves, outages, replacements } from '../troubles.ts'

@@ -1,6 +1,6 @@
 /** The wire between n2 and n3 is cut. Calls enter through n2, the server runs only on n3, and n1 leads. */
 import { describe, expect, it } from 'vitest'
-import { levelOf } from '../../../src/model/feature-level.ts'
+import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import { adminKey, isolate, leaderOf, simulate } from '../world/cluster.ts'
 
 function withCluster({ nodes = 3, withoutRelay = [], settings = {}, leader = 'n1' }, scenario) {

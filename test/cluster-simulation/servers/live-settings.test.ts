@@ -1,6 +1,6 @@
 /** A change that no process could tell applies to the running processes, through the API and through a reload. */
 import { expect, it } from 'vitest'
-import { keyPaths, serverKeys } from '../../../src/model/server-keys.ts'
+import { keyPaths, serverKeys } from '../../../src/model/server/server-keys.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 
 const users = ['ada', 'bob', 'cy', 'dee']

@@ -1,6 +1,6 @@
 /** Updates, drains and crashes of one server on four nodes. `TEST_SEED=N` replays a seed. */
 import { expect, it, vi } from 'vitest'
-import { acceptsCalls, isSleeping } from '../../../src/model/replica.ts'
+import { acceptsCalls, isSleeping } from '../../../src/model/server/replica.ts'
 import { bySuite } from '../../suite.ts'
 import { changeLeader, injectLosses, runningMachines, simulate } from '../world/cluster.ts'
 import { onFourNodes, replicaOn, slowStartMs, zoneOf } from './four-nodes.ts'

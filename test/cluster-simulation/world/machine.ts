@@ -4,7 +4,7 @@
  */
 import { loadConfigObject } from '../../../src/config/load.ts'
 import { formatAddress } from '../../../src/model/addresses.ts'
-import { readLauncherCommand } from '../../../src/model/launcher-command.ts'
+import { readLauncherCommand } from '../../../src/model/server/launcher-command.ts'
 import { describeError } from '../../../src/model/operating-error.ts'
 import { startNode, type NodePorts, type RunningNode } from '../../../src/node/node.ts'
 import { memoryDisk } from '../../doubles/memory-disk.ts'

@@ -21,7 +21,7 @@ import { getJson, request } from '../http-json.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
 import { WriteLoad } from '../write-load.ts'
 import { api, hostsOf } from '../server-api.ts'
-import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
+import { supportedFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { execCli } from '../built-cli.ts'
 
 // A cluster started by each release is upgraded node by node while clients write keys and call a tool.

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { ValueError } from '../../../src/expressions/budget.ts'
 import { replyOf } from '../../../src/features/clients/query/chat-completions.ts'
 import { answerIn } from '../../../src/features/workflows/core/model-answer.ts'
-import { whyUnfinished, withoutThoughts } from '../../../src/model/model-text.ts'
+import { whyUnfinished, withoutThoughts } from '../../../src/model/language-model/answer-text.ts'
 
 it('sends back thoughts within a line, but not a mention of their tags', () => {
   expect(whyUnfinished('Yes. <think>Wait, it is not.</think> No.', [])).toContain('thoughts')

@@ -2,7 +2,7 @@ import { setImmediate as settle } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { Admission } from '../../../src/mcp/calls/admission.ts'
 import { NamedUnits, unitVariables } from '../../../src/mcp/calls/named-units.ts'
-import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
+import { defaultRoutingPolicy } from '../../../src/model/server/routing-policy.ts'
 import { Random } from '../../../src/std/random.ts'
 import { LightSignal } from '../../../src/std/signal.ts'
 

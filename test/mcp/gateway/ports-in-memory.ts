@@ -10,7 +10,7 @@ import type {
 import type { ClusterSessions } from '../../../src/mcp/gateway/shared/sessions-port.ts'
 import type { SessionOpening, SessionRecord, Subscription } from '../../../src/model/client-session.ts'
 import type { NodeId, SessionId } from '../../../src/model/ids.ts'
-import { acceptsServerRequests } from '../../../src/model/isolation.ts'
+import { acceptsServerRequests } from '../../../src/model/server/isolation.ts'
 import type { LogLevel } from '../../../src/model/log-level.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 

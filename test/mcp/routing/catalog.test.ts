@@ -4,7 +4,7 @@ import { buildCatalog, catalogDiff, findCompletionTarget, findResource } from '.
 import type { Catalog } from '../../../src/mcp/routing/catalog.ts'
 import { listingPageEntries } from '../../../src/mcp/routing/listing.ts'
 import { publicName, publicNameCharactersMax, literalName } from '../../../src/mcp/routing/public-name.ts'
-import type { Replica } from '../../../src/model/replica.ts'
+import type { Replica } from '../../../src/model/server/replica.ts'
 import type { ServerName } from '../../../src/model/ids.ts'
 import { offer, replica, tools } from './replicas.ts'
 import { recordDuration } from '../../durations.ts'

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { routingOver } from './router-under-test.ts'
 import { View } from '../../../src/mcp/routing/view.ts'
-import type { Member } from '../../../src/model/member.ts'
-import type { Replica } from '../../../src/model/replica.ts'
+import type { Member } from '../../../src/model/cluster/member.ts'
+import type { Replica } from '../../../src/model/server/replica.ts'
 import type { NodeId, ServerName } from '../../../src/model/ids.ts'
 import { indexed, member, replica } from './replicas.ts'
 

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { View } from '../../../src/mcp/routing/view.ts'
 import { routeText } from '../../../src/model/call-route.ts'
-import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
-import { reasonFor } from '../../../src/model/replica.ts'
+import { defaultRoutingPolicy } from '../../../src/model/server/routing-policy.ts'
+import { reasonFor } from '../../../src/model/server/replica.ts'
 import { indexed, member, replica } from './replicas.ts'
 import { routingOver } from './router-under-test.ts'
 

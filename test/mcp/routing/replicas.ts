@@ -1,9 +1,9 @@
 import { asJsonText } from '../../../src/std/json/json-text.ts'
-import type { Member } from '../../../src/model/member.ts'
-import type { Replica } from '../../../src/model/replica.ts'
-import { ReplicaTable, type ReplicasByServer } from '../../../src/model/replica-table.ts'
+import type { Member } from '../../../src/model/cluster/member.ts'
+import type { Replica } from '../../../src/model/server/replica.ts'
+import { ReplicaTable, type ReplicasByServer } from '../../../src/model/server/replica-table.ts'
 import type { NodeId, ServerName } from '../../../src/model/ids.ts'
-import type { Offer } from '../../../src/model/offer.ts'
+import type { Offer } from '../../../src/model/server/offer.ts'
 
 /** Builders of replicas, listings and members, with defaults for what a test does not care about. */
 export function replica(

@@ -1,6 +1,6 @@
 import { Router, type RouterOptions } from '../../../src/mcp/routing/router.ts'
 import type { View } from '../../../src/mcp/routing/view.ts'
-import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
+import { defaultRoutingPolicy } from '../../../src/model/server/routing-policy.ts'
 import { Random } from '../../../src/std/random.ts'
 import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
 

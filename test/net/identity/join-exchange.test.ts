@@ -6,7 +6,7 @@ import type { JoinKey } from '../../../src/net/identity/join-key.ts'
 import { joinKeyOf, makeJoinToken, parseJoinToken } from '../../../src/net/identity/join-token.ts'
 import { ClusterSecret } from '../../../src/net/identity/secret.ts'
 import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
-import type { JoinAnswer, JoinRequest, SentJoinRequest } from '../../../src/model/join.ts'
+import type { JoinAnswer, JoinRequest, SentJoinRequest } from '../../../src/model/cluster/join.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 
 // The join exchange without I/O: a joiner with a token, a member with the secret, and an intermediary.

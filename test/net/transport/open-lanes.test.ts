@@ -3,7 +3,7 @@ import { OpenLanes } from '../../../src/net/transport/open-lanes.ts'
 import { IdReservations } from '../../../src/net/transport/duplicates.ts'
 import { directPath } from '../../../src/net/transport/lane-path.ts'
 import { realClock } from '../../../src/std/clock.ts'
-import type { PeerHello } from '../../../src/model/handshake.ts'
+import type { PeerHello } from '../../../src/model/cluster/handshake.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { helloOf } from './rig.ts'
 

@@ -6,7 +6,7 @@ import type { Transport, TransportEvents } from '../../../src/net/transport/tran
 import { WebSocketTransport } from '../../../src/net/transport/websocket-transport.ts'
 import type { WebSocketTransportOptions } from '../../../src/net/transport/websocket-transport.ts'
 import type { Address } from '../../../src/model/addresses.ts'
-import type { PeerHello } from '../../../src/model/handshake.ts'
+import type { PeerHello } from '../../../src/model/cluster/handshake.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { waitFor } from '../../wait.ts'
 

@@ -3,7 +3,7 @@ import type { Server, Socket } from 'node:net'
 import { WebSocket } from 'ws'
 import { Handshake } from '../../../src/net/identity/handshake.ts'
 import type { ClusterSecret } from '../../../src/net/identity/secret.ts'
-import type { PeerHello, WireVersions } from '../../../src/model/handshake.ts'
+import type { PeerHello, WireVersions } from '../../../src/model/cluster/handshake.ts'
 import { decodeFrame, encodeFrame, nextSeq } from '../../../src/net/wire/frame.ts'
 import {
   decodeHandshakeMessage,

@@ -27,7 +27,7 @@ import type { GossipMessage } from '../../../src/cluster/gossip/messages.ts'
 import type { Message } from '../../../src/cluster/raft/messages.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
-import type { ConnectionHello, HandshakeMessage } from '../../../src/model/handshake.ts'
+import type { ConnectionHello, HandshakeMessage } from '../../../src/model/cluster/handshake.ts'
 import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
 import { collectGarbage } from '../../collect-garbage.ts'
 import {

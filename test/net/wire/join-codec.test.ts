@@ -2,8 +2,8 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { Random } from '../../../src/std/random.ts'
 import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
-import type { JoinAnswer, JoinGrant, JoinRequest } from '../../../src/model/join.ts'
-import { joinBytesMax } from '../../../src/model/join.ts'
+import type { JoinAnswer, JoinGrant, JoinRequest } from '../../../src/model/cluster/join.ts'
+import { joinBytesMax } from '../../../src/model/cluster/join.ts'
 import { wireVersions } from '../../../src/net/wire/handshake-codec.ts'
 import {
   decodeJoinAnswer,

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { planMounts, type Mount } from '../../../src/process/sandbox/mount-plan.ts'
-import { isWithin } from '../../../src/model/sandbox.ts'
+import { isWithin } from '../../../src/model/server/sandbox.ts'
 
 const empty = {
   grants: [],

@@ -2,7 +2,7 @@ import { decode, encode } from 'dns-packet'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { nameRefusal } from '../../../src/process/sandbox/egress-rules.ts'
-import { mentionedHosts } from '../../../src/model/mentions.ts'
+import { mentionedHosts } from '../../../src/model/server/mentions.ts'
 import { NameServer } from '../../../src/process/sandbox/name-server.ts'
 import { AddressBook, planNetwork } from '../../../src/process/sandbox/network-plan.ts'
 

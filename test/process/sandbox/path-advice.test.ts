@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { afterAll, expect, it, vi } from 'vitest'
-import { describeRefusal } from '../../../src/model/refusal.ts'
+import { describeRefusal } from '../../../src/model/server/refusal.ts'
 import { fileNotes } from '../../../src/process/sandbox/file-notes.ts'
 import { underRules } from '../../../src/process/sandbox/path-advice.ts'
 

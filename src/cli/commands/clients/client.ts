@@ -5,10 +5,10 @@ import { groupList } from '../../../features/clients/groups/operations.ts'
 import { offerShow } from '../../../features/clients/offer/operations.ts'
 import { toolList } from '../../../features/clients/tools/operations.ts'
 import { authWhoami } from '../../../features/security/access/operations.ts'
-import { endpointsInstead } from '../../../model/group.ts'
+import { endpointsInstead } from '../../../model/server/group.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
-import { problemOfServers, queryOf } from '../../../model/tool-choice.ts'
+import { problemOfServers, queryOf } from '../../../model/server/tool-choice.ts'
 import {
   changedEnvironment,
   isOnWindowsDrive,

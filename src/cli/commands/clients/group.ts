@@ -2,7 +2,7 @@
 import path from 'node:path'
 import type { Command } from 'commander'
 import { groupApply, groupDelete, groupList, groupShow } from '../../../features/clients/groups/operations.ts'
-import { groupNamePattern } from '../../../model/group.ts'
+import { groupNamePattern } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { CommandContext, NodeOptions } from '../../command.ts'

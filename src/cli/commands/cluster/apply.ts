@@ -2,7 +2,7 @@
 import path from 'node:path'
 import type { Command } from 'commander'
 import { serverShow } from '../../../features/servers/management/operations.ts'
-import { managedOwner } from '../../../model/managed.ts'
+import { managedOwner } from '../../../model/cluster/managed.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Plan } from '../../apply/plan.ts'
 import type { CommandContext, NodeOptions } from '../../command.ts'

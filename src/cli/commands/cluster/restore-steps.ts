@@ -7,7 +7,7 @@ import type { Config } from '../../../config/schema.ts'
 import type { Replaced } from '../../../features/cluster/backup/replace.ts'
 import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts'
 import { caFingerprint, rootOf } from '../../../features/security/invitations/certificates.ts'
-import { formatLink } from '../../../model/cluster-link.ts'
+import { formatLink } from '../../../model/cluster/cluster-link.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 
 type Outcome = RestoreOptions &

@@ -17,7 +17,7 @@ import { verbsOf, type Invocation } from '../../node-command.ts'
 import { allPages } from '../../pages.ts'
 import { nameColumn, printPairs, printRows, timeText } from '../../printers/printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
-import { approversText } from '../../../model/approvers.ts'
+import { approversText } from '../../../model/identity/approvers.ts'
 import { askChoice, canAsk } from '../../question.ts'
 
 export type Approval = Result<typeof approvalShow.output>

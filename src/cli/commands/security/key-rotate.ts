@@ -1,7 +1,7 @@
 /** `quorate key rotate`. */
 import { authWhoami, keyRotate } from '../../../features/security/access/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf } from '../../../model/principal.ts'
+import { keyNameOf } from '../../../model/identity/principal.ts'
 import type { Result } from '../../../operations/operation.ts'
 import { urlsOf } from '../../cluster-address.ts'
 import { durationOption, type NodeOptions } from '../../command.ts'

@@ -5,7 +5,7 @@ import { caFingerprint } from '../../../features/security/invitations/certificat
 import { clientSetup } from '../../../features/security/invitations/operations.ts'
 import { clusterAuthorityPrefix } from '../../../features/security/tls/chain.ts'
 import { secretReplaceCa } from '../../../features/security/tls/operations.ts'
-import { formatLink, parseLink, type ClusterLink } from '../../../model/cluster-link.ts'
+import { formatLink, parseLink, type ClusterLink } from '../../../model/cluster/cluster-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'

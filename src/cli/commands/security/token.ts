@@ -1,7 +1,7 @@
 /** `quorate token`: create, list and revoke join tokens. */
 import { open, rm, type FileHandle } from 'node:fs/promises'
 import type { Command } from 'commander'
-import { joinTokenLifetimeMaxMs, joinTokenLifetimeMinMs } from '../../../model/join-token-limits.ts'
+import { joinTokenLifetimeMaxMs, joinTokenLifetimeMinMs } from '../../../model/cluster/join-token-limits.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
 import { nodeList, tokenList, tokenCreate, tokenRevoke } from '../../../features/cluster/membership/operations.ts'

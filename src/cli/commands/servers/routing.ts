@@ -1,7 +1,7 @@
 /** `quorate routing`: inspect replicas, breakers and resource usage. */
 import type { Command } from 'commander'
 import { routingShow, routingUsage } from '../../../features/servers/routing/operations.ts'
-import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Amounts } from '../../../model/server/routing-policy.ts'
 import type { View } from '../../../operations/operation.ts'
 import { onward, type CommandContext } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'

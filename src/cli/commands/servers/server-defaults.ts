@@ -3,9 +3,9 @@ import type { ApiClient } from '../../../api/client/client.ts'
 import { clusterStatus } from '../../../features/observability/status/operations.ts'
 import { authWhoami } from '../../../features/security/access/operations.ts'
 import { serverAdd, serverShow } from '../../../features/servers/management/operations.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { refersToPackage, withRelativePackagePaths } from '../../../model/package.ts'
+import { refersToPackage, withRelativePackagePaths } from '../../../model/server/package.ts'
 import {
   dependsOnAnswer,
   hasUserVolumesKey,
@@ -17,7 +17,7 @@ import {
   withoutOptOut,
   type ClusterFacts,
   type StateAnswer,
-} from '../../../model/server-defaults.ts'
+} from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'

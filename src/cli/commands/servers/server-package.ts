@@ -2,7 +2,7 @@
 import type { Command } from 'commander'
 import type { InstallView } from '../../../features/servers/packages/operations.ts'
 import { serverShow } from '../../../features/servers/management/operations.ts'
-import { readLauncherCommand } from '../../../model/launcher-command.ts'
+import { readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'

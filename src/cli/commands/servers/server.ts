@@ -18,7 +18,7 @@ import {
 } from '../../../features/servers/management/operations.ts'
 import { namesLoopback } from '../../../model/hosts.ts'
 import { serverFreeNames } from '../../../features/security/trust/operations.ts'
-import { isEditWarning } from '../../../model/managed.ts'
+import { isEditWarning } from '../../../model/cluster/managed.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'

@@ -8,7 +8,7 @@ import { IgnoreRules } from '../../../features/servers/packages/upload/ignore-ru
 import { namesOf } from '../../../features/servers/packages/upload/review.ts'
 import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { programsOf, relativeWords, uploadLimits } from '../../../model/upload.ts'
+import { programsOf, relativeWords, uploadLimits } from '../../../model/server/upload.ts'
 import { realClock } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'

@@ -1,7 +1,7 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { isCommand, userVolumeKeys, type StateAnswer } from '../../../model/server-defaults.ts'
+import { isCommand, userVolumeKeys, type StateAnswer } from '../../../model/server/server-defaults.ts'
 import { call } from '../../client/api.ts'
 import { link, rememberPage } from '../../client/router.ts'
 import { Dialog, DialogButton, Field, Segments, toast, type FormValues } from '../../components/forms.tsx'

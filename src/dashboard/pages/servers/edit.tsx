@@ -1,7 +1,7 @@
 /** The dialogs that edit, scale and roll back a server. Each shows the node's plan before it changes anything. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { isCommand, withoutOptOut } from '../../../model/server-defaults.ts'
+import { isCommand, withoutOptOut } from '../../../model/server/server-defaults.ts'
 import { ApiError, call } from '../../client/api.ts'
 import type { Output, ServerDetail } from '../../client/operations.ts'
 import { useAction } from '../../client/query.ts'

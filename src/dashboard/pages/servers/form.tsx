@@ -1,7 +1,7 @@
 /** The fields of a server's entry, for the dialogs that add and edit one. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
-import { programsOf, uploadLimits } from '../../../model/upload.ts'
+import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { call } from '../../client/api.ts'
 import { Field } from '../../components/forms.tsx'
 import { Notice } from '../../components/status.tsx'

@@ -4,7 +4,7 @@
 import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import type { serverRead } from '../../../features/servers/files/operations.ts'
-import { isZip, serverFileLengthMax } from '../../../model/upload.ts'
+import { isZip, serverFileLengthMax } from '../../../model/server/upload.ts'
 import type { View } from '../../../operations/operation.ts'
 import { decodeText } from '../../../std/text/decode-text.ts'
 import { call } from '../../client/api.ts'

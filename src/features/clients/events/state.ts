@@ -1,4 +1,4 @@
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 /** One caller's sole right to a subscription at an HTTP server. See `SubscriptionOwners`. */

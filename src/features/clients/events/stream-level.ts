@@ -1,6 +1,6 @@
 import { isEventStream } from '../../../mcp/calls/event-streams.ts'
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
 /** An older node drops pushed events silently, whether it receives the stream or executes it. So both ends check. */

@@ -10,10 +10,10 @@
  * subscriptions of an HTTP server, so there the node also commits a claim before it sends a request. It renews the
  * claim in the background, and releases it if the event type turns out to have replay.
  */
-import { credentialKeyOf, type RevocationListener } from '../../../model/caller.ts'
-import { callerHeaders } from '../../../model/caller-headers.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { isPersonal } from '../../../model/credential-references.ts'
+import { credentialKeyOf, type RevocationListener } from '../../../model/identity/caller.ts'
+import { callerHeaders } from '../../../model/identity/caller-headers.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'

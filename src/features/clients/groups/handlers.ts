@@ -1,9 +1,9 @@
 /** Handles the operations on groups. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import { levelOf } from '../../../model/feature-level.ts'
-import { definedGroupsMax } from '../../../model/group.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { definedGroupsMax } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { groupApply, groupDelete, groupList, groupShow } from './operations.ts'

@@ -1,6 +1,6 @@
 /** The operations on groups. */
 import { z } from 'zod'
-import { groupNamePattern } from '../../../model/group.ts'
+import { groupNamePattern } from '../../../model/server/group.ts'
 import { consistency, managingOwner } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'

@@ -4,7 +4,7 @@ import { keyText, type Diagnostic } from '../../../config/document/tree.ts'
 import { checkGroups } from '../../../config/sections/groups.ts'
 import { problemsShownMax, Source } from '../../../config/source.ts'
 import { validateGroups } from '../../../config/validate.ts'
-import type { GroupDefinition } from '../../../model/group.ts'
+import type { GroupDefinition } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 

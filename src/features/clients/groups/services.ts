@@ -1,7 +1,7 @@
 /** What the gateway needs for curated groups. The expression engine and the search index load on first use. */
 import type { GroupServices } from '../../../mcp/gateway/shared/group-calls.ts'
-import type { FixedArguments } from '../../../model/group.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { FixedArguments } from '../../../model/server/group.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { ToolIndex } from '../tools/search-index.ts'
 

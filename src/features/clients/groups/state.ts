@@ -1,5 +1,5 @@
 /** The definitions of groups: those registered through the API, and those in each node's configuration file. */
-import { definedGroupsMax, type GroupDefinition } from '../../../model/group.ts'
+import { definedGroupsMax, type GroupDefinition } from '../../../model/server/group.ts'
 import { defineModule, table, type ApplyContext } from '../../../state/machine/module.ts'
 
 /** `revision` is the log index of the last change. */

@@ -1,4 +1,4 @@
-import type { GroupDefinition } from '../../../model/group.ts'
+import type { GroupDefinition } from '../../../model/server/group.ts'
 import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'

@@ -2,7 +2,7 @@
 import type { Catalog, CatalogScope } from '../../../mcp/routing/catalog.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import { reservationWarnings } from '../../../mcp/routing/reserved-names.ts'
-import type { GroupDefinition } from '../../../model/group.ts'
+import type { GroupDefinition } from '../../../model/server/group.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'

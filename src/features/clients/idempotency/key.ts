@@ -1,5 +1,5 @@
 import type { Call } from '../../../mcp/calls/call.ts'
-import { callerKeys, callerOf, nameOf } from '../../../model/caller.ts'
+import { callerKeys, callerOf, nameOf } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { jsonAt, jsonMember, jsonScalar, sliceJson } from '../../../std/json/json-text.ts'

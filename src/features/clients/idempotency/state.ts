@@ -1,4 +1,4 @@
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { defineModule, table, type ApplyContext, type TableSpec } from '../../../state/machine/module.ts'
 import type { AnswerKind } from '../run-once/answers.ts'

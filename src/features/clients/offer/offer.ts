@@ -1,7 +1,7 @@
 /** Derives a caller's offer from the catalogs that its clients would get, so that the two cannot differ. */
 import type { Catalog, CatalogScope } from '../../../mcp/routing/catalog.ts'
-import type { RequestContext } from '../../../model/principal.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
+import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { offerShow } from './operations.ts'
 

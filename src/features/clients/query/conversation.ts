@@ -8,7 +8,7 @@ import {
   correctionFor,
   whyUnfinished,
   withoutThoughts,
-} from '../../../model/model-text.ts'
+} from '../../../model/language-model/answer-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { exceededLimit } from '../../../std/json/json-budget.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
-import { withoutThoughts } from '../../../model/model-text.ts'
+import { withoutThoughts } from '../../../model/language-model/answer-text.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { McpCaller } from '../../../operations/operation.ts'

@@ -4,9 +4,9 @@
  */
 import type { Config } from '../../../config/schema.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import { isWorkflowServer } from '../../../model/builtin-server.ts'
-import { correctionFor, workflowNotOffered } from '../../../model/model-text.ts'
-import type { ChosenCall, TurnReply, TurnRequest } from '../../../model/model-turn.ts'
+import { isWorkflowServer } from '../../../model/server/builtin-server.ts'
+import { correctionFor, workflowNotOffered } from '../../../model/language-model/answer-text.ts'
+import type { ChosenCall, TurnReply, TurnRequest } from '../../../model/language-model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { asJsonText } from '../../../std/json/json-text.ts'

@@ -7,7 +7,7 @@ import type { Operation, OperationContext } from '../../../operations/operation.
 import type { Resolution } from './core/entities.ts'
 import type { Gathered } from './gather.ts'
 import type { Metrics } from '../../../std/metrics.ts'
-import { holderOf } from '../../../model/caller.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
 import { overShare, refusalOfSlot } from '../../../model/over-share.ts'
 import { Budget } from '../../../std/budget.ts'
 import { heapShare } from '../../../std/heap/heap-share.ts'

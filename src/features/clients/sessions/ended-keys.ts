@@ -5,9 +5,9 @@
  * once the name has no active key. Every node that sees such a moment closes the sessions, even if the name is given
  * out again at once. A node that has just started finds the remaining ones by their recorded holders.
  */
-import { credentialKey } from '../../../model/caller.ts'
+import { credentialKey } from '../../../model/identity/caller.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import { keyNameOf, type Principal } from '../../../model/principal.ts'
+import { keyNameOf, type Principal } from '../../../model/identity/principal.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { sessionSettingsState } from './state/settings.ts'

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { sessionHeartbeatMs } from '../../../model/session-limits.ts'
 import type { Command } from '../../cluster-state/command.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'

@@ -1,6 +1,6 @@
 import { isSessionId, type SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { isSessionOf } from '../../../model/session-owner.ts'
+import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import { sessionClose, sessionList, sessionMount, sessionUnmount } from './operations.ts'

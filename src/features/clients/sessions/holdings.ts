@@ -1,5 +1,5 @@
 import type { SessionId } from '../../../model/ids.ts'
-import { isSessionOf } from '../../../model/session-owner.ts'
+import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
 import { sessionSettingsState } from './state/settings.ts'
 

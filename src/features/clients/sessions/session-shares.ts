@@ -7,7 +7,7 @@
 import type { SessionOpening, SessionRecord } from '../../../model/client-session.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
 import { overShare } from '../../../model/over-share.ts'
-import { largerHeap, mebibytes, type StoredLimits } from '../../../model/stored-limits.ts'
+import { largerHeap, mebibytes, type StoredLimits } from '../../../model/cluster/stored-limits.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'

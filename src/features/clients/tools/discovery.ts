@@ -2,14 +2,14 @@ import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import { unavailableOwnerHint } from '../../../mcp/routing/name-lookup.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { toolSearch, toolShow } from './operations.ts'
 import type { ToolIndex } from './search-index.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 
 /** Handles searching for tools and showing one. */
 export function handleToolDiscovery(

@@ -8,7 +8,7 @@ import { RawJson } from '../../../operations/raw-json.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { promptList, resourceList, toolCall, toolList } from './operations.ts'
 import type { ToolCalls } from './tool-calls.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { editOutline } from '../../../std/json/large-json.ts'
 
 /**

@@ -2,7 +2,7 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { ownersAmong, type UnknownName } from '../../../mcp/routing/name-lookup.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'

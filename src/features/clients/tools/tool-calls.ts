@@ -1,4 +1,4 @@
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { asJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Call, Caller, Calls } from '../../../mcp/calls/call.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'

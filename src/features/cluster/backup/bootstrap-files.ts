@@ -2,7 +2,7 @@ import { lchown, lstat, mkdir, open, readdir, readFile, rename, rm, rmdir, stat 
 import path from 'node:path'
 import { realClock } from '../../../std/clock.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { newDiskFileName } from '../../../model/settings.ts'
+import { newDiskFileName } from '../../../model/cluster/settings.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import { makeConfiguration } from '../../../cluster/raft/configuration.ts'
 import type { SnapshotMeta } from '../../../cluster/raft/effects.ts'

@@ -1,5 +1,5 @@
 import type { KeyChange, MemberView } from '../../../cluster/gossip/effects.ts'
-import type { Drain } from '../../../model/member.ts'
+import type { Drain } from '../../../model/cluster/member.ts'
 import type { NodeId } from '../../../model/ids.ts'
 
 /**

@@ -8,7 +8,7 @@
  */
 import { memberIdsOf } from '../../../cluster/raft/quorum.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import type { Enrolment, EnrolmentRequest } from '../../../model/join.ts'
+import type { Enrolment, EnrolmentRequest } from '../../../model/cluster/join.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'

@@ -1,6 +1,6 @@
 /** The CA of a cluster from `quorate create`, and the ids that it has given to joining machines. */
-import { levelOf } from '../../../model/feature-level.ts'
-import { joinTokenLifetimeMaxMs } from '../../../model/join-token-limits.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { joinTokenLifetimeMaxMs } from '../../../model/cluster/join-token-limits.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 export type StoredAuthority = {

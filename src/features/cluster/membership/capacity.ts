@@ -1,4 +1,4 @@
-import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Amounts } from '../../../model/server/routing-policy.ts'
 import type { MemberView } from './schemas.ts'
 import type { Config } from '../../../config/schema.ts'
 

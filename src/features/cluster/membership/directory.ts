@@ -1,6 +1,6 @@
 import type { Clock } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
-import type { PeerHello } from '../../../model/handshake.ts'
+import type { PeerHello } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 import { isDeadToBoth } from '../../../cluster/autopilot/health.ts'

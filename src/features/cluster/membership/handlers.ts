@@ -1,7 +1,7 @@
 /** Handles the operations on nodes, the Raft configuration and join tokens. */
 import type { NodeId } from '../../../model/ids.ts'
-import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
-import { formatJoinLink } from '../../../model/join-link.ts'
+import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/cluster/join-token-limits.ts'
+import { formatJoinLink } from '../../../model/cluster/join-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

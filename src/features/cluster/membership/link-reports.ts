@@ -9,9 +9,9 @@ import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.
 import { stateValueBytesMax } from '../../../cluster/gossip/limits.ts'
 import { isLive } from '../../../cluster/gossip/member.ts'
 import type { RaftLinks } from '../../../cluster/autopilot/failure-tolerance.ts'
-import type { ListenerKind } from '../../../model/handshake.ts'
+import type { ListenerKind } from '../../../model/cluster/handshake.ts'
 import { compareIds, type NodeId } from '../../../model/ids.ts'
-import type { BrokenLink, LinkFault } from '../../../model/links.ts'
+import type { BrokenLink, LinkFault } from '../../../model/cluster/links.ts'
 import type { Clock } from '../../../std/clock.ts'
 
 export type LinkReportsOptions = {

@@ -4,7 +4,7 @@ import type { MemberView } from './schemas.ts'
 import type { MemberView as GossipMember } from '../../../cluster/gossip/effects.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
-import type { Drain, Member } from '../../../model/member.ts'
+import type { Drain, Member } from '../../../model/cluster/member.ts'
 import { publishedCapacity } from './capacity.ts'
 import { drainedAtKey, drainingKey } from '../drain/draining-members.ts'
 

@@ -2,7 +2,7 @@ import type { KeyChange, MemberView } from '../../../cluster/gossip/effects.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { compareIds } from '../../../model/ids.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import type { Naming } from '../../../model/naming.ts'
+import type { Naming } from '../../../model/server/naming.ts'
 
 /**
  * Detects nodes whose gossiped `mcp.naming` differs from this node's, because their clients see different tool and

@@ -7,7 +7,7 @@ import {
   joinTokenLifetimeMinMs,
   joinTokenNoteMax,
   joinTokenUsesMax,
-} from '../../../model/join-token-limits.ts'
+} from '../../../model/cluster/join-token-limits.ts'
 import { integerBetween, nodeId } from '../../../operations/fields.ts'
 import { defineOperation, type AuditRule } from '../../../operations/operation.ts'
 import { createdTokenSchema, drainPlanSchema, memberSchema, raftSchema, tokenSchema } from './schemas.ts'

@@ -1,8 +1,8 @@
 import type { NodeId } from '../../../model/ids.ts'
-import type { PeerHello } from '../../../model/handshake.ts'
+import type { PeerHello } from '../../../model/cluster/handshake.ts'
 import type { MemberView } from '../../../cluster/gossip/effects.ts'
 import type { Configuration } from '../../../cluster/raft/configuration.ts'
-import type { Member } from '../../../model/member.ts'
+import type { Member } from '../../../model/cluster/member.ts'
 
 /**
  * Tracks the addresses of other nodes and decides which to dial. Addresses come from link handshakes, the directory,

@@ -1,7 +1,7 @@
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { ordinalOf } from '../../../model/pod-names.ts'
+import { ordinalOf } from '../../../model/cluster/pod-names.ts'
 import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'

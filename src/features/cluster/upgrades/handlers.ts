@@ -1,5 +1,5 @@
-import { supportedFeatureLevel } from '../../../model/feature-level.ts'
-import type { Member } from '../../../model/member.ts'
+import { supportedFeatureLevel } from '../../../model/cluster/feature-level.ts'
+import type { Member } from '../../../model/cluster/member.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { nextSteps, upgradeStateOf } from './core/readiness.ts'

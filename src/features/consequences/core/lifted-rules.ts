@@ -6,7 +6,7 @@
  */
 import { entryMatcher } from '../../../mcp/routing/group-selection.ts'
 import { namesOf } from '../../../mcp/routing/public-name.ts'
-import type { ToolOutline } from '../../../model/http-api.ts'
+import type { ToolOutline } from '../../../model/server/http-api.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import { matchesWildcard } from '../../../std/text/wildcard.ts'

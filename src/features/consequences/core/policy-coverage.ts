@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { namesOf } from '../../../mcp/routing/public-name.ts'
-import type { ToolOutline } from '../../../model/http-api.ts'
+import type { ToolOutline } from '../../../model/server/http-api.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { matchesWildcard } from '../../../std/text/wildcard.ts'
 import { compileCondition, type Rule } from '../../security/policies/core/policy-set.ts'

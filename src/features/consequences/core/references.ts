@@ -1,6 +1,6 @@
 /** Finds the references that lead nowhere: to a tool, a workflow, a group, a role or a principal. */
-import { builtinServerName } from '../../../model/builtin-server.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { issuerMakesAdmins, knownAdmins } from '../../security/access/core/admins.ts'
 import { reachOf } from '../../security/trust/core/reach.ts'
 import type { Fault, Situation } from './situation.ts'

@@ -1,13 +1,13 @@
 /** One state of the cluster, present or proposed, reduced to what the questions about it need. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Policy } from '../../security/access/core/policy.ts'
 import type { Uses } from '../../security/trust/core/reach.ts'
 import type { Consequence } from '../operations.ts'
 import type { WebhookState } from '../../workflows/state/records.ts'
 import type { MemoryUse } from '../../workflows/memory/core/orphans.ts'
-import type { GroupDefinition } from '../../../model/group.ts'
-import type { ToolOutline } from '../../../model/http-api.ts'
+import type { GroupDefinition } from '../../../model/server/group.ts'
+import type { ToolOutline } from '../../../model/server/http-api.ts'
 
 export type Situation = {
   readonly access: Policy

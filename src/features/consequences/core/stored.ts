@@ -1,6 +1,6 @@
 /** Says which stored files and accounts their users reach, and words what they lose. */
-import { credentialKey } from '../../../model/caller.ts'
-import { partsOfRealm, realmOf, type RealmSettings } from '../../../model/realm.ts'
+import { credentialKey } from '../../../model/identity/caller.ts'
+import { partsOfRealm, realmOf, type RealmSettings } from '../../../model/identity/realm.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import type { Consequence } from '../operations.ts'
 import type { Situation, Stored } from './situation.ts'

@@ -1,10 +1,10 @@
 /** Says whether the name of a tool resolves in a situation. Where that cannot be known, the name counts as resolved. */
 import { splitName } from '../../../mcp/routing/name-lookup.ts'
-import { builtinServerName, workflowServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName, workflowServerName } from '../../../model/server/builtin-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { hasKnownTools } from '../../security/rules/core/subject.ts'
 import type { Situation } from './situation.ts'
-import { workflowOfResultName } from '../../../model/result-tool.ts'
+import { workflowOfResultName } from '../../../model/server/result-tool.ts'
 
 type Candidate = { readonly server: string; readonly own: string }
 

@@ -1,6 +1,6 @@
 import type { JsonText } from '../../../std/json/json-text.ts'
-import { keyBytesMax, valueBytesMax } from '../../../model/kv-limits.ts'
-import type { Revision } from '../../../model/revision.ts'
+import { keyBytesMax, valueBytesMax } from '../../../model/cluster/kv-limits.ts'
+import type { Revision } from '../../../model/cluster/revision.ts'
 import type { CommandSpecs } from '../../../state/machine/command-codec.ts'
 import { fitsBytes, isJsonWithin, isWhole } from '../../../state/machine/fields.ts'
 import type { RecordCodec } from '../../../state/machine/records.ts'

@@ -1,6 +1,6 @@
 import { assert } from '../../../std/assert.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import type { Revision } from '../../../model/revision.ts'
+import type { Revision } from '../../../model/cluster/revision.ts'
 import { byName } from '../../../state/machine/by-name.ts'
 import type { Position } from '../../../state/machine/module-store.ts'
 import type { RecordObserver } from '../../../state/machine/records.ts'

@@ -1,8 +1,8 @@
 /** Lists, shows and streams the recent calls of the cluster. */
-import { callerKeys, nameOf, holderOf } from '../../../model/caller.ts'
+import { callerKeys, nameOf, holderOf } from '../../../model/identity/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Permission } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'

@@ -2,7 +2,7 @@
 import type { z } from 'zod'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Permission, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

@@ -1,4 +1,4 @@
-import { holderOf } from '../../../model/caller.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
 import type { Alerts } from '../alerts/alerts.ts'
 import type { Alert } from '../alerts/operations.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -6,7 +6,7 @@ import { EventStream } from '../../../operations/streams.ts'
 import type { ClusterEvents } from '../events/cluster-events.ts'
 import type { NodeStatus } from './node-status.ts'
 import { clusterEvents, clusterStatus, metricsScrape, nodeReady, type CallerView, type Verdict } from './operations.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 
 /** Handles status, readiness, metrics and events. None of them waits for another node. */
 export function handleMonitoring(

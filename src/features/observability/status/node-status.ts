@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../model/ids.ts'
-import { describeLinkFault, type LinkFault } from '../../../model/links.ts'
+import { describeLinkFault, type LinkFault } from '../../../model/cluster/links.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { ConsensusStatus, QuarantineStatus } from '../../../cluster/consensus/consensus.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { traceIdOf, withSpanId } from '../../../model/trace.ts'
 import type { RunSpec, RunUpdate } from '../../workflows/state/records.ts'
 import type { TracePorts } from './call-spans.ts'

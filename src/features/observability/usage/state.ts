@@ -1,5 +1,5 @@
 /** Which disks hold usage of which days, so that a query can name a node that has been removed or replaced since. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import { dayMs, keptDays } from './core/sums.ts'
 

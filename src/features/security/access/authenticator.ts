@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { catchUpFor, UncheckedCredential } from './catch-up.ts'

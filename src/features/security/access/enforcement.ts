@@ -1,17 +1,17 @@
 /** Applies roles and rate limits at the two points that all work passes: operations and dispatch. */
 import type { CallGuard } from '../../../mcp/calls/stages.ts'
 import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
-import type { RateLimit } from '../../../model/rate-limit.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
+import type { RateLimit } from '../../../model/server/rate-limit.ts'
+import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
 import { withContext, type Invocation, type Invoke } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import type { Authorizer } from './authorizer.ts'
 import type { RateLimiter } from './rate-limiter.ts'
-import { builtinServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 import type { Stage } from '../../../std/stage.ts'
 
 type Limiter = Pick<RateLimiter, 'take' | 'refund'>

@@ -1,7 +1,7 @@
 import type { HandoffResponse, Handoffs } from '../../../mcp/calls/call.ts'
 import type { LinkedHandoffs } from '../../../mcp/forwarding/handoffs.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { InboundTransfer } from '../identity/inbound-transfer.ts'
 

@@ -1,5 +1,5 @@
 /** The keys and invitations that a principal has made. */
-import { keyNameOf } from '../../../model/principal.ts'
+import { keyNameOf } from '../../../model/identity/principal.ts'
 import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
 import { keyRotate } from './operations.ts'
 import { accessState } from './state.ts'

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { realClock, type Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'

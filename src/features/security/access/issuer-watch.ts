@@ -6,7 +6,7 @@
  * succeeds.
  */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Policy } from './core/policy.ts'

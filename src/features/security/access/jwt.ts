@@ -1,6 +1,6 @@
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import type { AddressGuard } from '../../../model/address-guard.ts'
 import {
   hasUnsplitRoles,

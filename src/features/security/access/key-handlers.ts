@@ -3,9 +3,9 @@
  * revocation.
  */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf, systemContext, type RequestContext } from '../../../model/principal.ts'
+import { keyNameOf, systemContext, type RequestContext } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { JwtConfig } from '../../../config/sections/auth.ts'
-import { isInRealm } from '../../../model/realm.ts'
+import { isInRealm } from '../../../model/identity/realm.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { Identity } from './authenticator.ts'

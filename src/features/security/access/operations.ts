@@ -1,7 +1,7 @@
 /** Operations on API keys and on the caller's identity. */
 import { z } from 'zod'
-import { holdingKinds } from '../../../model/holding.ts'
-import { accessNamePattern } from '../../../model/principal.ts'
+import { holdingKinds } from '../../../model/identity/holding.ts'
+import { accessNamePattern } from '../../../model/identity/principal.ts'
 import { integerBetween, namesOutput, timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'

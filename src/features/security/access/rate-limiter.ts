@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../model/ids.ts'
-import type { RateLimit } from '../../../model/rate-limit.ts'
+import type { RateLimit } from '../../../model/server/rate-limit.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'

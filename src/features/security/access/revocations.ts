@@ -1,5 +1,5 @@
-import { credentialIn, isOfApiKey, type RevocationListener, type Revocations } from '../../../model/caller.ts'
-import type { Principal } from '../../../model/principal.ts'
+import { credentialIn, isOfApiKey, type RevocationListener, type Revocations } from '../../../model/identity/caller.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Policy } from './core/policy.ts'
 import type { PolicyStore } from './policy-store.ts'

@@ -11,17 +11,17 @@
  */
 import type { Call } from '../../../mcp/calls/call.ts'
 import { scopeOfPath } from '../../../mcp/gateway/shared/scope.ts'
-import { credentialKey, credentialKeyOf } from '../../../model/caller.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { credentialKey, credentialKeyOf } from '../../../model/identity/caller.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
-import { isInRealm } from '../../../model/realm.ts'
+import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
+import { isInRealm } from '../../../model/identity/realm.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { authorizationState } from '../authorization-server/state.ts'
 import { principalOf } from './core/policy.ts'
 import type { PolicyStore } from './policy-store.ts'
-import type { Origin } from '../../../model/holding.ts'
+import type { Origin } from '../../../model/identity/holding.ts'
 
 export type RunBoundsPorts = {
   readonly policies: Pick<PolicyStore, 'current'>

@@ -1,5 +1,5 @@
-import { levelOf } from '../../../model/feature-level.ts'
-import type { PeerHello } from '../../../model/handshake.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { PeerHello } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'

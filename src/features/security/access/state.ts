@@ -4,8 +4,8 @@
  */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
-import { levelOf } from '../../../model/feature-level.ts'
-import { keyNameOf, type Principal } from '../../../model/principal.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { keyNameOf, type Principal } from '../../../model/identity/principal.ts'
 import { defineModule, table, type ApplyContext } from '../../../state/machine/module.ts'
 import type { Role } from './core/grants.ts'
 

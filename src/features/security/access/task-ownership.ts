@@ -1,7 +1,7 @@
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { withTasks } from '../../../mcp/upstream/connection/task-list.ts'
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isUnambiguous, jsonScalarAt, mayContain } from '../../../std/json/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'

@@ -1,5 +1,5 @@
 /** The held calls that have not started, by who made them and who approved them. */
-import { credentialIn, credentialKey } from '../../../model/caller.ts'
+import { credentialIn, credentialKey } from '../../../model/identity/caller.ts'
 import { tablesOf, type Held, type HoldingPorts, type HoldingSource } from '../../../state/holding-source.ts'
 import type { Approval } from './core/approval.ts'
 import { approvalsState } from './state.ts'

@@ -9,9 +9,9 @@ import {
   credentialKey,
   nameOf,
   type CallerIdentity,
-} from '../../../model/caller.ts'
+} from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { differInSubjectClaim } from '../../../model/approvers.ts'
+import { differInSubjectClaim } from '../../../model/identity/approvers.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { normalizedJson } from '../../../std/json/json-normalize.ts'

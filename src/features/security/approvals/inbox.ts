@@ -1,7 +1,7 @@
 /** Serves the inbox, and decides who may see and decide a held call. */
-import { nameOf } from '../../../model/caller.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -16,7 +16,7 @@ import { approvalApprove, approvalList, approvalReject, approvalShow, type Appro
 import { shownCall, unshownCall, type CallSecrets, type Reader } from './shown-call.ts'
 import type { approvalsState } from './state.ts'
 import { openCall } from './stored-call.ts'
-import { approversText, isApproverFor, uncertainRequesterReason } from '../../../model/approvers.ts'
+import { approversText, isApproverFor, uncertainRequesterReason } from '../../../model/identity/approvers.ts'
 
 export type Verdict = { readonly id: string; readonly comment?: string | undefined; readonly data?: unknown }
 

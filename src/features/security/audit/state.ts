@@ -1,5 +1,5 @@
 /** Checkpoints of each node's audit log, so that whoever controls one disk cannot rewrite or truncate it unnoticed. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import type { Link } from './core/chain.ts'
 

@@ -11,11 +11,11 @@
  * grant, at one endpoint. Clients never see the user's key or the issuer's tokens.
  */
 import type { AuthorizationServerConfig } from '../../../config/sections/authorization-server.ts'
-import { credentialKey } from '../../../model/caller.ts'
-import { endpointsInstead } from '../../../model/group.ts'
+import { credentialKey } from '../../../model/identity/caller.ts'
+import { endpointsInstead } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
-import { realmOf } from '../../../model/realm.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
+import { realmOf } from '../../../model/identity/realm.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { createdKeyPrefix } from '../access/authenticator.ts'

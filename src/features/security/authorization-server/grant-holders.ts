@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { realmOf } from '../../../model/realm.ts'
+import { realmOf } from '../../../model/identity/realm.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'

@@ -1,5 +1,5 @@
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { CommandName, InputOf, ResultOf } from '../../../state/machine/module.ts'
 import { pause } from '../../../std/pause.ts'
 import type { AuditRecorder } from '../audit/recorder.ts'

@@ -1,8 +1,8 @@
 /** Handles the operations on grants, and removes the grants of credentials that have ended. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import { credentialKeyOf } from '../../../model/caller.ts'
+import { credentialKeyOf } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'

@@ -1,4 +1,4 @@
-import { credentialKey } from '../../../model/caller.ts'
+import { credentialKey } from '../../../model/identity/caller.ts'
 import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
 import { authorizationState } from './state.ts'
 

@@ -13,7 +13,7 @@
  * Several windows of one client may share a login, each with its own copy of the tokens. So for a grace period after
  * its first use, a refresh token yields the current serial, and the rules above apply only afterwards.
  */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { leaseTable, releaseLease, takeLease } from '../../../state/machine/lease.ts'
 import { defineModule, table, type ApplyContext, type Tables } from '../../../state/machine/module.ts'
 

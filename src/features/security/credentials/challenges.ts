@@ -1,4 +1,4 @@
-import { joinScopes, parseChallenge } from '../../../model/bearer-challenge.ts'
+import { joinScopes, parseChallenge } from '../../../model/identity/bearer-challenge.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Target } from './grant.ts'

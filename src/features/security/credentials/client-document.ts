@@ -1,7 +1,7 @@
 /** Quorate's client ID metadata document. Its URL serves as the client ID at issuers that support such documents. */
 import { z } from 'zod'
 import { isSecureUrl } from '../../../config/sections/secure-url.ts'
-import { defaultRedirectUri } from '../../../model/oauth-settings.ts'
+import { defaultRedirectUri } from '../../../model/server/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 

@@ -3,7 +3,7 @@
  * 8414).
  */
 import { z } from 'zod'
-import { joinScopes, parseChallenge } from '../../../model/bearer-challenge.ts'
+import { joinScopes, parseChallenge } from '../../../model/identity/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { LoginHints } from './challenges.ts'

@@ -3,7 +3,7 @@
  * replicated.
  */
 import type { NodeId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Operation, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

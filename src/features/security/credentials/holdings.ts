@@ -1,5 +1,5 @@
 /** A principal's personal accounts, and the named credentials that it has set. */
-import { credentialKey, nameOfAuthor } from '../../../model/caller.ts'
+import { credentialKey, nameOfAuthor } from '../../../model/identity/caller.ts'
 import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
 import { namedCredentialsState } from './named/state.ts'
 import { personalCredentialsState } from './personal/state.ts'

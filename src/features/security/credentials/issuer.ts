@@ -1,7 +1,7 @@
 /** Requests to an authorization server. This module is loaded on first use. */
 import * as oauth from 'oauth4webapi'
 import { z } from 'zod'
-import { joinScopes } from '../../../model/bearer-challenge.ts'
+import { joinScopes } from '../../../model/identity/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { authorizationUrl, codeOf, formOf, type Fields } from './authorization.ts'
 import type { LoginHints } from './challenges.ts'

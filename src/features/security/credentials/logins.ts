@@ -1,5 +1,5 @@
-import { joinScopes } from '../../../model/bearer-challenge.ts'
-import { isPersonal } from '../../../model/credential-references.ts'
+import { joinScopes } from '../../../model/identity/bearer-challenge.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'

@@ -1,6 +1,6 @@
 import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
-import { issuerUrlKeys } from '../../../model/oauth-settings.ts'
+import { issuerUrlKeys } from '../../../model/server/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sharedLookup } from '../../../std/os/shared-lookup.ts'
 import { guardViolation, hostOf, type Guards } from '../../servers/registry/core/guards.ts'

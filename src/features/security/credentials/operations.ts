@@ -3,7 +3,7 @@
  * returns a token.
  */
 import { z } from 'zod'
-import { oauthGrants } from '../../../model/oauth-settings.ts'
+import { oauthGrants } from '../../../model/server/oauth-settings.ts'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 

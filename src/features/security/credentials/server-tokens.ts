@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { renewalLeaseMs } from '../../../state/machine/lease.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'

@@ -1,5 +1,5 @@
 /** Sealed OAuth tokens, and the leases that let one node at a time refresh them. Keys are `server/binding`. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { leaseTable, releaseLease, takeLease } from '../../../state/machine/lease.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 

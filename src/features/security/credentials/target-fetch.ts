@@ -1,5 +1,5 @@
 import { readClientTls } from '../../../std/os/pem-files.ts'
-import { issuerUrlKeys } from '../../../model/oauth-settings.ts'
+import { issuerUrlKeys } from '../../../model/server/oauth-settings.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce, type SingleRequest } from '../../../net/http-client/fetch-once.ts'
 import { codeOf, handshakeFailure, silentRefusal } from '../../../net/http-client/handshake-failure.ts'

@@ -9,7 +9,7 @@
  * Where no record names an author, the things are reported as unattributed, so that no list seems complete that is not.
  */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { Invoke, OperationRegistry } from '../../../operations/registry.ts'
 import type { Held, HoldingPorts, HoldingSource, Versioned } from '../../../state/holding-source.ts'

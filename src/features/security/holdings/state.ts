@@ -1,6 +1,6 @@
 /** Who has written the things whose own records do not say so. */
-import { levelOf } from '../../../model/feature-level.ts'
-import type { Origin } from '../../../model/holding.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { Origin } from '../../../model/identity/holding.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 export type Author = Origin & { readonly id: string }

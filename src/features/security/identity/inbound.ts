@@ -1,7 +1,7 @@
 /** What a node remembers of a client's HTTP request while it serves it. */
 import type { IncomingHttpHeaders } from 'node:http'
-import { pickHeaders, type HeaderValues } from '../../../model/caller-headers.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import { pickHeaders, type HeaderValues } from '../../../model/identity/caller-headers.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 
 export type Inbound = {
   readonly headers: IncomingHttpHeaders

@@ -1,6 +1,6 @@
 /** Which servers with token exchange the API may register. */
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 
 /** Throws if the definition would send callers' tokens to anyone but their issuer. */
 export async function checkExchange(

@@ -1,7 +1,7 @@
 /** The stages that copy parts of the client's request into a call, for the servers that ask for them. */
 import type { Receive } from '../../../mcp/calls/stages.ts'
-import { forwardedNames } from '../../../model/caller-headers.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import { forwardedNames } from '../../../model/identity/caller-headers.ts'
+import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import { forwardable, inboundOf } from './inbound.ts'
 import { sealSubjectToken, type SubjectSealer } from './subject-token.ts'

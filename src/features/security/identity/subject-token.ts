@@ -1,6 +1,6 @@
 /** The caller's JWT on its way to the node that exchanges it. It travels sealed, in the call alone. */
 import type { Call } from '../../../mcp/calls/call.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { credentialOf } from '../access/authenticator.ts'
 import { inboundOf } from './inbound.ts'

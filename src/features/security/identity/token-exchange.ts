@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import type { Call } from '../../../mcp/calls/call.ts'
 import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'

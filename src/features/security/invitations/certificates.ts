@@ -1,6 +1,6 @@
 /** The certificates that a link pins. */
 import { X509Certificate } from 'node:crypto'
-import { pinLength } from '../../../model/cluster-link.ts'
+import { pinLength } from '../../../model/cluster/cluster-link.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 
 export function caFingerprint(ca: string): string {

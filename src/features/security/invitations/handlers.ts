@@ -7,7 +7,7 @@
  * and only then sends the secret.
  */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import { formatLink, invitationPrefix } from '../../../model/cluster-link.ts'
+import { formatLink, invitationPrefix } from '../../../model/cluster/cluster-link.ts'
 import { hostAndPortOf, namesLoopback } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'

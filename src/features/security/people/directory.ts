@@ -5,7 +5,7 @@
  * within seconds, and a mere use every five minutes. A reader who needs the exact last use asks the nodes for their
  * unwritten notes.
  */
-import { keyNameOf, type Principal } from '../../../model/principal.ts'
+import { keyNameOf, type Principal } from '../../../model/identity/principal.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { sameValue } from '../../../std/same-value.ts'
@@ -13,7 +13,7 @@ import type { Identity } from '../access/authenticator.ts'
 import { principalOf } from '../access/core/policy.ts'
 import type { PolicyStore } from '../access/policy-store.ts'
 import { merged, peopleMax, type peopleState, type Sighting } from './state.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 
 export type Notes = readonly (readonly [id: string, sighting: Sighting])[]
 

@@ -1,9 +1,9 @@
 /** Handles the operations on people. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf, type RequestContext } from '../../../model/principal.ts'
+import { keyNameOf, type RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

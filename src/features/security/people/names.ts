@@ -2,7 +2,7 @@
  * Translates between principals and the names that people know them by, for every operation that declares `principals`.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf, systemContext, type RequestContext } from '../../../model/principal.ts'
+import { keyNameOf, systemContext, type RequestContext } from '../../../model/identity/principal.ts'
 import type { Invocation, Invoke } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { isObject } from '../../../std/is-object.ts'

@@ -10,10 +10,10 @@
  * Each principal carries the number of removals that preceded its admission, and that number is part of a user's
  * credential key. So a readmission revives nothing, even on a node that has missed both changes.
  */
-import { credentialKey } from '../../../model/caller.ts'
+import { credentialKey } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { keyNameOf, type RequestContext } from '../../../model/principal.ts'
-import { realmOf } from '../../../model/realm.ts'
+import { keyNameOf, type RequestContext } from '../../../model/identity/principal.ts'
+import { realmOf } from '../../../model/identity/realm.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { HoldingSource } from '../../../state/holding-source.ts'
 import { principalOf } from '../access/core/policy.ts'

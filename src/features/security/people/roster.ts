@@ -1,5 +1,5 @@
 /** One reading of who the people are, from the keys, the directory and the removals. */
-import { keyNameOf, type Principal } from '../../../model/principal.ts'
+import { keyNameOf, type Principal } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { principalOf, type KnownKey, type Policy } from '../access/core/policy.ts'
 import { knownAdmins } from '../access/core/admins.ts'

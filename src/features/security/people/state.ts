@@ -1,5 +1,5 @@
 /** Who has used the cluster. Nothing here gives a right, so a lost note does no harm. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import type { RoleGrounds } from '../access/core/claims.ts'
 

@@ -1,7 +1,7 @@
 /** Tells policies how an HTTP API's tools send their arguments. It reads a document when a verdict first depends on it. */
-import { hasDocument, type OperationTable } from '../../../model/http-api.ts'
+import { hasDocument, type OperationTable } from '../../../model/server/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'

@@ -6,7 +6,7 @@ import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../s
 import type { GuardVerdict } from './guards.ts'
 import { withheldResultText } from '../../../model/withheld-result.ts'
 import { effectOfCall, type Replacement } from '../../../mcp/calls/effect.ts'
-import { maskedFromKey, maskedSettingKey, maskedSettingsIn, retryAfterKey } from '../../../model/http-api.ts'
+import { maskedFromKey, maskedSettingKey, maskedSettingsIn, retryAfterKey } from '../../../model/server/http-api.ts'
 
 /** Asks one policy's guard about a tool result. */
 export type AskGuard = (policy: PolicyConfig, result: JsonText) => Promise<GuardVerdict>

@@ -3,7 +3,7 @@
  * the largest calls have a thread of their own, so that a table of megabytes does not delay a form of kilobytes.
  */
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { JobThread } from '../../../std/job-thread.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'

@@ -1,7 +1,7 @@
 /** When the certificates end that this node presents to servers. An idle server's certificate counts too. */
 import { X509Certificate } from 'node:crypto'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { withCredentialValues } from '../../../model/credential-references.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { withCredentialValues } from '../../../model/server/credential-references.ts'
 import { readPemFile } from '../../../std/os/pem-files.ts'
 import type { CertificateEnd } from './expiry.ts'
 

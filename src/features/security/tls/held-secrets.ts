@@ -1,6 +1,6 @@
 import path from 'node:path'
 import { z } from 'zod'
-import type { Secrets } from '../../../model/handshake.ts'
+import type { Secrets } from '../../../model/cluster/handshake.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ClusterSecret, secretList } from '../../../net/identity/secret.ts'
 import { syncFolder, type Files } from '../../../std/os/files.ts'

@@ -1,6 +1,6 @@
 /** Operations on the cluster secret. */
 import { z } from 'zod'
-import { secretBytesMin } from '../../../model/handshake.ts'
+import { secretBytesMin } from '../../../model/cluster/handshake.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 
 const secretBytesMax = 4096

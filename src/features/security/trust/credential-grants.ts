@@ -1,5 +1,5 @@
 /** Binds stored credentials to the new definition of a server, once the trust rule has allowed the change. */
-import { setCommand } from '../../../model/credential-references.ts'
+import { setCommand } from '../../../model/server/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ServerChange } from '../../servers/registry/credentials-port.ts'
 import type { NamedCredentials } from '../credentials/named/named-credentials.ts'

@@ -3,10 +3,10 @@
  * lead.
  */
 import { publicName } from '../../../mcp/routing/public-name.ts'
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import type { Authorizer } from '../access/authorizer.ts'
 import { noSelection, servesMore, type Selection } from './core/group-access.ts'

@@ -2,7 +2,7 @@
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
-import { workflowServerName } from '../../../model/builtin-server.ts'
+import { workflowServerName } from '../../../model/server/builtin-server.ts'
 import { reachOf, type Reach, type Uses } from './core/reach.ts'
 
 export type GuardReachPorts = {

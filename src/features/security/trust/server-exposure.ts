@@ -2,14 +2,14 @@
  * Gathers what the versions of a server can see, and who has written them. The trust rule decides from these facts.
  * Callers and authors are keys of `callerKeys.author`.
  */
-import { workflowServerName } from '../../../model/builtin-server.ts'
-import { forwardedNames } from '../../../model/caller-headers.ts'
-import { nameOf } from '../../../model/caller.ts'
-import type { CredentialKind } from '../../../model/credential-references.ts'
+import { workflowServerName } from '../../../model/server/builtin-server.ts'
+import { forwardedNames } from '../../../model/identity/caller-headers.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
+import type { CredentialKind } from '../../../model/server/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { systemContext } from '../../../model/principal.ts'
+import { systemContext } from '../../../model/identity/principal.ts'
 import { isSecretName } from '../../../model/secrets.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { openEntry } from '../../servers/registry/registration.ts'

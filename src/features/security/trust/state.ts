@@ -3,7 +3,7 @@
  * server's history goes with it; the names that protected servers have served; and which of them an operator has
  * disabled.
  */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 

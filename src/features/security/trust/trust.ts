@@ -10,7 +10,7 @@
  * (credential-grants.ts).
  *
  * Any operator may narrow access to such a protected server, but not widen it (core/server-access.ts), nor take the
- * names that it has served (served-names.ts). `model/server-keys.ts` says which keys are code, and which decide access.
+ * names that it has served (served-names.ts). `model/server/server-keys.ts` says which keys are code, and which decide access.
  *
  * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a
  * guard, a trigger or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for
@@ -18,9 +18,9 @@
  * (group-trust.ts).
  */
 import type { Call } from '../../../mcp/calls/call.ts'
-import { callerKeys, nameOf } from '../../../model/caller.ts'
+import { callerKeys, nameOf } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Invocation } from '../../../operations/registry.ts'
 import type { RegistryEntry } from '../../servers/registry/registry.ts'
 import type { Authorizer } from '../access/authorizer.ts'

@@ -2,7 +2,7 @@
  * Swagger 2 implies commas for a form's list, but release 0.8.0 repeated its name. An API may rely on either, so a
  * server keeps what it has been sending when its document is read again. A stated `collectionFormat` always applies.
  */
-import type { ApiOperation, OperationTable } from '../../../model/http-api.ts'
+import type { ApiOperation, OperationTable } from '../../../model/server/http-api.ts'
 import { membersOf } from './openapi/references.ts'
 
 export function impliesCommas({ operations }: OperationTable): boolean {

@@ -1,10 +1,10 @@
 /** Marks the GET tools of an API as read-only for routing, so that their calls may be repeated. */
-import type { ToolPolicy } from '../../../model/configured-server.ts'
-import type { PolicyLookup, ServerPolicy } from '../../../model/server-policy.ts'
+import type { ToolPolicy } from '../../../model/server/configured-server.ts'
+import type { PolicyLookup, ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { blobKeyOf, digestOf, type apisState } from './state.ts'
-import { hasDocument } from '../../../model/http-api.ts'
+import { hasDocument } from '../../../model/server/http-api.ts'
 
 const unset: ToolPolicy = { requires: [], resources: {}, timeoutMs: null, readOnly: false, idempotent: false }
 

@@ -5,8 +5,8 @@ import { operationTools } from '../../../mcp/upstream/api/operation-tools.ts'
 import { RequestRules } from '../../../mcp/upstream/api/request-rules.ts'
 import type { ApiTools } from '../../../mcp/upstream/api/tool.ts'
 import { ListingFilter } from '../../../mcp/upstream/listings/listing-filter.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { servedOperations, type ApiOperation, type OperationTable } from '../../../model/http-api.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { servedOperations, type ApiOperation, type OperationTable } from '../../../model/server/http-api.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 
 /** Throws `bad-request` if the allowed tools do not fit a listing. Returns warnings. */

@@ -1,7 +1,7 @@
 /** Gets the bytes of an OpenAPI document: from a URL, a file of the node, or an upload. */
 import { createReadStream } from 'node:fs'
 import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
-import { documentBytesMax } from '../../../model/http-api.ts'
+import { documentBytesMax } from '../../../model/server/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
 import { isUntrusted } from '../../../net/http-client/trust.ts'

@@ -1,6 +1,6 @@
 /** The replicated records of compiled OpenAPI documents. The operation tables themselves are blobs. */
-import { levelOf } from '../../../model/feature-level.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import { defineModule, table, type ReadonlyTable } from '../../../state/machine/module.ts'
 
 export const tablesGroup = 'apis'

@@ -15,9 +15,9 @@
  */
 import type { CallSessions } from '../../../mcp/calls/affinity.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'

@@ -8,7 +8,7 @@
  * notice too. It does the same when it knows of the move, and a node that does not has sent it the call.
  */
 import { isRunKey, type ProcessRecords, type ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
-import type { RevocationListener, Revocations } from '../../../model/caller.ts'
+import type { RevocationListener, Revocations } from '../../../model/identity/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop } from '../../../state/reconcile-loop.ts'

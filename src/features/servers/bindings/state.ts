@@ -2,7 +2,7 @@
  * The tables of bindings: the node that serves each principal, and the process that holds each caller's state.
  * Sessions' pins are in their records.
  */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 export type ProcessRecord = {

@@ -1,6 +1,6 @@
 /** Reads a server's file for a caller that cannot. The readers are loaded on first use. */
-import { levelOf } from '../../../model/feature-level.ts'
-import { withRelativePackagePaths } from '../../../model/package.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { withRelativePackagePaths } from '../../../model/server/package.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { serverRead } from './operations.ts'
 

@@ -1,6 +1,6 @@
 /** The operation with which the dashboard reads a server's file, by the same rules as `server add --file`. */
 import { z } from 'zod'
-import { serverFileLengthMax } from '../../../model/upload.ts'
+import { serverFileLengthMax } from '../../../model/server/upload.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 
 export const serverRead = defineOperation({

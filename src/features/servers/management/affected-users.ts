@@ -1,8 +1,8 @@
 /** Asks the nodes whose processes an update would replace, so that its author learns of it beforehand. */
 import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Amounts } from '../../../model/server/routing-policy.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { sha256Hex } from '../../../std/hash.ts'

@@ -1,5 +1,5 @@
 /** A restart runs the entry that is in force. Whoever has just corrected the file expects the new one. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { EntryComparison, Reloader } from '../../cluster/reload/reloader.ts'

@@ -1,7 +1,7 @@
 import type { StderrLine } from '../../../process/child/stderr-tail.ts'
 import type { Pool, ProcessFigures } from '../../../process/pool.ts'
 import type { ResourceWatch, ServerUsage } from '../../../process/resources/watch.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

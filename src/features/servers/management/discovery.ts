@@ -1,6 +1,6 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import type { PolicyLookup } from '../../../model/server-policy.ts'
+import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { serverList, serverMatrix, ServerView } from './operations.ts'
 

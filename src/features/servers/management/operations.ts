@@ -1,8 +1,8 @@
 /** Operations on the MCP servers behind the cluster. */
-import { stateAnswers } from '../../../model/server-defaults.ts'
+import { stateAnswers } from '../../../model/server/server-defaults.ts'
 import { z } from 'zod'
-import { causes, phases } from '../../../model/replica.ts'
-import { refusalKinds } from '../../../model/refusal.ts'
+import { causes, phases } from '../../../model/server/replica.ts'
+import { refusalKinds } from '../../../model/server/refusal.ts'
 import { integerBetween, managingOwner, nodeId, timestamp } from '../../../operations/fields.ts'
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'

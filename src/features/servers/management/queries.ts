@@ -1,7 +1,7 @@
 import { stderrLinesMax } from '../../../process/child/stderr-tail.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { hasSharedVolume } from '../../../model/volume.ts'
+import { hasSharedVolume } from '../../../model/server/volume.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -28,7 +28,7 @@ import {
   sharedProcess,
   unknownFallbacks,
 } from './warnings.ts'
-import { hasDocument } from '../../../model/http-api.ts'
+import { hasDocument } from '../../../model/server/http-api.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {

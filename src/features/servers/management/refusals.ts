@@ -1,10 +1,10 @@
 /**
- * Adds to the view of a server what its sandboxes have refused on all nodes. `model/refusal.ts` describes the design.
+ * Adds to the view of a server what its sandboxes have refused on all nodes. `model/server/refusal.ts` describes the design.
  */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { matchesHost, splitHostPattern } from '../../../model/hosts.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { describeHarmless, describeRefusal, withoutTarget, type Refusal } from '../../../model/refusal.ts'
+import { describeHarmless, describeRefusal, withoutTarget, type Refusal } from '../../../model/server/refusal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { keyOf, refusalsMax, weightOf, type RecordedRefusal } from '../../../process/sandbox/refusal-record.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'

@@ -1,7 +1,7 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { causeOf, isSleeping, phaseOf, type Cause, type Phase, type Replica } from '../../../model/replica.ts'
+import { causeOf, isSleeping, phaseOf, type Cause, type Phase, type Replica } from '../../../model/server/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
 import { isRolloutHost } from '../registry/during-update.ts'
@@ -9,7 +9,7 @@ import { nodeDown } from '../registry/state/replicas.ts'
 import { rolloutViewOf } from '../rollout/views.ts'
 import type { ServerView } from './operations.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { Absence } from '../placement/state.ts'
 
 /** The servers of the cluster as this node sees them, sorted by name. */

@@ -1,8 +1,8 @@
 /**
  * What an operator should know about user volumes: who can read them, which are unused, and what a new one starts with.
  */
-import type { ServerPolicy } from '../../../model/server-policy.ts'
-import { hasUserVolumes } from '../../../model/volume.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
+import { hasUserVolumes } from '../../../model/server/volume.ts'
 import { sizeText } from '../volumes/core/image.ts'
 import type { VolumeRecord } from '../volumes/state.ts'
 import { userVolumesView, type UserVolumeTable } from '../volumes/users/views.ts'

@@ -1,10 +1,10 @@
 /** Handles the operations that write and read a server's entry as a whole, as a file has it. */
 import type { z } from 'zod'
 import { commandOf, parseServerEntry } from '../../../config/server-entry.ts'
-import { withKeptDefaults } from '../../../model/kept-defaults.ts'
+import { withKeptDefaults } from '../../../model/server/kept-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isGuessWarning, redacted } from '../../../model/secrets.ts'
-import { isCommand, newServerDefaults, type ClusterFacts } from '../../../model/server-defaults.ts'
+import { isCommand, newServerDefaults, type ClusterFacts } from '../../../model/server/server-defaults.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { RegistryChanges } from '../registry/changes.ts'

@@ -13,9 +13,9 @@
  * - Nothing but a new request resolves a tag or range, and only an add, an update or a restart makes one.
  * - No process is given up for a package before its node has reported that package ready (placement/runner.ts).
  */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { installTimeoutMsDefault } from '../../../model/package.ts'
+import { installTimeoutMsDefault } from '../../../model/server/package.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { pause } from '../../../std/pause.ts'

@@ -1,10 +1,10 @@
 /** This node's side of packages: its installers, its copies, and the start of a server from them. */
 import type { BlobStore } from '../../../blobs/store.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import { readLauncherCommand } from '../../../model/launcher-command.ts'
+import { readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { hasUserVolumes, refersToVolume } from '../../../model/volume.ts'
+import { hasUserVolumes, refersToVolume } from '../../../model/server/volume.ts'
 import type { WrittenCopy } from '../volumes/users/left-files.ts'
 import type { Pool } from '../../../process/pool.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
@@ -23,7 +23,7 @@ import { uploadKey, type Holding, type Outcome, type packagesState } from '../re
 import type { PackageDisk } from './package-disk.ts'
 import { copyIdsOf, referencesIn, type PackageUse, type Want } from './wants.ts'
 import { SavedLayers } from './saved-layers.ts'
-import { hasFilesPerUser } from '../../../model/step-directory.ts'
+import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
 
 export type MachinePorts = ProcessPorts &
   Omit<LaunchPorts, 'copies'> & {

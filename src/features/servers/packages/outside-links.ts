@@ -5,7 +5,7 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import { z } from 'zod'
-import { isWithin } from '../../../model/sandbox.ts'
+import { isWithin } from '../../../model/server/sandbox.ts'
 import { realPath } from '../../../process/sandbox/real-path.ts'
 import { findOnPath } from '../../../process/sandbox/support.ts'
 

@@ -1,5 +1,5 @@
 /** The copies of packages on this node, seen as places in which servers save files. */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { baseAccount, type Copy } from './copies.ts'
 import { launchOf, type LaunchPorts, type PreparedLaunch, type Runnable } from './launch.ts'

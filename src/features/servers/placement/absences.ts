@@ -3,8 +3,8 @@
  * deleted soon after, but a node that is only frozen or cut off still has the processes.
  */
 import type { NodeId } from '../../../model/ids.ts'
-import { causeOf } from '../../../model/replica.ts'
-import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import { causeOf } from '../../../model/server/replica.ts'
+import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { PlanNode } from './core/model.ts'
 import type { placementState } from './state.ts'

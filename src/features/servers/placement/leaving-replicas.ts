@@ -1,5 +1,5 @@
-import { levelOf } from '../../../model/feature-level.ts'
-import type { Member } from '../../../model/member.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { Member } from '../../../model/cluster/member.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry } from '../registry/registry.ts'
 import { isRolloutHost } from '../registry/during-update.ts'

@@ -1,9 +1,9 @@
-import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
-import type { Member } from '../../../model/member.ts'
-import { acceptsCalls, type Replica } from '../../../model/replica.ts'
+import type { Member } from '../../../model/cluster/member.ts'
+import { acceptsCalls, type Replica } from '../../../model/server/replica.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { Placement, PlanInput, PlanNode, PlanServer } from './core/model.ts'
 import { removalsOf } from '../registry/state/removed.ts'
 

@@ -1,4 +1,4 @@
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 import type { Placement } from './core/model.ts'
 

@@ -1,7 +1,7 @@
 /** How a registered entry refers to its OpenAPI document, and which changes read that document again. */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { isDocumentUrl, type OperationTable } from '../../../model/http-api.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { isDocumentUrl, type OperationTable } from '../../../model/server/http-api.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 type Entry = Readonly<Record<string, unknown>>

@@ -1,5 +1,5 @@
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { CredentialApproval } from './state/removed.ts'
 
 /** What the registry needs from stored credentials. It asks only about a definition that refers to some. */

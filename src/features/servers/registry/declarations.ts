@@ -1,4 +1,4 @@
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { declaredAmounts } from '../../cluster/membership/capacity.ts'

@@ -3,7 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { keptSecret } from '../../../model/settings.ts'
+import { keptSecret } from '../../../model/cluster/settings.ts'
 
 type Entry = Readonly<Record<string, unknown>>
 

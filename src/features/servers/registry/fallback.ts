@@ -5,9 +5,9 @@
  * Replica records name no version, and keep the listings of earlier ones, so they are used only where no report can be
  * expected.
  */
-import { isPersonal } from '../../../model/credential-references.ts'
-import { causeOf, type Replica } from '../../../model/replica.ts'
-import type { ReplicaIndex } from '../../../model/replica-table.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
+import { causeOf, type Replica } from '../../../model/server/replica.ts'
+import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import { probesAlike, runsAlike } from '../../../replica/spec.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { Registry, RegistryEntry } from './registry.ts'

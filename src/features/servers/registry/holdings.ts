@@ -1,5 +1,5 @@
 /** The servers that a principal has defined, and the packages that it has uploaded. */
-import { nameOfAuthor } from '../../../model/caller.ts'
+import { nameOfAuthor } from '../../../model/identity/caller.ts'
 import { tablesOf, type HoldingSource } from '../../../state/holding-source.ts'
 import { packagesState } from './state/packages.ts'
 import { registryState } from './state/registry.ts'

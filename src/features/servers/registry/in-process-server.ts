@@ -1,7 +1,7 @@
 import type { OrchestrationConfig } from '../../../config/sections/orchestration.ts'
 import { serverSchema } from '../../../config/server-schema.ts'
 import { resolveServer } from '../../../config/servers.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 
 /** The definition of a server that runs inside the node. `settings` are keys of an `mcpServers` entry. */
 export function inProcessServer(name: string, defaults: OrchestrationConfig, settings: object = {}): ConfiguredServer {

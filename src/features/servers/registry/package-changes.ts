@@ -1,9 +1,9 @@
 /** What adding, updating, restarting and rolling back a server do about its package. */
 import { passwordsInCommand, secretsInCommand } from '../../../model/secrets.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { hasExactVersions, readLauncherCommand } from '../../../model/launcher-command.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { hasExactVersions, readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { partOf } from '../../../model/server-keys.ts'
+import { partOf } from '../../../model/server/server-keys.ts'
 import { runsAlike } from '../../../replica/spec.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'

@@ -1,8 +1,8 @@
-import { spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
-import { levelNeededBy } from '../../../model/key-levels.ts'
+import { spreadsUsers, type ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
-import { withNamedHosts } from '../../../model/server-defaults.ts'
+import { withNamedHosts } from '../../../model/server/server-defaults.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { lostAllowances } from './allowances.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
@@ -15,7 +15,7 @@ import type { Registration } from './state/registry.ts'
 import type { Version } from './state/versions.ts'
 import { homeWarnings } from './trust-domain.ts'
 import { withDigest, withDocumentReset, type PreparedDocument } from './api-document.ts'
-import { hasDocument } from '../../../model/http-api.ts'
+import { hasDocument } from '../../../model/server/http-api.ts'
 
 /**
  * Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does

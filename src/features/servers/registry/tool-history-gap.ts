@@ -1,5 +1,5 @@
 /** Says why a server has no history of its tools, so that silence does not read as "nothing has changed". */
-import { isPersonal } from '../../../model/credential-references.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { Registry } from './registry.ts'
 
 /** Null if the history is kept, or if the registry has no such server. */

@@ -1,6 +1,6 @@
 /** Which registered definitions may share a sandbox home: those that can see the same secrets. */
 import { passwordsInCommand, secretLengthMin, secretsInCommand } from '../../../model/secrets.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { sameValue } from '../../../std/same-value.ts'

@@ -1,4 +1,4 @@
-import { nameOfAuthor } from '../../../model/caller.ts'
+import { nameOfAuthor } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import { packageViewOf, type PackageViewParts } from '../packages/views.ts'

@@ -1,4 +1,4 @@
-import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
+import { rolloutSettingsOf } from '../../../model/server/rollout-settings.ts'
 import { awaitsTurn } from '../registry/during-update.ts'
 import type { RegistryEntry } from '../registry/registry.ts'
 import { isVerified, type Rollout, type RolloutFailure } from '../registry/core/rollout.ts'

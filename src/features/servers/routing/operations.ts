@@ -1,6 +1,6 @@
 /** Operations that show how calls are routed and what each node has in use. */
 import { z } from 'zod'
-import { endpointTiers } from '../../../model/configured-server.ts'
+import { endpointTiers } from '../../../model/server/configured-server.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 
 const observed = {

@@ -1,8 +1,8 @@
 /** Gathers what the cluster stores for users: volumes from the replicated state, and directories from every node. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
-import { hasSharedVolume, hasUserVolumes } from '../../../model/volume.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ReadonlyTable } from '../../../state/machine/module.ts'
 import type { Registry } from '../registry/registry.ts'

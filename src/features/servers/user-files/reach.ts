@@ -1,8 +1,8 @@
 /** Whether a server's next definition finds the files that its present one has saved. */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { hasFilesPerUser } from '../../../model/step-directory.ts'
-import { hasSharedVolume, hasUserVolumes, refersToVolume } from '../../../model/volume.ts'
-import { findsEarlierFiles, volumeAccessOf } from '../../../model/volume-access.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
+import { hasSharedVolume, hasUserVolumes, refersToVolume } from '../../../model/server/volume.ts'
+import { findsEarlierFiles, volumeAccessOf } from '../../../model/server/volume-access.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { StoredFiles } from './inventory-types.ts'
 

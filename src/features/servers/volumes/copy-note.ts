@@ -6,7 +6,7 @@
  * restarts.
  */
 import path from 'node:path'
-import type { VolumeSettings } from '../../../model/volume.ts'
+import type { VolumeSettings } from '../../../model/server/volume.ts'
 import type { Files } from '../../../std/os/files.ts'
 
 export type Note = {

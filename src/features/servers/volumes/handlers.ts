@@ -1,7 +1,7 @@
 /** Handles the operations on volumes. */
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { hasSharedVolume, hasUserVolumes } from '../../../model/volume.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'

@@ -4,10 +4,10 @@
  */
 import path from 'node:path'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { folderOf, isServerName, serverOfFolder, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { VolumeSettings } from '../../../model/volume.ts'
+import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { deferred } from '../../../std/deferred.ts'

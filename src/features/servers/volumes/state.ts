@@ -5,7 +5,7 @@
 import { groupOf, tagOf, type BlobKey } from '../../../blobs/keys.ts'
 import { defineModule, table, type ReadonlyTables, type Tables } from '../../../state/machine/module.ts'
 import type { Layer, Usage } from './core/image.ts'
-import type { VolumeAccess } from '../../../model/volume-access.ts'
+import type { VolumeAccess } from '../../../model/server/volume-access.ts'
 
 export type VolumeRecord = Usage & {
   /** The log index of its creation. A volume that is deleted and created again shares nothing with the first. */

@@ -12,7 +12,7 @@ import type { Dirent } from 'node:fs'
 import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import path from 'node:path'
-import { homeLinksRecord, isWithin, type SandboxSettings } from '../../../model/sandbox.ts'
+import { homeLinksRecord, isWithin, type SandboxSettings } from '../../../model/server/sandbox.ts'
 import { processTree, readProc } from '../../../std/os/process-tree.ts'
 
 export type StraySubject = {

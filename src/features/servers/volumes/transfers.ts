@@ -2,7 +2,7 @@
  * Exports and imports volumes. Both work on the replicated checkpoint, so any node serves them, also for a stopped
  * server.
  */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ByteSource } from '../../../operations/streams.ts'
 import { fromArchive, toArchive } from './archive.ts'

@@ -1,5 +1,5 @@
 /** A volume as the API shows it. */
-import { hasSharedVolume, type VolumeSettings } from '../../../model/volume.ts'
+import { hasSharedVolume, type VolumeSettings } from '../../../model/server/volume.ts'
 import type { VolumeView } from './operations.ts'
 import type { VolumeRecord } from './state.ts'
 

@@ -13,7 +13,7 @@
 import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { VolumeSettings } from '../../../model/volume.ts'
+import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'

@@ -3,9 +3,9 @@
  * run concurrently.
  */
 import type { BlobStore } from '../../../blobs/store.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { VolumeSettings } from '../../../model/volume.ts'
+import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'

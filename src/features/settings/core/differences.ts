@@ -2,7 +2,7 @@
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import { keyNameOf, type Principal } from '../../../model/principal.ts'
+import { keyNameOf, type Principal } from '../../../model/identity/principal.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { wildcardMatcher } from '../../../std/text/wildcard.ts'

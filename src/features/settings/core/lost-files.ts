@@ -1,7 +1,7 @@
 /**
  * Decides which settings of a lost file stay in force, and when they may go. No decision here changes what is in force.
  */
-import { isLostFile, lostFileOf } from '../../../model/settings.ts'
+import { isLostFile, lostFileOf } from '../../../model/cluster/settings.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { filesByKey, keyOf, type DeclaredFile, type Setting } from './sections.ts'
 

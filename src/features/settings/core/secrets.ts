@@ -3,7 +3,7 @@ import { keyText, type Path } from '../../../config/document/tree.ts'
 import { masked } from '../../../config/secret-keys.ts'
 import { valueAt } from '../../../config/values.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { keptSecret } from '../../../model/settings.ts'
+import { keptSecret } from '../../../model/cluster/settings.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 export function withMarkers(section: string, written: unknown): unknown {

@@ -1,6 +1,6 @@
 /** How each section differs from the others. Everything else about stored settings is the same for all of them. */
 import type { SectionValues } from '../../../config/stored-sections.ts'
-import type { SettingSection } from '../../../model/settings.ts'
+import type { SettingSection } from '../../../model/cluster/settings.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 type SectionRule<Value> = {

@@ -2,7 +2,7 @@
 import { ValueError } from '../../../expressions/budget.ts'
 import { withinBudget } from '../../../expressions/value.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
 import { Draft } from '../core/draft.ts'
 import { evaluate } from '../core/evaluate.ts'

@@ -1,9 +1,9 @@
 /** Shows the versions of a workflow, and decides how many of them are kept. */
-import { nameOf } from '../../../model/caller.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
-import { largerHeap, mebibytes } from '../../../model/stored-limits.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
+import { largerHeap, mebibytes } from '../../../model/cluster/stored-limits.ts'
 import { heapBytes } from '../../../std/heap/heap-bytes.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonIdentity } from '../../../std/json/json-identity.ts'

@@ -2,9 +2,9 @@
  * Writes a finished run as a test. A run keeps only the last answer of each task, so the test has neither the attempts
  * that a retry overcame nor the earlier polls.
  */
-import type { TurnReply } from '../../../model/model-turn.ts'
+import type { TurnReply } from '../../../model/language-model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { unreachable } from '../../../std/assert.ts'
 import { parseExact, stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'

@@ -1,6 +1,6 @@
 /** Reads the output of a `model` step from the model's text. A problem goes back to the model as a correction. */
 import { ValueError } from '../../../expressions/budget.ts'
-import { argumentsMember, whyUnfinished } from '../../../model/model-text.ts'
+import { argumentsMember, whyUnfinished } from '../../../model/language-model/answer-text.ts'
 import { normalizedJson } from '../../../std/json/json-normalize.ts'
 import { isJson } from '../../../std/json/json-syntax.ts'
 import type { ModelAction } from '../definition/step.ts'

@@ -3,8 +3,8 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { isGuardFailure, isLostState } from '../../../model/failure-phrases.ts'
-import { callAsText, callAsTextAdvice } from '../../../model/model-text.ts'
-import type { TurnReply } from '../../../model/model-turn.ts'
+import { callAsText, callAsTextAdvice } from '../../../model/language-model/answer-text.ts'
+import type { TurnReply } from '../../../model/language-model/model-turn.ts'
 import type { ModelAction } from '../definition/step.ts'
 import type { Task } from '../state/records.ts'
 import { partKey } from '../state/task-key.ts'

@@ -1,6 +1,6 @@
 /** What the run engine asks of its driver, and what the two tell each other. All ports are synchronous. */
 import type { Host } from '../../../expressions/budget.ts'
-import type { levelOf } from '../../../model/feature-level.ts'
+import type { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/step.ts'
 import type {

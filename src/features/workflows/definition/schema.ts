@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { limits } from '../limits.ts'
 import { duration, durationHint } from './duration.ts'
-import { accessNamePattern } from '../../../model/principal.ts'
+import { accessNamePattern } from '../../../model/identity/principal.ts'
 import { schemeNames } from '../state/verification.ts'
 import { parseDuration } from '../../../std/text/duration.ts'
 

@@ -1,6 +1,6 @@
 /** Which keys of a step go together. */
 import { builtinNames } from '../../../expressions/expression.ts'
-import { builtinServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 import type { Report } from './problems.ts'
 import type { StepDefinition } from './schema.ts'
 

@@ -1,5 +1,5 @@
 /** The places where a definition calls a tool or starts a workflow. This file loads no parser. */
-import { builtinServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Path } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'

@@ -2,7 +2,7 @@
 import { hashOf } from '../../../blobs/keys.ts'
 import { ValueError } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
@@ -13,7 +13,7 @@ import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import type { RunSpec, Workflow } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
 import { ValueCache } from './value-cache.ts'
-import { isGuardCall, type RequestContext } from '../../../model/principal.ts'
+import { isGuardCall, type RequestContext } from '../../../model/identity/principal.ts'
 import { isSealedText } from '../../../state/sealer.ts'
 
 /** Counted in characters of definition text. The compiled form is some dozen times larger. */

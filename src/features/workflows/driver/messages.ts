@@ -1,5 +1,5 @@
 /** The requests that the workflow runtimes of two nodes exchange. */
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcHandler, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { AttemptReport, StepCall } from '../core/ports.ts'
 

@@ -3,7 +3,7 @@
  */
 import { toText } from '../../../expressions/value.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
-import type { ChosenCall, EarlierTurn, TurnReply, TurnRequest } from '../../../model/model-turn.ts'
+import type { ChosenCall, EarlierTurn, TurnReply, TurnRequest } from '../../../model/language-model/model-turn.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { parseExact } from '../../../std/json/exact-json.ts'
 import { normalizedJson } from '../../../std/json/json-normalize.ts'

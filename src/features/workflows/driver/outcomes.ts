@@ -2,7 +2,7 @@
 import { isLossNotice } from '../../../mcp/calls/verdict.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { asksToWait, errorStatusOf, requestedWaitMaxMs } from '../../../model/requested-wait.ts'
 import { jsonScalarAt, type JsonScalar } from '../../../std/json/json-text.ts'
@@ -19,7 +19,7 @@ import {
   maskedSettingsIn,
   meansOutage,
   retryAfterKey,
-} from '../../../model/http-api.ts'
+} from '../../../model/server/http-api.ts'
 import { effectOfCall } from '../../../mcp/calls/effect.ts'
 
 const permanentCodes = new Set([

@@ -1,6 +1,6 @@
 /** Drives the engine of one run for one epoch: take a turn, commit its update, perform its effects. */
-import { holderOf } from '../../../model/caller.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'

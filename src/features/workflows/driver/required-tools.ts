@@ -2,7 +2,7 @@
 import type { Listing } from '../../../mcp/routing/listing.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 
 export type RegisteredServers = ReadonlyMap<string, { readonly policy: ServerPolicy }>
 

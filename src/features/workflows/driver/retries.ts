@@ -3,7 +3,7 @@
  * child.
  */
 import { isLostState } from '../../../model/failure-phrases.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { endedSessions, type EndedSession } from '../core/lost-work.ts'
 import type { WritePorts } from '../core/repeated-writes.ts'
 import { planRetry, type RetrySetup } from '../core/retry-plan.ts'

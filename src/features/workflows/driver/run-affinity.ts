@@ -1,6 +1,6 @@
 import type { Affinity } from '../../../mcp/routing/choose.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { tasksOf, type RunSpec, type WorkflowTables } from '../state/records.ts'
 
 /**

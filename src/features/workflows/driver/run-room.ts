@@ -5,10 +5,10 @@
  * When memory is short, finished runs give way first. Then the largest holders can start no run. Runs that have started
  * may grow well beyond that point, and fail only where the next step could cost a node its heap.
  */
-import { holderOf } from '../../../model/caller.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { overShare } from '../../../model/over-share.ts'
-import { largerHeap, mebibytes } from '../../../model/stored-limits.ts'
+import { largerHeap, mebibytes } from '../../../model/cluster/stored-limits.ts'
 import { refusalOfKey } from '../../../state/key-share.ts'
 import { Budget } from '../../../std/budget.ts'
 import { heapBytes } from '../../../std/heap/heap-bytes.ts'

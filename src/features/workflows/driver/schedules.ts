@@ -5,8 +5,8 @@ import { latestFiring, nextFiring, scheduleOf } from '../definition/schedule.ts'
 import type { Schedule } from '../definition/schema.ts'
 import type { NewRun, ScheduleState } from '../state/records.ts'
 import type { RunServices } from './owned-run.ts'
-import { holderOf } from '../../../model/caller.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { FiringReport } from '../record/state/triggers.ts'
 
 /** How often a firing that is still due is tried again. */

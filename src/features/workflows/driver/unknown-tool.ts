@@ -1,6 +1,6 @@
 /** The error of a step whose tool is not in the catalog. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import { builtinServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
 /** The tool's server may still be starting, unless it is there and lists other tools. */

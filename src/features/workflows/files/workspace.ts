@@ -4,7 +4,7 @@
  */
 import { groupOf, type Parts, type StoredBlob } from '../../../blobs/keys.ts'
 import type { InputFile, OutputFile, StepFiles } from '../../../mcp/calls/step-files.ts'
-import type { CallerIdentity } from '../../../model/caller.ts'
+import type { CallerIdentity } from '../../../model/identity/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'

@@ -1,6 +1,6 @@
 /** Surrounds the calls of this node's attempts with their files. */
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'
-import type { CallerIdentity } from '../../../model/caller.ts'
+import type { CallerIdentity } from '../../../model/identity/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { Signal } from '../../../std/signal.ts'

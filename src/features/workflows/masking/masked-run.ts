@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { StoredValues } from '../core/ports.ts'
 import { splitSecrets } from '../definition/secret-inputs.ts'
 import type { WorkflowServices } from '../service/index.ts'

@@ -1,8 +1,8 @@
 /** Connects the engine of one run to its workflow's memory. */
 import { hashOf } from '../../../blobs/keys.ts'
 import { ValueError } from '../../../expressions/budget.ts'
-import { callerKeys } from '../../../model/caller.ts'
-import { largerHeap } from '../../../model/stored-limits.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
+import { largerHeap } from '../../../model/cluster/stored-limits.ts'
 import { isSealedText } from '../../../state/sealer.ts'
 import { parseExact, stringifyExact } from '../../../std/json/exact-json.ts'
 import { heapBytes } from '../../../std/heap/heap-bytes.ts'

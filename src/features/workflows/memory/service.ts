@@ -1,8 +1,8 @@
 /** Shows the memory of a workflow, and forgets it on request. */
 import type { z } from 'zod'
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { redacted } from '../../../model/secrets.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import { parseExact } from '../../../std/json/exact-json.ts'

@@ -3,7 +3,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import { lossOf, lostKeysMax, type Losses } from './state/triggers.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 
 type Ports = Pick<RuntimeOptions, 'state' | 'clock' | 'random' | 'traffic'> & { readonly stopped: Signal }
 

@@ -4,7 +4,7 @@
  * readers, and for the person who decided.
  */
 import { toText } from '../../../expressions/value.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { Mask } from '../masking/secret-mask.ts'

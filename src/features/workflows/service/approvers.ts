@@ -4,8 +4,8 @@ import {
   differInSubjectClaim,
   isApproverFor,
   uncertainRequesterReason,
-} from '../../../model/approvers.ts'
-import type { Principal } from '../../../model/principal.ts'
+} from '../../../model/identity/approvers.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import type { RunSpec } from '../state/records.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 

@@ -1,5 +1,5 @@
 /** The operations that change a run. Each returns once the owner has acted on it. */
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -24,7 +24,7 @@ import { rejectionText } from '../core/rejection.ts'
 import { isRunOf } from '../run-owner.ts'
 import { unusedPrefillWarnings } from '../views/unused-prefill.ts'
 import { ApprovalValues } from './approval-values.ts'
-import { isApproverFor } from '../../../model/approvers.ts'
+import { isApproverFor } from '../../../model/identity/approvers.ts'
 import { bulkResolutionWarning } from '../views/bulk-resolution.ts'
 
 type Target = { readonly id: string; readonly step?: string | undefined }

@@ -1,8 +1,8 @@
 /** The calls of a workflow with `expose.waitMs`, whose run goes on when the call ends. */
 import { publicName } from '../../../mcp/routing/public-name.ts'
-import { workflowServerName } from '../../../model/builtin-server.ts'
+import { workflowServerName } from '../../../model/server/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { resultToolMark, resultToolOf } from '../../../model/result-tool.ts'
+import { resultToolMark, resultToolOf } from '../../../model/server/result-tool.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import { isObject } from '../../../std/is-object.ts'

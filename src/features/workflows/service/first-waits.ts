@@ -3,7 +3,7 @@
  * The node that measures a call may not be the one that serves it, so every node reads this from the replicated tasks.
  */
 import type { Call, Outcome } from '../../../mcp/calls/call.ts'
-import { nameOf } from '../../../model/caller.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Definition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'

@@ -3,14 +3,14 @@
  * it.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Operation, OperationContext } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { runApprove, runReject } from '../operations.ts'
 import { isFinished } from '../state/records.ts'
 import type { WorkflowServices } from './index.ts'
-import { approversText } from '../../../model/approvers.ts'
+import { approversText } from '../../../model/identity/approvers.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 

@@ -6,12 +6,12 @@
  * A later change of a server must not disclose an earlier answer. So a task records that its server was private, and
  * for tasks from below feature level 5 the server's history must show that it has been shared since the run began.
  */
-import { workflowServerName } from '../../../model/builtin-server.ts'
-import { callerKeys } from '../../../model/caller.ts'
-import { isPersonal } from '../../../model/credential-references.ts'
+import { workflowServerName } from '../../../model/server/builtin-server.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import type { Principal } from '../../../model/principal.ts'
-import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import { boundsOf, isRunOf } from '../run-owner.ts'
 import { withheld } from '../schemas.ts'

@@ -1,9 +1,9 @@
 /** Starts runs, waits for them and shows them. */
 import { canonicalize } from 'json-canonicalize'
-import { callerKeys, holderOf } from '../../../model/caller.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { callerKeys, holderOf } from '../../../model/identity/caller.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
 import { checkValue as checkBudget, stringifyJson } from '../../../std/json/json-budget.ts'
 import type { OperationContext } from '../../../operations/operation.ts'

@@ -1,6 +1,6 @@
 /** Lists the workflows that a caller may start. It shows what a tool's listing would show, and nothing of the steps. */
 import type { z } from 'zod'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import { isObject } from '../../../std/is-object.ts'

@@ -1,5 +1,5 @@
 /** The state module of workflows: definitions, triggers, and the fenced updates of runs. */
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { limits } from '../limits.ts'
@@ -23,7 +23,7 @@ import {
 } from './runs.ts'
 import { terminateRun } from './terminate.ts'
 import { signalRun } from './signals.ts'
-import { levelOf } from '../../../model/feature-level.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { collidingWorkflow } from './result-tools.ts'
 import { defineWebhook, endWebhookSecret, pauseWebhook, setWebhookSecret } from './triggers.ts'
 import type { DeclaredWebhook, TriggerKind } from './triggers.ts'

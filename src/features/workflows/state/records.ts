@@ -1,6 +1,6 @@
 /** The replicated records of workflows and runs. */
 import type { NodeId } from '../../../model/ids.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
 import { table, type ApplyContext, type ReadonlyTables } from '../../../state/machine/module.ts'
 import type { Requirements } from '../definition/graph.ts'
 import { knownItemsIn } from '../memory/state/known-items.ts'

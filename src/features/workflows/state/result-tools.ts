@@ -1,5 +1,5 @@
 /** Keeps the tool of one workflow from having the name of another's result tool. */
-import { resultToolOf, workflowOfResultName } from '../../../model/result-tool.ts'
+import { resultToolOf, workflowOfResultName } from '../../../model/server/result-tool.ts'
 import type { Workflow, WorkflowTables } from './records.ts'
 
 type Tables = Pick<WorkflowTables, 'workflows'>

@@ -1,8 +1,8 @@
 /** Turns a result that a test gives into what a server, a model, a person or a child run would have told the engine. */
 import { hashOf } from '../../../blobs/keys.ts'
 import { toText } from '../../../expressions/value.ts'
-import { withoutThoughts } from '../../../model/model-text.ts'
-import type { ChosenCall, TurnReply } from '../../../model/model-turn.ts'
+import { withoutThoughts } from '../../../model/language-model/answer-text.ts'
+import type { ChosenCall, TurnReply } from '../../../model/language-model/model-turn.ts'
 import type { ErrorCode } from '../../../model/operating-error.ts'
 import { stringifyExact } from '../../../std/json/exact-json.ts'
 import type { TurnInput } from '../core/model-task.ts'

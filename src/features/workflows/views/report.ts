@@ -4,7 +4,7 @@ import type { ReportView } from '../schemas.ts'
 import { sizeOf, type Task } from '../state/records.ts'
 import { parseTaskKey, stepNameOf, taskKey } from '../state/task-key.ts'
 import { summaryOf, type RunSnapshot } from './run.ts'
-import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Amounts } from '../../../model/server/routing-policy.ts'
 
 /** The amounts that a tool's server declares for a call. */
 export type ResourcesOf = (tool: string) => Amounts

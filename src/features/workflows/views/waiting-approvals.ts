@@ -1,5 +1,5 @@
 /** Finds the approval steps that wait or have waited, for the inbox, the alerts and the decisions. It does not load the engine. */
-import { nameOf } from '../../../model/caller.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'
 import { tasksOf, type Run, type RunSpec, type Task, type WorkflowTables } from '../state/records.ts'

@@ -1,5 +1,5 @@
 /** Finds steps whose tool cannot reach their files. Only an HTTP API with `api.files` finds a file by its bare name. */
-import { fileArgumentOf } from '../../../model/http-api.ts'
+import { fileArgumentOf } from '../../../model/server/http-api.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Problem } from '../definition/problems.ts'
 import type { Definition } from '../definition/schema.ts'

@@ -4,7 +4,7 @@
  */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { keyText } from '../../../config/document/tree.ts'
-import { workflowNotOffered } from '../../../model/model-text.ts'
+import { workflowNotOffered } from '../../../model/language-model/answer-text.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { lineOf } from '../definition/parse.ts'

@@ -1,9 +1,9 @@
 /** Serves the operations on webhooks. receiver.ts describes the path of a delivery. */
 import { senderChoosesSecret } from '../state/verification.ts'
-import { nameOf } from '../../../model/caller.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { RuntimeOptions } from '../driver/options.ts'

@@ -10,10 +10,10 @@
  * An unverified request leaves only a count and an entry in memory. It gets no audit record, because the audit log
  * commits checkpoints. Such requests share one read of the cluster, and api/http/unverified-requests.ts paces them.
  */
-import { nameOf } from '../../../model/caller.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
 import { httpStatus } from '../../../model/http-status.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
 import { withContext, type Invocation, type Invoke } from '../../../operations/registry.ts'

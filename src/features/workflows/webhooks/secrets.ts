@@ -1,8 +1,8 @@
 /** Decides whether the stored secret of a webhook still holds. */
-import { nameOf } from '../../../model/caller.ts'
-import type { Origin } from '../../../model/holding.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
+import type { Origin } from '../../../model/identity/holding.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
 import type { webhookSummary } from '../schemas.ts'

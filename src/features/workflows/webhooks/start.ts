@@ -1,5 +1,5 @@
 /** Starts the run of a verified delivery. */
-import { holderOf } from '../../../model/caller.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'

@@ -7,7 +7,7 @@ import type { SessionList } from './session-listings.ts'
 import type { Reply } from './reply.ts'
 import type { ResourceSearch } from '../shared/resource-search.ts'
 import type { ResultKind } from '../shared/translation.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 
 /** A request of a session, and the reply that receives its response. */
 export type ClientRequest = {

@@ -1,6 +1,6 @@
 /** Connects the headers of `protocol/session-renewal.ts` to the stage in `calls/earlier-sessions.ts`. */
 import type { ServerResponse } from 'node:http'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { earlierKey, type Continuing } from '../../calls/earlier-sessions.ts'
 import { changedHeader, earlierHeader, reachedHeader, serversIn, serversText } from '../../protocol/session-renewal.ts'
 

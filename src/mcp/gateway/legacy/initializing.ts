@@ -21,7 +21,7 @@ import type { Refusal } from '../shared/refusal.ts'
 import { combinedInstructions } from '../shared/instructions.ts'
 import { listsOf } from '../shared/scope.ts'
 import type { Scope } from '../shared/scope.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 
 /**
  * Opens a session. The client's details go into the replicated session record, and the result lists the capabilities of

@@ -2,7 +2,7 @@ import type { QueuedNotification, QueuePosition, NotificationSource } from '../.
 import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import type { GatewayAccess } from '../shared/access-port.ts'
 import { positionsMax, printFeedEventId } from '../shared/event-ids.ts'

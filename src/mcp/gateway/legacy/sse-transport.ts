@@ -19,8 +19,8 @@ import type { SessionFeed } from './session-feed.ts'
 import { StreamReply } from './stream-reply.ts'
 import type { HandoffResponse } from '../../calls/call.ts'
 import { isProxied } from './is-proxied.ts'
-import type { RequestContext } from '../../../model/principal.ts'
-import { holderOf } from '../../../model/caller.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
+import { holderOf } from '../../../model/identity/caller.ts'
 import { Budget } from '../../../std/budget.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'

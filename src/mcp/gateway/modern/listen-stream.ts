@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { subscriptionUriLengthMax } from '../../../model/session-limits.ts'
 import type { Timer } from '../../../std/clock.ts'
 import {

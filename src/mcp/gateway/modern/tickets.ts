@@ -1,4 +1,4 @@
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { normalizedJson } from '../../../std/json/json-normalize.ts'

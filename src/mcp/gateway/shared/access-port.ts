@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { SessionId } from '../../../model/ids.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Call, QueuedNotification } from '../../calls/call.ts'
 import type { Catalog } from '../../routing/catalog.ts'
 import type { ListKind } from '../../routing/listing.ts'

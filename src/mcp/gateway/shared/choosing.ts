@@ -3,8 +3,8 @@
  * this node, and it narrows the caller's catalog. Lists, calls, instructions and change notifications all derive from
  * that catalog.
  */
-import type { RequestContext } from '../../../model/principal.ts'
-import type { ToolChoice } from '../../../model/tool-choice.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
+import type { ToolChoice } from '../../../model/server/tool-choice.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { QueuedNotification } from '../../calls/call.ts'
 import { chosenCatalog } from '../../routing/catalog-subset.ts'

@@ -6,7 +6,7 @@ import { requestId } from '../../protocol/client-messages.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
 import { isResultKind } from './translation.ts'
 import type { ResultKind } from './translation.ts'
-import { builtinServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 
 /**
  * SSE event ids. An id holds everything that any node needs to resume the stream, so no node stores state for it. Ids

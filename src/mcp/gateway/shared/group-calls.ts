@@ -3,9 +3,9 @@
  * final arguments, before the call enters the pipeline. The params are rebuilt, so no repeated or differently spelled
  * member reaches the server.
  */
-import { callToolName, searchToolName, type FixedArguments } from '../../../model/group.ts'
+import { callToolName, searchToolName, type FixedArguments } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import {
   asJsonText,
   jsonKind,

@@ -1,9 +1,9 @@
 import { emptyScope, type Catalog, type CatalogScope } from '../../routing/catalog.ts'
 import type { Endpoint } from '../../routing/links.ts'
-import { groupNamePattern } from '../../../model/group.ts'
+import { groupNamePattern } from '../../../model/server/group.ts'
 import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import { builtinServerName } from '../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 
 /**
  * What an endpoint serves: all servers at `/mcp`, a group at `/mcp/group/{group}`, or one server with its original

@@ -1,7 +1,7 @@
 import type { SessionOpening, SessionRecord } from '../../../model/client-session.ts'
 import type { ServerName, SessionId } from '../../../model/ids.ts'
 import type { LogLevel } from '../../../model/log-level.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 
 /**
  * The gateway's view of the session records. They are replicated, so every node can serve every session. A change

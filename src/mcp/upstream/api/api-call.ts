@@ -1,7 +1,7 @@
 /** One tool call, from its arguments through one HTTP exchange to its outcome. */
 import type { IncomingHttpHeaders } from 'node:http'
-import { callerKeys } from '../../../model/caller.ts'
-import { meansOutage } from '../../../model/http-api.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
+import { meansOutage } from '../../../model/server/http-api.ts'
 import { parseExact } from '../../../std/json/exact-json.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { exactNumberLimit, measureJson } from '../../../std/json/json-budget.ts'

@@ -8,7 +8,7 @@
  *
  * A large response is read on another thread (body-thread.ts). A step's files are streamed (upload.ts, saved-response.ts).
  */
-import type { ApiDocument } from '../../../model/http-api.ts'
+import type { ApiDocument } from '../../../model/server/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { JsonLimitError } from '../../../std/json/json-budget.ts'

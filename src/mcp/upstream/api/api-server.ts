@@ -1,7 +1,7 @@
 /** What all links to one API share: its tools, its HTTP client and its secrets. */
-import { callerHeaders } from '../../../model/caller-headers.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import type { ApiDocument } from '../../../model/http-api.ts'
+import { callerHeaders } from '../../../model/identity/caller-headers.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import type { ApiDocument } from '../../../model/server/http-api.ts'
 import { secretsInHeaders } from '../../../model/secrets.ts'
 import { asJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'

@@ -1,5 +1,5 @@
 /** The arguments that `api.files` adds to a tool. A name means one of the step's files, and never a path of the node. */
-import { fileArgumentPrefix, type ApiUploads, type FileArgument } from '../../../model/http-api.ts'
+import { fileArgumentPrefix, type ApiUploads, type FileArgument } from '../../../model/server/http-api.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import type { StepFiles } from '../../calls/step-files.ts'
 import { digestOf, multipartBody } from './multipart.ts'

@@ -1,5 +1,5 @@
 /** Lists the tools of an API that its filters allow. A list that does not fit is refused, never cut short. */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import { defaultLimits } from '../limits.ts'

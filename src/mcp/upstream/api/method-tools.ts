@@ -1,5 +1,5 @@
 /** The tools of an API without a document: one for each method, so that a role can grant reading alone. */
-import { apiMethods, type ApiMethod } from '../../../model/http-api.ts'
+import { apiMethods, type ApiMethod } from '../../../model/server/http-api.ts'
 import { FileArguments } from './file-arguments.ts'
 import { requestPath, spellingOf } from './paths.ts'
 import { checkFields, type RequestRules } from './request-rules.ts'

@@ -3,7 +3,7 @@
  * request has the same bytes under its idempotency key, and no content can hold the boundary.
  */
 import { createHash } from 'node:crypto'
-import type { ApiMultipart, MultipartField } from '../../../model/http-api.ts'
+import type { ApiMultipart, MultipartField } from '../../../model/server/http-api.ts'
 import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { refuseMethodOverride } from './base-url.ts'
 import { headerValue } from './request-rules.ts'

@@ -6,8 +6,8 @@ import type {
   ApiOperation,
   ApiParameter,
   OperationTable,
-} from '../../../model/http-api.ts'
-import { servedOperations } from '../../../model/http-api.ts'
+} from '../../../model/server/http-api.ts'
+import { servedOperations } from '../../../model/server/http-api.ts'
 import { parseExact } from '../../../std/json/exact-json.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'

@@ -1,5 +1,5 @@
 /** Decides what the end of an HTTP exchange means for its call. A failure is certain only if the API has said so. */
-import type { ApiMethod, ApiSettings } from '../../../model/http-api.ts'
+import type { ApiMethod, ApiSettings } from '../../../model/server/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { describeWait, requestedWaitMs, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
 import type { Json } from '../../../std/json/large-json.ts'

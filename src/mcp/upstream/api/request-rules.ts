@@ -1,7 +1,7 @@
 /** What an entry fixes in every request, and what it leaves to callers. */
-import { forwardedPairs } from '../../../model/caller-headers.ts'
-import { hasDocument, type ApiSettings } from '../../../model/http-api.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
+import { forwardedPairs } from '../../../model/identity/caller-headers.ts'
+import { hasDocument, type ApiSettings } from '../../../model/server/http-api.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { assert } from '../../../std/assert.ts'
 import { BaseUrl, refuseMethodOverride } from './base-url.ts'
 import { ArgumentError, quoted, type ApiRequest } from './tool.ts'

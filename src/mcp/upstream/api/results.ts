@@ -1,5 +1,5 @@
 /** Writes a response as a tool's result, whose value is `{status, headers, body, next}`. */
-import { maskedFromKey, maskedSettingKey, retryAfterKey, type ApiSettings } from '../../../model/http-api.ts'
+import { maskedFromKey, maskedSettingKey, retryAfterKey, type ApiSettings } from '../../../model/server/http-api.ts'
 import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { asJsonText, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { LargeJson, type Json } from '../../../std/json/large-json.ts'

@@ -2,7 +2,7 @@
  * Finds the operation that an API would choose for a path. Without this, `/users/{name}` with the name `export` would
  * call `/users/export`, which a filter or a policy may forbid.
  */
-import type { OperationTable } from '../../../model/http-api.ts'
+import type { OperationTable } from '../../../model/server/http-api.ts'
 import { wildcardMatcher } from '../../../std/text/wildcard.ts'
 
 type Operation = Readonly<Record<'name' | 'method' | 'path', string>>

@@ -2,7 +2,7 @@
  * The accounts of a personal API all get the document's tools, so these are written and checked only once. Each account
  * still masks them with its own secrets, and shares a list only with those that arrive at the same text.
  */
-import type { ApiDocument } from '../../../model/http-api.ts'
+import type { ApiDocument } from '../../../model/server/http-api.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { maskListing } from '../connection/mask-message.ts'
 import { fetchList, type FetchedList, type ListReply } from '../listings/listings.ts'

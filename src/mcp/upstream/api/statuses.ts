@@ -1,6 +1,11 @@
 /** What an API means by a status: what the entry's `api.statuses` says, or else the default. */
 import type { IncomingHttpHeaders } from 'node:http'
-import { hidesWriteOutcome, type ApiMethod, type ApiSettings, type StatusMeaning } from '../../../model/http-api.ts'
+import {
+  hidesWriteOutcome,
+  type ApiMethod,
+  type ApiSettings,
+  type StatusMeaning,
+} from '../../../model/server/http-api.ts'
 import { requestedWaitMaxMs } from '../../../model/requested-wait.ts'
 import { parseHttpDate } from '../../../std/text/http-date.ts'
 import { firstValue } from '../http/http-body.ts'

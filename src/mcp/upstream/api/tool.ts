@@ -1,5 +1,5 @@
 /** What a link needs from the tools of an API, whether they are the five methods or a document's operations. */
-import { fileArgumentOf, type ApiMethod, type ApiSettings } from '../../../model/http-api.ts'
+import { fileArgumentOf, type ApiMethod, type ApiSettings } from '../../../model/server/http-api.ts'
 import { suggestion } from '../../../std/text/suggestion.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import type { InputFile, OutputFile, StepFiles } from '../../calls/step-files.ts'

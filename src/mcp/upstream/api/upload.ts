@@ -1,5 +1,5 @@
 /** Gives the HTTP client the body of a request. One with a step's file is streamed. */
-import type { ApiMethod } from '../../../model/http-api.ts'
+import type { ApiMethod } from '../../../model/server/http-api.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import type { StreamedBody } from '../../../net/http-client/sender.ts'
 import { asBuffer } from './large-body.ts'

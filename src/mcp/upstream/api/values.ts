@@ -1,5 +1,5 @@
 /** Writes JSON values into queries, forms, paths and headers, in the styles of OpenAPI. Numbers keep their digits. */
-import type { ValueStyle } from '../../../model/http-api.ts'
+import type { ValueStyle } from '../../../model/server/http-api.ts'
 import { ExactNumber, stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { percentDecoded } from './paths.ts'

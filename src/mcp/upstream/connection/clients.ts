@@ -1,4 +1,4 @@
-import { acceptsServerRequests } from '../../../model/isolation.ts'
+import { acceptsServerRequests } from '../../../model/server/isolation.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'

@@ -1,11 +1,11 @@
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { RefusalSource } from '../../../model/refusal.ts'
+import type { RefusalSource } from '../../../model/server/refusal.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { FetchedList } from '../listings/listings.ts'
 import type { RawMessage } from '../../../std/json/large-json.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'
-import type { VolumeContent } from '../../../model/volume-access.ts'
+import type { VolumeContent } from '../../../model/server/volume-access.ts'
 
 /**
  * The transport of an MCP connection, such as a child's pipes or HTTP. A link knows which requests it has provably not

@@ -6,13 +6,13 @@
  * it runs instead, and its result carries the notice. The notice is repeated until the client is known to have read it.
  * A session's binding is kept beside its connection, and `ProcessRecords` keeps those of callers in the cluster.
  */
-import { callerKeys, type Revocations } from '../../../model/caller.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { isGuardCall } from '../../../model/principal.ts'
+import { callerKeys, type Revocations } from '../../../model/identity/caller.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { isGuardCall } from '../../../model/identity/principal.ts'
 import { lostStatePhrase } from '../../../model/failure-phrases.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
-import { hasUserVolumes } from '../../../model/volume.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
+import { hasUserVolumes } from '../../../model/server/volume.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'

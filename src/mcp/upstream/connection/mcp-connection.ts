@@ -1,6 +1,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import { isRootsMode } from '../../../model/roots.ts'
+import { isRootsMode } from '../../../model/server/roots.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { asJsonText, detachJson, type JsonText } from '../../../std/json/json-text.ts'
@@ -27,7 +27,7 @@ import { asksToWait, describeStatus, type ErrorStatus } from '../../../model/req
 import { RepeatDelays, repeatWaitMaxMs } from './repeat-delays.ts'
 import { pause } from '../../../std/pause.ts'
 import { isEventStream } from '../../calls/event-streams.ts'
-import type { VolumeContent } from '../../../model/volume-access.ts'
+import type { VolumeContent } from '../../../model/server/volume-access.ts'
 import { initializeParams, negotiatedRevision, type Identity } from './handshake.ts'
 import { IncomingMessages } from './incoming-messages.ts'
 

@@ -2,7 +2,7 @@
  * One request in flight on a connection, with its deadline. Progress and pending server-initiated requests extend that
  * deadline.
  */
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'

@@ -6,11 +6,11 @@
  * since the first call. Such a host is not even compared with the request or the answer, because a note or a change of
  * health would confirm a guess.
  */
-import { callerKeys } from '../../../model/caller.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import { splitHostPattern } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { describeRefusal, withoutTarget } from '../../../model/refusal.ts'
-import type { Refusal, RefusalSource, RefusedServer } from '../../../model/refusal.ts'
+import { describeRefusal, withoutTarget } from '../../../model/server/refusal.ts'
+import type { Refusal, RefusalSource, RefusedServer } from '../../../model/server/refusal.ts'
 import { keyOf, type RefusalRecord } from '../../../process/sandbox/refusal-record.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, toJsonText, withJsonMember } from '../../../std/json/json-text.ts'

@@ -1,8 +1,8 @@
 /** Decides which roots a server gets, and keeps a client's roots from a server that must not get them. */
 import { pathToFileURL } from 'node:url'
-import type { Principal } from '../../../model/principal.ts'
-import { isRootsMode, sharesFilesWithNode, type RootsMode } from '../../../model/roots.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
+import { isRootsMode, sharesFilesWithNode, type RootsMode } from '../../../model/server/roots.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import {
   editJson,
   jsonMembersNamed,

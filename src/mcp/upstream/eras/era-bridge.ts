@@ -1,5 +1,5 @@
 import type { SessionId } from '../../../model/ids.ts'
-import type { Isolation } from '../../../model/isolation.ts'
+import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'

@@ -23,7 +23,7 @@ import { startTimeoutsMax } from '../../../process/start-turns.ts'
 import { RepeatDelays } from '../connection/repeat-delays.ts'
 import { pause } from '../../../std/pause.ts'
 import { asksToWait, describeStatus } from '../../../model/requested-wait.ts'
-import type { VolumeContent } from '../../../model/volume-access.ts'
+import type { VolumeContent } from '../../../model/server/volume-access.ts'
 
 /**
  * Detects a server's era. `initialize` always goes first, because some legacy servers exit or hang on anything else.

@@ -1,5 +1,5 @@
 import type { CallId, ServerRequestId, SessionId } from '../../../model/ids.ts'
-import { isIsolated } from '../../../model/isolation.ts'
+import { isIsolated } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'

@@ -1,4 +1,4 @@
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'

@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs'
 import { readClientTls } from '../../../std/os/pem-files.ts'
 import { describeError } from '../../../model/operating-error.ts'
-import { tlsParts, type TlsSettings } from '../../../model/server-tls.ts'
+import { tlsParts, type TlsSettings } from '../../../model/server/server-tls.ts'
 import type { ClientTls } from '../../../net/http-client/trust.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'

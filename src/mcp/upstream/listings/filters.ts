@@ -1,5 +1,5 @@
 /** The filters that a server's settings ask for. They follow a change while the server's processes go on. */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { ListingFilter } from './listing-filter.ts'

@@ -11,10 +11,10 @@ import {
   toJsonText,
 } from '../../../std/json/json-text.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
 import { allLists, listAskedBy, namingOf, type ListKind } from './listings.ts'
-import type { OfferedNames } from '../../../model/configured-server.ts'
+import type { OfferedNames } from '../../../model/server/configured-server.ts'
 import type { PinFilter } from './pin-filter.ts'
 import { wildcardMatcher } from '../../../std/text/wildcard.ts'
 

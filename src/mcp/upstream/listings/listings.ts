@@ -1,5 +1,5 @@
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import {
   asJsonText,
   sliceJson,

@@ -1,5 +1,5 @@
 import { canonicalize } from 'json-canonicalize'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { jsonBudget, parseJson } from '../../../std/json/json-budget.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import {

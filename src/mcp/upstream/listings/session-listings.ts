@@ -10,7 +10,7 @@ import {
 } from '../../../std/json/json-text.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import type { Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'
 import type { Log } from '../../../std/log/log.ts'

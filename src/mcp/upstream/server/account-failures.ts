@@ -5,9 +5,9 @@
  * no account has started since, and either two accounts have failed whose present credentials have connected before, or
  * one has and so has everybody else who could call. One user's key therefore never takes the server from another.
  */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { withLastWords } from '../../../model/replica.ts'
+import { withLastWords } from '../../../model/server/replica.ts'
 import type { Account, Accounts, AccountUser } from './accounts.ts'
 
 /** `at` is monotonic time. */

@@ -3,7 +3,7 @@
  * clients.
  */
 import type { SessionId } from '../../../model/ids.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import type { Quota } from '../../../process/pool.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
 import { deferred } from '../../../std/deferred.ts'

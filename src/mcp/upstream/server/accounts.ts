@@ -1,9 +1,9 @@
 /** How the principal of a call selects its connection to a personal server. The principal travels in `Call.context`. */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal } from '../../../model/principal.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { TokenSource } from '../http/token-source.ts'
 

@@ -1,4 +1,4 @@
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { Call } from '../../calls/call.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import type { CallTime } from '../connection/pending-request.ts'

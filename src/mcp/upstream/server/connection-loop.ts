@@ -3,10 +3,10 @@
  * its effects on an MCP connection, and sends calls by its phase. If an HTTP server has lost the session, the calls
  * that it refused are sent once more on a new one.
  */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
-import { withLastWords } from '../../../model/replica.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
+import { withLastWords } from '../../../model/server/replica.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { showsConflict } from '../../../process/child/last-words.ts'
 import { ProcessLifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
 import { unreachable } from '../../../std/assert.ts'

@@ -4,10 +4,10 @@
  * them. The processes of single owners are in the instance's `ProcessTable`.
  */
 import type { SessionId } from '../../../model/ids.ts'
-import type { Isolation } from '../../../model/isolation.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Isolation } from '../../../model/server/isolation.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { RequestContext } from '../../../model/principal.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'

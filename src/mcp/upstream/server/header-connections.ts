@@ -4,14 +4,14 @@
  * with its own, as for a personal server. The node keeps trying in its own name, which shows whether the server is
  * reachable and still refuses.
  */
-import { callerHeaders, forwardedNames, forwardsAuthorization } from '../../../model/caller-headers.ts'
-import { callerKeys, callerOf } from '../../../model/caller.ts'
+import { callerHeaders, forwardedNames, forwardsAuthorization } from '../../../model/identity/caller-headers.ts'
+import { callerKeys, callerOf } from '../../../model/identity/caller.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isSecretName } from '../../../model/secrets.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
-import { basicAuthorization } from '../../../model/url-credentials.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
+import { basicAuthorization } from '../../../model/identity/url-credentials.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Accounts, ConnectionCredentials } from './accounts.ts'

@@ -1,4 +1,4 @@
-import type { ConfiguredServer, HealthCheckPolicy } from '../../../model/configured-server.ts'
+import type { ConfiguredServer, HealthCheckPolicy } from '../../../model/server/configured-server.ts'
 import type { Reading } from '../../../process/resources/machine.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'

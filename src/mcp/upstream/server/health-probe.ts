@@ -1,4 +1,4 @@
-import type { HealthCheckPolicy } from '../../../model/configured-server.ts'
+import type { HealthCheckPolicy } from '../../../model/server/configured-server.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'

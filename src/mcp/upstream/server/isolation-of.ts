@@ -1,7 +1,7 @@
-import type { Isolation } from '../../../model/isolation.ts'
+import type { Isolation } from '../../../model/server/isolation.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 

@@ -7,10 +7,10 @@
  * needs it, or soon after the last other one has ended, and only then can its failure speak for the server. If the last
  * other one did not start, it returns at once, to show whether the server or that client is at fault.
  */
-import type { Offer } from '../../../model/offer.ts'
-import type { Isolation } from '../../../model/isolation.ts'
+import type { Offer } from '../../../model/server/offer.ts'
+import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { reasonForCallers } from '../../../model/replica.ts'
+import { reasonForCallers } from '../../../model/server/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'

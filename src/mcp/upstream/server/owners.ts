@@ -11,14 +11,14 @@
  * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
  * A run with `ownSession` has a connection of its own under `session`, with or without authentication.
  */
-import { callerKeys } from '../../../model/caller.ts'
-import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../../../model/configured-server.ts'
-import { isPersonal } from '../../../model/credential-references.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
+import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import { isIsolated, type Isolation } from '../../../model/isolation.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
-import { hasUserVolumes } from '../../../model/volume.ts'
+import { isIsolated, type Isolation } from '../../../model/server/isolation.ts'
+import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
+import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { RoomRequest, Quota } from '../../../process/pool.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'

@@ -1,5 +1,5 @@
 /** Requests that neither wake a sleeping server nor keep one awake. */
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import { asJsonText, jsonMember } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { listAskedBy, ownListMethod, refreshListMethod } from '../listings/listings.ts'

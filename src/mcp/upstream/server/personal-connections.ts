@@ -9,12 +9,12 @@
  * may be its own wrong key. It fails if `AccountFailures` blames it. Only a call can clear it, so the next `open`
  * admits calls again and keeps the reason.
  */
-import { callerKeys, credentialIn } from '../../../model/caller.ts'
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { callerKeys, credentialIn } from '../../../model/identity/caller.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import type { Offer } from '../../../model/offer.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
-import { isSessionOf } from '../../../model/session-owner.ts'
+import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import { withErrorStatus } from '../../../model/requested-wait.ts'
 import type { RoomRequest, Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'

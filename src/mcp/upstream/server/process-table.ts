@@ -8,7 +8,7 @@
  */
 import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { FixedDefinition } from '../../../model/server-keys.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import type { RoomRequest } from '../../../process/pool.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'

@@ -3,8 +3,8 @@
  * subscription.
  */
 import type { SessionId } from '../../../model/ids.ts'
-import type { Principal } from '../../../model/principal.ts'
-import { isRootsMode } from '../../../model/roots.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
+import { isRootsMode } from '../../../model/server/roots.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
 import { jsonMember } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'

@@ -6,15 +6,15 @@
  * main one, or one from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the
  * replica does that through the `Connections` port.
  */
-import { nameOf } from '../../../model/caller.ts'
-import type { ToolPolicy } from '../../../model/configured-server.ts'
+import { nameOf } from '../../../model/identity/caller.ts'
+import type { ToolPolicy } from '../../../model/server/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
-import { isIsolated } from '../../../model/isolation.ts'
-import type { Offer } from '../../../model/offer.ts'
+import { isIsolated } from '../../../model/server/isolation.ts'
+import type { Offer } from '../../../model/server/offer.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
-import { systemContext } from '../../../model/principal.ts'
-import { effectiveAffinity } from '../../../model/routing-policy.ts'
-import { hasUserVolumes } from '../../../model/volume.ts'
+import { systemContext } from '../../../model/identity/principal.ts'
+import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
+import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Pool, Quota } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'

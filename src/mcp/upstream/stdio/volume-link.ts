@@ -5,10 +5,10 @@
  * Such a call is never cancelled at the server. A server does not answer a cancelled request, although its tool may go
  * on, so nothing would show when the files are whole again.
  */
-import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
-import { volumeReference, volumeVariable } from '../../../model/volume.ts'
+import { volumeReference, volumeVariable } from '../../../model/server/volume.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
@@ -16,7 +16,7 @@ import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
 import type { Programs } from '../programs.ts'
 import { outlineOf, type RawMessage } from '../../../std/json/large-json.ts'
-import type { VolumeAccess, VolumeContent } from '../../../model/volume-access.ts'
+import type { VolumeAccess, VolumeContent } from '../../../model/server/volume-access.ts'
 
 export type VolumeProvider = {
   /**

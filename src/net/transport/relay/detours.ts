@@ -4,7 +4,7 @@
  * There is no timer while every link is direct.
  */
 import type { NodeId } from '../../../model/ids.ts'
-import type { BrokenLink } from '../../../model/links.ts'
+import type { BrokenLink } from '../../../model/cluster/links.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { RelayContext, RelayOffer } from './ports.ts'
 

@@ -1,7 +1,7 @@
 /** Runs `Relays` on the sockets and lanes of a `WebSocketTransport`. */
 import { randomUUID } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
-import type { ListenerKind } from '../../../model/handshake.ts'
+import type { ListenerKind } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { memberKey } from '../../identity/link-keys.ts'
 import type { ClusterSecret } from '../../identity/secret.ts'

@@ -13,7 +13,7 @@
  * dialers go on meanwhile and learn nothing from a relay, so its failure says nothing about the target.
  */
 import type { NodeId } from '../../../model/ids.ts'
-import type { BrokenLink } from '../../../model/links.ts'
+import type { BrokenLink } from '../../../model/cluster/links.ts'
 import { unreachable } from '../../../std/assert.ts'
 import { encodeRelayMessage, type RelayMessage } from '../../wire/relay-codec.ts'
 import { Detours } from './detours.ts'

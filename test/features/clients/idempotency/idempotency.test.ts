@@ -6,7 +6,7 @@ import { KeyedCalls } from '../../../../src/features/clients/idempotency/keyed-c
 import { callKeysState } from '../../../../src/features/clients/idempotency/state.ts'
 import { RunOnceClaims } from '../../../../src/features/clients/run-once/claims.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { defaultRoutingPolicy } from '../../../../src/model/routing-policy.ts'
+import { defaultRoutingPolicy } from '../../../../src/model/server/routing-policy.ts'
 import { PeerRpc } from '../../../../src/net/peers/rpc.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { KeyChange } from '../../../../src/cluster/gossip/effects.ts'
 import { DrainingMembers } from '../../../../src/features/cluster/drain/draining-members.ts'
-import type { Drain } from '../../../../src/model/member.ts'
+import type { Drain } from '../../../../src/model/cluster/member.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
 
 const n2 = 'n2' as NodeId

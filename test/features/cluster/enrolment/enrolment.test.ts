@@ -14,7 +14,7 @@ import {
 } from '../../../../src/features/cluster/enrolment/cluster-authority.ts'
 import { sharedSettings } from '../../../../src/features/cluster/enrolment/shared-settings.ts'
 import { openAuthority } from '../../../../src/features/security/tls/authority.ts'
-import { formatJoinLink, parseJoinLink } from '../../../../src/model/join-link.ts'
+import { formatJoinLink, parseJoinLink } from '../../../../src/model/cluster/join-link.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { realFiles } from '../../../../src/std/os/files.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'

@@ -3,7 +3,7 @@ import type { MemberView } from '../../../../src/features/cluster/membership/sch
 import type { MemberStatus } from '../../../../src/cluster/gossip/messages.ts'
 import { memberViews } from '../../../../src/features/cluster/membership/member-views.ts'
 import type { MemberSources } from '../../../../src/features/cluster/membership/member-views.ts'
-import type { Member } from '../../../../src/model/member.ts'
+import type { Member } from '../../../../src/model/cluster/member.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
 
 type Gossiped = Record<string, { status: MemberStatus; generation?: number; state?: Record<string, string> }>

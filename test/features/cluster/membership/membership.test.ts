@@ -14,7 +14,7 @@ import { readMembership, writeMembership } from '../../../../src/features/cluste
 import { realClock } from '../../../../src/std/clock.ts'
 import { Random } from '../../../../src/std/random.ts'
 import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
-import type { JoinGrant } from '../../../../src/model/join.ts'
+import type { JoinGrant } from '../../../../src/model/cluster/join.ts'
 import { describeError, OperatingError } from '../../../../src/model/operating-error.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../../src/net/wire/join-codec.ts'
 import { realFiles } from '../../../../src/std/os/files.ts'

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import type { KeyChange, MemberView } from '../../../../src/cluster/gossip/effects.ts'
 import { NamingDifferences } from '../../../../src/features/cluster/membership/naming-differences.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
-import type { Naming } from '../../../../src/model/naming.ts'
+import type { Naming } from '../../../../src/model/server/naming.ts'
 import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
 
 function start(ours: Naming) {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { makeConfiguration } from '../../../../src/cluster/raft/configuration.ts'
 import type { Configuration } from '../../../../src/cluster/raft/configuration.ts'
-import type { Member } from '../../../../src/model/member.ts'
+import type { Member } from '../../../../src/model/cluster/member.ts'
 import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import { PeerAddresses } from '../../../../src/features/cluster/membership/peer-addresses.ts'
 import type { PeerAddressesOptions } from '../../../../src/features/cluster/membership/peer-addresses.ts'

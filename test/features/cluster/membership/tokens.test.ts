@@ -7,7 +7,7 @@ import { decodeCommand, encodeCommand } from '../../../../src/features/cluster-s
 import type { Command } from '../../../../src/features/cluster-state/command.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
 import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
-import { joinTokensMax } from '../../../../src/model/join-token-limits.ts'
+import { joinTokensMax } from '../../../../src/model/cluster/join-token-limits.ts'
 import { Random } from '../../../../src/std/random.ts'
 
 const clusterId = '9f3c6a1e-2b7d-4c58-8e0f-1a2b3c4d5e6f' as ClusterId

@@ -10,7 +10,7 @@ import { recheckAfterCatchUp, StartGate } from '../../../../src/features/securit
 import { accessState } from '../../../../src/features/security/access/state.ts'
 import { kvGet, kvPut } from '../../../../src/features/kv/operations.ts'
 import { buildCatalog } from '../../../../src/mcp/routing/catalog.ts'
-import { systemContext } from '../../../../src/model/principal.ts'
+import { systemContext } from '../../../../src/model/identity/principal.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'

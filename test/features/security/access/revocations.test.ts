@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { KeyRevocations } from '../../../../src/features/security/access/revocations.ts'
-import { callerKeys, credentialIn, credentialKey, isOfApiKey } from '../../../../src/model/caller.ts'
+import { callerKeys, credentialIn, credentialKey, isOfApiKey } from '../../../../src/model/identity/caller.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'

@@ -11,7 +11,7 @@ import { Authenticator } from '../../../../src/features/security/access/authenti
 import { PolicyStore } from '../../../../src/features/security/access/policy-store.ts'
 import { accessState } from '../../../../src/features/security/access/state.ts'
 import { SignIn } from '../../../../src/features/security/sign-in/sign-in.ts'
-import { defaultRedirectUri } from '../../../../src/model/oauth-settings.ts'
+import { defaultRedirectUri } from '../../../../src/model/server/oauth-settings.ts'
 import { realClock as clock } from '../../../../src/std/clock.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'

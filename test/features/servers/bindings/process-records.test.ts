@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { StoredProcessRecords } from '../../../../src/features/servers/bindings/process-records.ts'
 import { processesState } from '../../../../src/features/servers/bindings/state.ts'
-import { levelOf } from '../../../../src/model/feature-level.ts'
+import { levelOf } from '../../../../src/model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'

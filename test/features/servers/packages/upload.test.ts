@@ -8,7 +8,7 @@ import { scanDirectory, unpackArchive } from '../../../../src/features/servers/p
 import { IgnoreRules } from '../../../../src/features/servers/packages/upload/ignore-rules.ts'
 import { receiveUpload, type ReceiveOptions } from '../../../../src/features/servers/packages/upload/receive.ts'
 import { reviewUpload } from '../../../../src/features/servers/packages/upload/review.ts'
-import { programsOf } from '../../../../src/model/upload.ts'
+import { programsOf } from '../../../../src/model/server/upload.ts'
 import { realClock as clock } from '../../../../src/std/clock.ts'
 import { directoryWith, filesOf, tarOf, zipOf, type Files } from './archives.ts'
 

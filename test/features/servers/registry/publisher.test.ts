@@ -10,8 +10,8 @@ import { Publisher } from '../../../../src/features/servers/registry/publisher.t
 import { decodeCommand, encodeCommand } from '../../../../src/features/cluster-state/command.ts'
 import type { Command } from '../../../../src/features/cluster-state/command.ts'
 import type { CommandResult } from '../../../../src/state/machine/result.ts'
-import type { Member } from '../../../../src/model/member.ts'
-import type { Replica } from '../../../../src/model/replica.ts'
+import type { Member } from '../../../../src/model/cluster/member.ts'
+import type { Replica } from '../../../../src/model/server/replica.ts'
 import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
 import { waitFor } from '../../../wait.ts'
 

@@ -16,7 +16,7 @@ import { publishDeclarations } from '../../../../src/features/servers/registry/d
 import { Publisher } from '../../../../src/features/servers/registry/publisher.ts'
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
-import { ReplicaTable } from '../../../../src/model/replica-table.ts'
+import { ReplicaTable } from '../../../../src/model/server/replica-table.ts'
 import { moduleHandle } from '../../../../src/state/module-handle.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'

@@ -7,7 +7,7 @@ import { compileDocument } from '../../../../src/features/servers/apis/openapi/c
 import { apiLinks } from '../../../../src/mcp/upstream/api/api-link.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
-import { withCredentialValues } from '../../../../src/model/credential-references.ts'
+import { withCredentialValues } from '../../../../src/model/server/credential-references.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { wholeText } from '../../../../src/std/json/large-json.ts'

@@ -2,9 +2,9 @@
 import { afterAll, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
 import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
-import { levelNeededBy } from '../../../../src/model/key-levels.ts'
+import { levelNeededBy } from '../../../../src/model/server/key-levels.ts'
 import { guessWarnings } from '../../../../src/model/secrets.ts'
-import { toPolicy } from '../../../../src/model/server-policy.ts'
+import { toPolicy } from '../../../../src/model/server/server-policy.ts'
 import { spansMax } from '../../../../src/std/text/text-search.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 

@@ -2,8 +2,8 @@
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../../../src/model/key-levels.ts'
-import { toPolicy } from '../../../../src/model/server-policy.ts'
+import { levelNeededBy } from '../../../../src/model/server/key-levels.ts'
+import { toPolicy } from '../../../../src/model/server/server-policy.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
 const api = await startApi()

@@ -3,8 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib'
 import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../../../src/model/key-levels.ts'
-import { toPolicy } from '../../../../src/model/server-policy.ts'
+import { levelNeededBy } from '../../../../src/model/server/key-levels.ts'
+import { toPolicy } from '../../../../src/model/server/server-policy.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
 const api = await startApi()

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { nodeOfServerRequest } from '../../../../src/mcp/calls/server-request-ids.ts'
 import { asJsonText, toJsonText } from '../../../../src/std/json/json-text.ts'
 import type { UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
-import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../src/model/server/configured-server.ts'
 import type { ServerRequestId, ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import {

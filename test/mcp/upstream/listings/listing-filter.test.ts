@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { asJsonText, toJsonText } from '../../../../src/std/json/json-text.ts'
 import { ListingFilter } from '../../../../src/mcp/upstream/listings/listing-filter.ts'
-import type { OfferedNames } from '../../../../src/model/configured-server.ts'
+import type { OfferedNames } from '../../../../src/model/server/configured-server.ts'
 
 const rules = (given: Partial<OfferedNames> = {}): OfferedNames => ({ tools: [], resources: [], prompts: [], ...given })
 const filter = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): ListingFilter =>

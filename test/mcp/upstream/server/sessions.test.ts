@@ -9,7 +9,7 @@ import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 import type { UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
-import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../src/model/server/configured-server.ts'
 import type { ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import {

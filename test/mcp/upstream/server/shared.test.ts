@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { deferred } from '../../../../src/std/deferred.ts'
 import { asJsonText, toJsonText } from '../../../../src/std/json/json-text.ts'
-import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../src/model/server/configured-server.ts'
 import type { ServerRequestId, ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import { startAskingServer, type AskingServer, type OpenCall } from '../asking-http-server.ts'

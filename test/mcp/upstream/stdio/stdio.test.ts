@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
-import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../src/model/server/configured-server.ts'
 import { waitFor } from '../../../wait.ts'
 import {
   addSession,

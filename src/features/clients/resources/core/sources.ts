@@ -1,7 +1,7 @@
 import type { Catalog } from '../../../../mcp/routing/catalog.ts'
-import { builtinServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../../model/server/builtin-server.ts'
 import { compareIds, type ServerName } from '../../../../model/ids.ts'
-import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 
 /** A server that takes part in gathers and queries. `priority` is as configured. */
 export type Source = Pick<ServerPolicy, 'name' | 'priority' | 'domains' | 'capabilities' | 'concurrencyMax'> & {

@@ -5,9 +5,9 @@ import {
   joinTokenLifetimeMaxMs,
   joinTokensKnownMax,
   joinTokensMax,
-} from '../../../../model/join-token-limits.ts'
-import { clockSkewMaxMs } from '../../../../model/join.ts'
-import type { Revision } from '../../../../model/revision.ts'
+} from '../../../../model/cluster/join-token-limits.ts'
+import { clockSkewMaxMs } from '../../../../model/cluster/join.ts'
+import type { Revision } from '../../../../model/cluster/revision.ts'
 import type { Position } from '../../../../state/machine/module-store.ts'
 import type { RecordObserver } from '../../../../state/machine/records.ts'
 import { refused } from '../../../../state/machine/result.ts'

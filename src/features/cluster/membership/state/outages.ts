@@ -2,7 +2,7 @@
  * Since when a member is down, and why a former member was removed. The log keeps both, because a leader's own
  * measurements end with its term, and gossip forgets a dead node after a day.
  */
-import { levelOf } from '../../../../model/feature-level.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../../state/machine/module.ts'
 
 /** `since` is in log time. The leader deletes the record soon after the member has returned. */

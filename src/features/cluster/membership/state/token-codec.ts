@@ -7,7 +7,7 @@ import {
   joinTokenLifetimeMinMs,
   joinTokenNoteMax,
   joinTokenUsesMax,
-} from '../../../../model/join-token-limits.ts'
+} from '../../../../model/cluster/join-token-limits.ts'
 import type { CommandSpecs } from '../../../../state/machine/command-codec.ts'
 import { isNode, isText, isWhole } from '../../../../state/machine/fields.ts'
 import type { RecordCodec } from '../../../../state/machine/records.ts'

@@ -1,8 +1,8 @@
 /** What the size of a StatefulSet means for the members of its cluster. */
 import type { Configuration } from '../../../../cluster/raft/configuration.ts'
 import type { NodeId } from '../../../../model/ids.ts'
-import type { Drain } from '../../../../model/member.ts'
-import { ordinalOf, podName } from '../../../../model/pod-names.ts'
+import type { Drain } from '../../../../model/cluster/member.ts'
+import { ordinalOf, podName } from '../../../../model/cluster/pod-names.ts'
 
 export type Scale = {
   readonly name: string

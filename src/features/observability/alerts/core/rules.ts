@@ -1,7 +1,7 @@
 /** The alert rules, as functions from observations to the conditions that hold. */
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
-import { describeLinkFault, type LinkFault } from '../../../../model/links.ts'
-import type { Amounts } from '../../../../model/routing-policy.ts'
+import { describeLinkFault, type LinkFault } from '../../../../model/cluster/links.ts'
+import type { Amounts } from '../../../../model/server/routing-policy.ts'
 import type { Pool } from '../../../../process/pool.ts'
 import type { Incident } from '../../../../process/resources/incidents.ts'
 import { percentile, type Cell } from '../../history/core/frame.ts'

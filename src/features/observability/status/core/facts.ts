@@ -1,6 +1,6 @@
 /** What one node knows when it evaluates the health of its cluster. */
 import type { RaftLinks } from '../../../../cluster/autopilot/failure-tolerance.ts'
-import type { LinkFault } from '../../../../model/links.ts'
+import type { LinkFault } from '../../../../model/cluster/links.ts'
 import type { Alert } from '../../alerts/operations.ts'
 
 export type MemberFacts = {

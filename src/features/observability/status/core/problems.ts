@@ -1,6 +1,6 @@
 /** The problems of a cluster, each with its next step. `verdict.ts` puts them in order. */
-import { levelOf } from '../../../../model/feature-level.ts'
-import { describeLinkFault } from '../../../../model/links.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
+import { describeLinkFault } from '../../../../model/cluster/links.ts'
 import { durationInWords } from '../../../../std/text/duration.ts'
 import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { Alert } from '../../alerts/operations.ts'

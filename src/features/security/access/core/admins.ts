@@ -5,7 +5,7 @@
  * and judges that again by the policy's mapping.
  */
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
-import { isInRealm } from '../../../../model/realm.ts'
+import { isInRealm } from '../../../../model/identity/realm.ts'
 import type { Admin } from '../state.ts'
 import { readingOf, rolesOfClaim, type RoleGrounds } from './claims.ts'
 import type { Policy } from './policy.ts'

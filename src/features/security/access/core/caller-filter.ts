@@ -1,7 +1,7 @@
 import type { Call } from '../../../../mcp/calls/call.ts'
 import type { Catalog, CatalogScope } from '../../../../mcp/routing/catalog.ts'
 import { Listing } from '../../../../mcp/routing/listing.ts'
-import type { Principal } from '../../../../model/principal.ts'
+import type { Principal } from '../../../../model/identity/principal.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../../std/json/json-text.ts'
 import { sessionMethods } from './catalog-view.ts'
 

@@ -4,8 +4,8 @@ import type { Listing, ListKind } from '../../../../mcp/routing/listing.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../../std/json/json-text.ts'
 import type { Grants } from './grants.ts'
-import { builtinServerName, workflowServerName } from '../../../../model/builtin-server.ts'
-import { startingToolOf } from '../../../../model/result-tool.ts'
+import { builtinServerName, workflowServerName } from '../../../../model/server/builtin-server.ts'
+import { startingToolOf } from '../../../../model/server/result-tool.ts'
 
 /** One catalog as one set of grants sees it. Lists and calls share a predicate, so they always agree. */
 export class CatalogView {

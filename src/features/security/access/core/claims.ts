@@ -1,7 +1,7 @@
 /** Reads a person from the claims of a token that was verified. */
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
-import type { Principal } from '../../../../model/principal.ts'
-import { realmOf } from '../../../../model/realm.ts'
+import type { Principal } from '../../../../model/identity/principal.ts'
+import { realmOf } from '../../../../model/identity/realm.ts'
 import { isObject } from '../../../../std/is-object.ts'
 
 export type JwtClaims = Readonly<Record<string, unknown>>

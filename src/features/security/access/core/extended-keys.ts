@@ -3,7 +3,7 @@
  * level.
  */
 import type { AssertionSettings } from '../../../../config/sections/assertions.ts'
-import { levelOf } from '../../../../model/feature-level.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { Declaration } from '../state.ts'
 
 type ExtendedKey = { readonly key: string; readonly level: number; readonly meanwhile: string }

@@ -1,10 +1,10 @@
 import type { ListKind } from '../../../../mcp/routing/listing.ts'
 import { publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
-import type { RateLimit } from '../../../../model/rate-limit.ts'
+import type { RateLimit } from '../../../../model/server/rate-limit.ts'
 import { rolePermissions, type Operation, type Permission } from '../../../../operations/operation.ts'
 import { matchesUri, namesServer } from './patterns.ts'
-import { builtinServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName } from '../../../../model/server/builtin-server.ts'
 import { matchesWildcard } from '../../../../std/text/wildcard.ts'
 
 /** Patterns for what a role may use. `operations` also takes permission names. */

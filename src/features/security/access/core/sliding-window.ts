@@ -1,4 +1,4 @@
-import type { RateLimit } from '../../../../model/rate-limit.ts'
+import type { RateLimit } from '../../../../model/server/rate-limit.ts'
 
 /** `retryAfterMs` is positive if fewer permits were granted than requested. */
 export type Permits = { readonly granted: number; readonly retryAfterMs: number }

@@ -1,7 +1,7 @@
 /** Finds the commands through which a user could reach the node's own files. */
 import type { Catalog } from '../../../../mcp/routing/catalog.ts'
 import type { ServerName } from '../../../../model/ids.ts'
-import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import { shortList } from '../../../../std/text/short-list.ts'
 import { CatalogView } from './catalog-view.ts'
 import { Grants, type Role } from './grants.ts'

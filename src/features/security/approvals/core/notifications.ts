@@ -1,5 +1,5 @@
 /** What the alert webhook learns of approvals. It gets no arguments and no step's message, which may hold secrets. */
-import { approversText } from '../../../../model/approvers.ts'
+import { approversText } from '../../../../model/identity/approvers.ts'
 import type { Approval } from './approval.ts'
 import { shellWord } from '../../../../std/text/shell-word.ts'
 

@@ -3,7 +3,7 @@
  */
 import type { AssertionSettings } from '../../../../config/sections/assertions.ts'
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
-import type { Principal } from '../../../../model/principal.ts'
+import type { Principal } from '../../../../model/identity/principal.ts'
 import {
   hasRolesClaim,
   idsOfClaims,

@@ -1,8 +1,8 @@
 /** Handles the operations on named credentials. */
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
-import { callerKeys, nameOfAuthor } from '../../../../model/caller.ts'
-import { levelOf } from '../../../../model/feature-level.ts'
-import type { RequestContext } from '../../../../model/principal.ts'
+import { callerKeys, nameOfAuthor } from '../../../../model/identity/caller.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
+import type { RequestContext } from '../../../../model/identity/principal.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { View } from '../../../../operations/operation.ts'
 import { pageOf } from '../../../../operations/paging.ts'

@@ -1,6 +1,6 @@
 /** Operations on stored credentials. None of them returns a value. */
 import { z } from 'zod'
-import { credentialNamePattern, credentialNameRule } from '../../../../model/credential-references.ts'
+import { credentialNamePattern, credentialNameRule } from '../../../../model/server/credential-references.ts'
 import { timestamp } from '../../../../operations/fields.ts'
 import { defineOperation } from '../../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../../operations/paging.ts'

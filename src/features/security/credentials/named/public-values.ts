@@ -2,7 +2,7 @@
  * A stored credential is always masked, so `api.public` must not seem to exempt it. The refusal confirms a guess at the
  * value. Check only for an admin or the credential's owner.
  */
-import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { secretLengthMin } from '../../../../model/secrets.ts'
 

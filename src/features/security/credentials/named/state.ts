@@ -1,5 +1,5 @@
 /** Sealed named credentials, and the registered definitions that may receive them. */
-import type { CredentialKind } from '../../../../model/credential-references.ts'
+import type { CredentialKind } from '../../../../model/server/credential-references.ts'
 import { defineModule, table, type Table } from '../../../../state/machine/module.ts'
 
 export type NamedCredential = {

@@ -1,5 +1,5 @@
 /** Finds the servers that refer to stored credentials. */
-import { withCredentialValues, type CredentialKind } from '../../../../model/credential-references.ts'
+import { withCredentialValues, type CredentialKind } from '../../../../model/server/credential-references.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { openEntry } from '../../../servers/registry/registration.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'

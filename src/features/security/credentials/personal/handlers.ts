@@ -1,9 +1,9 @@
 /** Handles the operations on the caller's own credentials. */
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
-import { levelOf } from '../../../../model/feature-level.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import type { RequestContext } from '../../../../model/principal.ts'
-import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import type { RequestContext } from '../../../../model/identity/principal.ts'
+import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import type { View } from '../../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'

@@ -1,6 +1,6 @@
-import { callerKeys } from '../../../../model/caller.ts'
+import { callerKeys } from '../../../../model/identity/caller.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import type { Principal } from '../../../../model/principal.ts'
+import type { Principal } from '../../../../model/identity/principal.ts'
 import type { Policy } from '../../access/core/policy.ts'
 
 /** Maps principals to accounts, under which personal credentials are stored. */

@@ -1,4 +1,4 @@
-import { setCommand } from '../../../../model/credential-references.ts'
+import { setCommand } from '../../../../model/server/credential-references.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Sealer } from '../../../../state/sealer.ts'

@@ -1,8 +1,8 @@
 /** What policies know about how an HTTP API's tool sends its arguments. */
-import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
-import { hasDocument, servedOperations } from '../../../../model/http-api.ts'
-import type { ApiBody, ApiSettings, OperationTable, ValueStyle } from '../../../../model/http-api.ts'
+import { hasDocument, servedOperations } from '../../../../model/server/http-api.ts'
+import type { ApiBody, ApiSettings, OperationTable, ValueStyle } from '../../../../model/server/http-api.ts'
 
 /** The arguments that can carry a body, and whose content a condition can read. See also file-body.ts. */
 export const bodyForms = ['body', 'form', 'text', 'multipart'] as const

@@ -6,7 +6,7 @@
 import { isFileField } from '../../../../mcp/upstream/api/multipart.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
-import { fileArgumentOf, type FileArgument } from '../../../../model/http-api.ts'
+import { fileArgumentOf, type FileArgument } from '../../../../model/server/http-api.ts'
 import { contentTypeIn, type ApiFacts } from './api-facts.ts'
 import { unknown, type Decoding } from './decoding.ts'
 import { RequestBody, type SentBody } from './request-body.ts'

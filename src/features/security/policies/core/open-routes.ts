@@ -2,7 +2,7 @@
  * A policy binds a built-in tool, but not the HTTP route of its operation. Otherwise `quorate__*` would lock the admins
  * out.
  */
-import { builtinServerName, oneOffTool } from '../../../../model/builtin-server.ts'
+import { builtinServerName, oneOffTool } from '../../../../model/server/builtin-server.ts'
 import type { Operation } from '../../../../operations/operation.ts'
 
 /** The routes that the policies on their tools leave open, by the tool's own name. */

@@ -1,7 +1,7 @@
 /** The evaluation of one call as plain data, which can be sent to another thread. */
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
-import type { Principal } from '../../../../model/principal.ts'
+import type { Principal } from '../../../../model/identity/principal.ts'
 import type { JsonText } from '../../../../std/json/json-text.ts'
 import { judge, type Finding } from './judge.ts'
 import { PolicySet, type ToolRules } from './policy-set.ts'

@@ -1,7 +1,7 @@
 /** Compares the patterns, guards and approvers of policies with the tools, workflows and roles that exist. */
 import { findQualifiedTool } from '../../../../mcp/routing/name-lookup.ts'
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
-import { builtinServerName, workflowServerName } from '../../../../model/builtin-server.ts'
+import { builtinServerName, workflowServerName } from '../../../../model/server/builtin-server.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { suggestion } from '../../../../std/text/suggestion.ts'
 import { wildcardMatcher } from '../../../../std/text/wildcard.ts'

@@ -2,7 +2,7 @@
 import type { Catalog, ServerCatalog } from '../../../../mcp/routing/catalog.ts'
 import { isPlaceholder } from '../../../../mcp/routing/personal-servers.ts'
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
-import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import type { Role } from '../../access/core/grants.ts'
 
 export type Subject = {

@@ -3,7 +3,7 @@
  * judges a server that is down.
  */
 import { includesServer } from '../../../../mcp/routing/group-selection.ts'
-import type { GroupDefinition, GroupTool } from '../../../../model/group.ts'
+import type { GroupDefinition, GroupTool } from '../../../../model/server/group.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { covers, mayOverlap } from './patterns.ts'

@@ -1,9 +1,9 @@
 /** Whether a change of a server lets anyone reach a tool, or another user's state, that was out of their reach. */
 import { readingsOf } from '../../../../mcp/upstream/listings/listing-filter.ts'
-import { isPersonal } from '../../../../model/credential-references.ts'
-import type { ReachKey } from '../../../../model/server-keys.ts'
-import type { ServerPolicy } from '../../../../model/server-policy.ts'
-import { hasSandboxPerPrincipal } from '../../../../model/step-directory.ts'
+import { isPersonal } from '../../../../model/server/credential-references.ts'
+import type { ReachKey } from '../../../../model/server/server-keys.ts'
+import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
+import { hasSandboxPerPrincipal } from '../../../../model/server/step-directory.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { covers, mayOverlap } from './patterns.ts'
 import type { Entry } from './server-rule.ts'

@@ -2,7 +2,7 @@
  * The trust rule for a change of a registered server. It decides from facts that the caller of these functions has
  * gathered.
  */
-import { partOf } from '../../../../model/server-keys.ts'
+import { partOf } from '../../../../model/server/server-keys.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 
 export type Entry = Readonly<Record<string, unknown>>

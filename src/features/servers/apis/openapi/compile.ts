@@ -10,7 +10,7 @@ import {
   type ApiUploads,
   type OperationTable,
   type SkippedOperation,
-} from '../../../../model/http-api.ts'
+} from '../../../../model/server/http-api.ts'
 import { decodeText } from '../../../../std/text/decode-text.ts'
 import { bodyOf, parametersOf, type Reading } from './inputs.ts'
 import {

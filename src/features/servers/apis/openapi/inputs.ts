@@ -1,6 +1,6 @@
 /** Reads the parameters and the body of one operation. Credentials are left out, because the entry supplies them. */
-import { headerNamePattern, isProtectedHeader } from '../../../../model/http-api.ts'
-import type { ApiBody, ApiParameter, ValueStyle } from '../../../../model/http-api.ts'
+import { headerNamePattern, isProtectedHeader } from '../../../../model/server/http-api.ts'
+import type { ApiBody, ApiParameter, ValueStyle } from '../../../../model/server/http-api.ts'
 import { claimName, listOf, membersOf, resolved, textOf, Unsupported, type Members } from './references.ts'
 import type { Schemas } from './schemas.ts'
 import { keptStyles } from './swagger.ts'

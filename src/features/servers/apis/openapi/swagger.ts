@@ -1,6 +1,6 @@
 /** Converts Swagger 2 to OpenAPI 3, and keeps the formats of lists that the converter would lose. */
 import { upgradeFromTwoToThree } from '@scalar/openapi-upgrader/2.0-to-3.0'
-import type { ValueStyle } from '../../../../model/http-api.ts'
+import type { ValueStyle } from '../../../../model/server/http-api.ts'
 import { membersOf, textOf, type Members } from './references.ts'
 
 /** A form's parameter becomes a schema, so its style travels in `items`. */

@@ -1,5 +1,5 @@
 /** Reads the binary and multipart bodies of one operation, which only an entry with `api.files` serves. */
-import type { ApiMultipart, MultipartField, ApiUploads } from '../../../../model/http-api.ts'
+import type { ApiMultipart, MultipartField, ApiUploads } from '../../../../model/server/http-api.ts'
 import { isBodyType, isCredential, styleOf, type Reading } from './inputs.ts'
 import { listOf, membersOf, resolved, textOf, type Members } from './references.ts'
 import { keptStyles } from './swagger.ts'

@@ -9,7 +9,7 @@
 import { createHash } from 'node:crypto'
 import { existsSync, lstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import type { LauncherCommand } from '../../../../model/launcher-command.ts'
+import type { LauncherCommand } from '../../../../model/server/launcher-command.ts'
 import { npmArchiveOf } from '../../../../process/sandbox/installed-tools.ts'
 import type { NpmSite } from '../../../../process/site/npm.ts'
 import { asVariables, npmrcOf, only } from '../../../../process/site/npmrc.ts'

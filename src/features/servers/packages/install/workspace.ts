@@ -20,10 +20,10 @@ import {
 import { urlTokensIn } from '../../../../model/secrets.ts'
 import type { SiteSettings } from '../../../../process/site/settings.ts'
 import { toolOf } from '../../../../process/site/tools.ts'
-import type { ConfiguredServer } from '../../../../model/configured-server.ts'
-import { isInstallSetting, sourceHostsOf, type LauncherCommand } from '../../../../model/launcher-command.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
+import { isInstallSetting, sourceHostsOf, type LauncherCommand } from '../../../../model/server/launcher-command.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import { isWithin } from '../../../../model/sandbox.ts'
+import { isWithin } from '../../../../model/server/sandbox.ts'
 import { deferred } from '../../../../std/deferred.ts'
 import { sandboxCache } from '../origin.ts'
 

@@ -1,6 +1,6 @@
 /** The operation that receives a server's code. */
 import { z } from 'zod'
-import { programsMax } from '../../../../model/upload.ts'
+import { programsMax } from '../../../../model/server/upload.ts'
 import { defineOperation } from '../../../../operations/operation.ts'
 import { byteUpload } from '../../../../operations/streams.ts'
 

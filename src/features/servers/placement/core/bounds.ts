@@ -2,9 +2,9 @@
  * What a change of the node's `registry` guards means for a sandboxed process that has started. The guards bound its
  * sandbox, but most changes concern other servers.
  */
-import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { hostAndPortOf, matchesHost } from '../../../../model/hosts.ts'
-import type { SandboxBounds } from '../../../../model/sandbox.ts'
+import type { SandboxBounds } from '../../../../model/server/sandbox.ts'
 
 /**
  * `narrowed`: the process may have something that the new bounds forbid. `widened`: it lacks something that they allow.

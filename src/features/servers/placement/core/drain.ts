@@ -7,7 +7,7 @@
  * draining node, which obeys the holds, and any node that reports them come to the same answer. A server that no other
  * member may run holds nothing, because no wait could save it; the forecast lists it as unavailable.
  */
-import { acceptsCalls } from '../../../../model/replica.ts'
+import { acceptsCalls } from '../../../../model/server/replica.ts'
 import { conditionOf, emptyPlacement, isCounted } from './model.ts'
 import type { Placement, PlanInput, PlanNode, PlanServer } from './model.ts'
 import { NodePool, type Search } from './node-pool.ts'

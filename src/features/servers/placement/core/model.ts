@@ -1,6 +1,6 @@
 /** The planner's inputs and its output. A `Placement` is also the replicated record. */
 
-import type { NodeCondition } from '../../../../model/replica.ts'
+import type { NodeCondition } from '../../../../model/server/replica.ts'
 
 /** Amounts by resource name. `memory` is in bytes. */
 export type Amounts = Readonly<Record<string, number>>

@@ -1,4 +1,4 @@
-import { acceptsCalls } from '../../../../model/replica.ts'
+import { acceptsCalls } from '../../../../model/server/replica.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { conditionOf, emptyPlacement, isCounted } from './model.ts'
 import type { Assignment, Placement, PlanInput, PlanNode, PlanServer } from './model.ts'

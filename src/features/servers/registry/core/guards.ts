@@ -1,6 +1,6 @@
-import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { hostAndPortOf, isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../../../../model/hosts.ts'
-import { isWithin, type SandboxSettings } from '../../../../model/sandbox.ts'
+import { isWithin, type SandboxSettings } from '../../../../model/server/sandbox.ts'
 import { redacted } from '../../../../model/secrets.ts'
 
 /** The `registry.*` guards. The node that accepts a definition checks them, and so does every node that runs it. */

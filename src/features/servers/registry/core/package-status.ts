@@ -1,5 +1,5 @@
 /** Which package a definition runs, and where it cannot, as the registry needs to know it. */
-import type { PackageSettings } from '../../../../model/package.ts'
+import type { PackageSettings } from '../../../../model/server/package.ts'
 import type { JobFailure, PackageTables } from '../state/packages.ts'
 
 /** How a registered version names its package. A rollback restores it with the rest of the version. */

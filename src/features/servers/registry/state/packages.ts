@@ -4,7 +4,7 @@
  * of its own. Archives and lock files are in the blob store.
  */
 import type { BlobKey, StoredBlob } from '../../../../blobs/keys.ts'
-import { levelOf } from '../../../../model/feature-level.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { defineModule, table, type ReadonlyTables, type Tables } from '../../../../state/machine/module.ts'
 
 /** The answer to a request. It changes only when `server restart` moves a server from a file to a newer package. */

@@ -1,4 +1,4 @@
-import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import { defineModule, table, type ApplyContext, type Tables } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import type { PackageReference } from '../core/package-status.ts'
@@ -16,7 +16,7 @@ import {
 } from './versions.ts'
 import type { Change, Decided, RolloutReport } from './versions.ts'
 import { keepRemoved, registerAgain, removedCommands, removedKey, removedSpecs, type RemovalId } from './removed.ts'
-import { levelOf } from '../../../../model/feature-level.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { recordTools, toolSpecs } from './tools.ts'
 
 /** The replicated registry: servers added through the API, and what each node says about its own servers. */

@@ -1,4 +1,4 @@
-import type { RolloutSettings } from '../../../../model/rollout-settings.ts'
+import type { RolloutSettings } from '../../../../model/server/rollout-settings.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { isVerified, type Decision, type Rollout, type RolloutFailure, type Step } from '../../registry/core/rollout.ts'
 

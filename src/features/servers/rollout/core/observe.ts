@@ -1,4 +1,4 @@
-import type { Replica } from '../../../../model/replica.ts'
+import type { Replica } from '../../../../model/server/replica.ts'
 import { isCounted, type Assignment, type PlanInput, type PlanServer } from '../../placement/core/model.ts'
 import { explainExclusions } from '../../placement/core/node-pool.ts'
 import { previewer } from '../../placement/core/planner.ts'

@@ -7,7 +7,7 @@
  */
 import path from 'node:path'
 import type { ServerName } from '../../../../model/ids.ts'
-import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import type { Files } from '../../../../std/os/files.ts'
 import { volumeDirectory } from '../local-volumes.ts'
 import type { Seed } from '../volume.ts'

@@ -1,9 +1,9 @@
 /** Handles the operations on the volumes of users. They work on the replicated records, so any node serves them. */
 import pLimit from 'p-limit'
-import { credentialKeyOf } from '../../../../model/caller.ts'
+import { credentialKeyOf } from '../../../../model/identity/caller.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import type { RequestContext } from '../../../../model/principal.ts'
-import { hasUserVolumes } from '../../../../model/volume.ts'
+import type { RequestContext } from '../../../../model/identity/principal.ts'
+import { hasUserVolumes } from '../../../../model/server/volume.ts'
 import { pageOf } from '../../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import { ByteStream } from '../../../../operations/streams.ts'

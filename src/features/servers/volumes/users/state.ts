@@ -3,13 +3,13 @@
  * records and most commands are those of servers' volumes. No placement gives out epochs here, so a claim must name the
  * epoch after the last one, and of two nodes that have seen the same record only one succeeds.
  */
-import { levelOf } from '../../../../model/feature-level.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import type { HandOverMethod } from '../hand-over.ts'
 import { emptyVolume, volumesState, type Creation, type VolumeRecord } from '../state.ts'
 import type { ApplyContext, StateModule } from '../../../../state/machine/module.ts'
 import type { Layer, Usage } from '../core/image.ts'
-import type { VolumeAccess } from '../../../../model/volume-access.ts'
+import type { VolumeAccess } from '../../../../model/server/volume-access.ts'
 
 export const userVolumesMax = 100_000
 

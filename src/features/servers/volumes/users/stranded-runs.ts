@@ -1,8 +1,8 @@
 /** A run can outlive its credential. Once the files are deleted or transferred, it would work on an empty volume. */
-import { credentialKey } from '../../../../model/caller.ts'
+import { credentialKey } from '../../../../model/identity/caller.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import type { Principal } from '../../../../model/principal.ts'
+import type { Principal } from '../../../../model/identity/principal.ts'
 import { userVolumeKey } from './state.ts'
 import type { UserVolumesOptions } from './user-volumes.ts'
 

@@ -1,7 +1,7 @@
 /**
  * The sums over a server's user volumes. They name no user and no file, so anyone who may read the cluster sees them.
  */
-import { hasUserVolumes, type VolumeSettings } from '../../../../model/volume.ts'
+import { hasUserVolumes, type VolumeSettings } from '../../../../model/server/volume.ts'
 import type { UserVolumesView } from '../operations.ts'
 import type { VolumeRecord } from '../state.ts'
 import { readUserVolumeKey } from './state.ts'

@@ -1,6 +1,6 @@
 /** Checks the `files` of a tool step. */
-import { levelOf } from '../../../../model/feature-level.ts'
-import { fileArgumentOf } from '../../../../model/http-api.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
+import { fileArgumentOf } from '../../../../model/server/http-api.ts'
 import { noteNeed, type LevelNeeds } from '../../definition/level-needs.ts'
 import type { Path, Report } from '../../definition/problems.ts'
 import type { StepDefinition } from '../../definition/schema.ts'

@@ -1,5 +1,5 @@
 /** Adds to a workflow's record what its schedule and its webhook could not start. */
-import type { RequestContext } from '../../../../model/principal.ts'
+import type { RequestContext } from '../../../../model/identity/principal.ts'
 import type { Context } from '../../state/records.ts'
 import { isSamePrincipal } from '../../state/triggers.ts'
 import { updateRecord, withSettled, withUndone } from './record.ts'

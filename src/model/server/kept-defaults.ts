@@ -1,0 +1,84 @@
+/** Completes the entry that replaces a stored one, so that a server keeps the defaults that it got when it was new. */
+import { isObject } from '../../std/is-object.ts'
+import {
+  dependsOnAnswer,
+  hasUserVolumesKey,
+  isCommand,
+  newServerDefaults,
+  progressDefault,
+  withNamedHosts,
+  type ClusterFacts,
+  type StateAnswer,
+} from './server-defaults.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+type Replacement = { readonly entry: Entry; readonly stored: Entry; readonly state: StateAnswer | undefined }
+
+/**
+ * For a key that has a default and that the entry leaves out, the stored value stays if it could be a default. So does
+ * its absence. Any other value gives way to the default of a new server.
+ */
+export function withKeptDefaults({ entry: given, stored, state }: Replacement, facts: ClusterFacts): Entry {
+  const entry = { ...given, ...(stored['timeoutMaxMs'] !== undefined && progressDefault(given)) }
+  return withCommandDefaults({ entry, stored, state }, facts)
+}
+
+function withCommandDefaults({ entry, stored, state }: Replacement, facts: ClusterFacts): Entry {
+  if (!isCommand(entry)) return entry
+  const offered = (to: Entry, answer: StateAnswer = 'unknown'): Entry => newServerDefaults(to, answer, facts).keys
+  const declined = offered(stored)
+  const isolated = { ...isolationOf({ entry, stored, state }, offered), ...entry }
+  const { package: packaged, placement } = offered({ isolation: null, ...isolated })
+  const { users, replicas, ...others } = isObject(placement) ? placement : {}
+  const given = mapAt(entry, 'placement')
+  const lacking = mapAt(declined, 'placement')
+  const isKept = (key: string): boolean => key in given || key in mapAt(stored, 'placement') || !(key in lacking)
+  const completed = {
+    ...others,
+    ...(users !== undefined && isKept('users') && { users }),
+    ...(replicas !== undefined && isKept('replicas') && { replicas }),
+  }
+  return {
+    ...isolated,
+    ...(packaged !== undefined && declined['package'] === undefined && { package: packaged }),
+    ...(Object.keys(completed).length > 0 && { placement: completed }),
+    ...sandboxOf(entry, stored, facts),
+  }
+}
+
+function isolationOf(
+  { entry, stored, state }: Replacement,
+  offered: (to: Entry, answer?: StateAnswer) => Entry,
+): Entry {
+  const keysOf = ({ isolation, lostState }: Entry): Entry => ({
+    ...(isolation !== undefined && { isolation }),
+    ...(isolation === 'principal' && lostState !== undefined && { lostState }),
+  })
+  if (hasUserVolumesKey(entry) && entry['isolation'] === undefined)
+    return keysOf(hasUserVolumesKey(stored) && state === undefined ? stored : offered(entry, state))
+  if (!dependsOnAnswer(entry))
+    return entry['isolation'] === 'principal' && stored['isolation'] === 'principal' ? keysOf(stored) : {}
+  if (state !== undefined) return keysOf(offered(entry, state))
+  const couldBeDefault = [undefined, 'shared', 'principal'].includes(stored['isolation'] as string | undefined)
+  const hadChoice = dependsOnAnswer({ ...stored, isolation: undefined })
+  return keysOf(couldBeDefault && hadChoice ? stored : offered(entry))
+}
+
+/** The hosts that the entry names are allowed, except for those that the stored entry names too and does not allow. */
+function sandboxOf(entry: Entry, stored: Entry, { guards }: ClusterFacts): Entry {
+  if (guards === undefined) return {}
+  const hostsOf = ({ sandbox }: Entry): unknown[] => [isObject(sandbox) ? (sandbox['allowHosts'] ?? []) : []].flat()
+  const wanted = withNamedHosts(entry, guards)
+  const declined = stored['sandbox'] ? hostsOf(withNamedHosts(stored, guards)) : []
+  const given = hostsOf(entry)
+  const allowed = hostsOf(stored)
+  const allowHosts = hostsOf(wanted).filter(
+    (host) => [given, allowed].some((list) => list.includes(host)) || !declined.includes(host),
+  )
+  return allowHosts.length > given.length ? { sandbox: { ...wanted.sandbox, allowHosts } } : {}
+}
+
+function mapAt(entry: Entry, key: string): Entry {
+  const value = entry[key]
+  return isObject(value) ? value : {}
+}

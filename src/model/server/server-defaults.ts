@@ -1,0 +1,189 @@
+/**
+ * The keys that a new server gets if its request asks for defaults, as the CLI, the dashboard and `register_server` do.
+ * They are written into the entry, so an upgrade never changes what an existing entry or program does. The dashboard
+ * imports this file.
+ */
+import { isObject } from '../../std/is-object.ts'
+import { timeoutMaxDefaultMs } from './configured-server.ts'
+import { levelOf } from '../cluster/feature-level.ts'
+import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../hosts.ts'
+import { levelNeededBy } from './key-levels.ts'
+import { packageDefaultOf } from './launcher-command.ts'
+import { namedHosts } from './mentions.ts'
+import { loopbackAdvice } from './sandbox.ts'
+import { volumeVariable } from './volume.ts'
+
+type Entry = Readonly<Record<string, unknown>>
+
+export type ClusterFacts = {
+  readonly featureLevel: number
+  readonly authentication: boolean
+  /** The node's `registry` settings. A client does not know them. */
+  readonly guards?: Guards
+}
+type Guards = { readonly allowCommands: boolean | 'sandboxed'; readonly allowHosts: readonly string[] }
+
+/** The answer to whether a command remembers anything between calls. */
+export const stateAnswers = ['stateless', 'stateful', 'unknown'] as const
+export type StateAnswer = (typeof stateAnswers)[number]
+
+export function isCommand({ command, transport }: Entry): boolean {
+  return (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
+}
+
+/**
+ * Whether the answer would change the entry's defaults. A volume and an exclusive placement both decide on the
+ * processes.
+ */
+export function dependsOnAnswer(entry: Entry): boolean {
+  const { volume, placement, isolation } = entry
+  return isCommand(entry) && isolation === undefined && !volume && !(isObject(placement) && placement['exclusive'])
+}
+
+export function hasUserVolumesKey({ volume }: Entry): boolean {
+  return isObject(volume) && volume['per'] === 'principal'
+}
+
+/**
+ * The keys that give each user of an entry a volume. `stored` is the entry that it changes. An entry's own `HOME`
+ * stays.
+ */
+export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
+  const hasHome = [entry, stored].some(({ env }) => isObject(env) && Boolean(env['HOME']))
+  const given = isObject(entry['volume']) ? entry['volume'] : {}
+  return {
+    volume: { ...(!hasHome && { home: true }), per: 'principal', ...given },
+    isolation: 'principal',
+    lostState: 'notify',
+  }
+}
+
+/** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
+export function newServerDefaults(
+  entry: Entry,
+  state: StateAnswer,
+  { featureLevel, authentication, guards }: ClusterFacts,
+): { keys: Entry; notes: string[]; hostNotes: string[] } {
+  const keys: Record<string, unknown> = featureLevel >= levelOf.ownProgress ? progressDefault(entry) : {}
+  const notes: string[] = []
+  if (!isCommand(entry)) return { keys, notes, hostNotes: [] }
+  const offer = (key: string, value: unknown, note?: string): boolean => {
+    if (entry[key] !== undefined || !isAllowed({ [key]: value }, featureLevel)) return false
+    keys[key] = value
+    if (note !== undefined) notes.push(note)
+    return true
+  }
+  const packaging = packageDefaultOf(entry)
+  if (packaging === true) offer('package', true)
+  else if (packaging !== false && entry['package'] === undefined)
+    notes.push(`runs its launcher on each node, as with --no-package, because ${packaging}`)
+  const hosts = guards && featureLevel >= levelOf.sandbox ? withNamedHosts(entry, guards) : undefined
+  if (hosts?.sandbox) keys['sandbox'] = hosts.sandbox
+  const hostNotes = hosts?.notes ?? []
+  notes.push(...hostNotes)
+  if (dependsOnAnswer(entry)) {
+    const perPrincipal = 'gets one process for each principal'
+    if (state === 'stateless') offer('isolation', 'shared', 'keeps no state, so all principals share its process')
+    else if (state === 'stateful') {
+      if (offer('isolation', 'principal', perPrincipal)) offer('lostState', 'fail')
+    } else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))
+      offer(
+        'lostState',
+        'notify',
+        'may keep state, so a result says when its process was replaced; to make that call fail, use --stateful',
+      )
+  }
+  const isOfUsers = hasUserVolumesKey(entry)
+  if (isOfUsers) {
+    notes.push('gives each user a process and a volume, which follows them to any node')
+    if (offer('isolation', 'principal')) offer('lostState', state === 'stateful' ? 'fail' : 'notify')
+  }
+  const placement = entry['placement'] ?? {}
+  if (!isObject(placement) || placement['replicas'] !== undefined) return { keys, notes, hostNotes }
+  const spread = { ...placement, users: placement['users'] === undefined ? 'spread' : placement['users'] }
+  const spreads =
+    authentication &&
+    spread.users === 'spread' &&
+    (isOfUsers || (keys['isolation'] ?? entry['isolation']) === 'principal') &&
+    (placement['users'] !== undefined || maySpread(entry, placement)) &&
+    isAllowed({ placement: spread }, featureLevel)
+  // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.
+  keys['placement'] = { ...(spreads ? spread : placement), replicas: 1 }
+  notes.push(
+    spreads
+      ? "spreads its users' processes over all eligible nodes; to keep them on N nodes, use --replicas N"
+      : 'gets one replica; for more, use --replicas N or --replicas all',
+  )
+  return { keys, notes, hostNotes }
+}
+
+/** Writing the key, even with its default, has the node ask a long tool for progress. Every release accepts it. */
+export function progressDefault({ timeoutMaxMs }: Entry): { timeoutMaxMs?: number } {
+  return timeoutMaxMs === undefined ? { timeoutMaxMs: timeoutMaxDefaultMs } : {}
+}
+
+/**
+ * The entry's sandbox with the hosts that its `args` and `env` name. An empty `allowHosts` declines them. Those that
+ * the `earlier` entry named too are left as they are, because an operator may have taken them off the list.
+ */
+export function withNamedHosts(
+  entry: Entry,
+  guards: Guards,
+  earlier: Entry = {},
+): { sandbox?: Entry; notes: string[] } {
+  const given = entry['sandbox'] ?? guards.allowCommands === 'sandboxed'
+  const settings = given === true ? {} : given
+  // VS Code's files have other keys for the same settings.
+  if (!isObject(settings) || settings['network'] === 'host' || 'sandboxEnabled' in entry) return { notes: [] }
+  const { allowHosts, denyHosts } = settings
+  if (allowHosts !== undefined && (!Array.isArray(allowHosts) || allowHosts.length === 0)) return { notes: [] }
+  const known = new Set(hostsNamedBy(earlier).map(({ pattern }) => pattern))
+  const notes: string[] = []
+  const added = hostsNamedBy(entry).flatMap(({ pattern, source }) => {
+    const host = splitHostPattern(pattern)
+    const isIn = (patterns: readonly string[]): boolean => patterns.some((each) => matchesHost(each, host))
+    const refuse = (why: string): [] => (notes.push(`cannot reach ${pattern}, which ${source} names: ${why}`), [])
+    if (known.has(pattern) || isIn(texts(allowHosts)) || isIn(texts(denyHosts)) || isLinkLocal(host.name)) return []
+    // A server that is told to listen on all addresses connects to none.
+    if (namesLoopback(host.name)) return host.name === '0.0.0.0' ? [] : refuse(loopbackAdvice(pattern))
+    return guards.allowHosts.length === 0 || isIn(guards.allowHosts)
+      ? [pattern]
+      : refuse('it is not in registry.allowHosts')
+  })
+  if (added.length === 0) return { notes }
+  const note = `may connect to ${added.join(', ')}, which its entry names`
+  return { sandbox: { ...settings, allowHosts: [...texts(allowHosts), ...added] }, notes: [note, ...notes] }
+}
+
+const texts = (list: unknown): string[] => (Array.isArray(list) ? list.map(String) : [])
+
+export function hostsNamedBy({ args, env }: Entry): ReturnType<typeof namedHosts> {
+  const variables = Object.entries(isObject(env) ? env : {}).map(([name, value]) => [name, String(value)] as const)
+  return namedHosts({ args: texts(args), env: Object.fromEntries(variables) })
+}
+
+/** A path of the host may differ between nodes, and a reservation would be made on each of them. */
+function maySpread({ sandbox }: Entry, { exclusive, resources }: Entry): boolean {
+  const named = isObject(sandbox) ? [sandbox['read'], sandbox['write'], resources] : [resources]
+  return !exclusive && named.every((each) => Object.keys(each ?? {}).length === 0)
+}
+
+/** `package: false` only declines the default. It is not sent, because an older node knows no such key. */
+export function withoutOptOut<Keys extends Entry>(entry: Keys): Keys {
+  const { package: given, ...others } = entry
+  return given === false ? (others as Keys) : entry
+}
+
+/**
+ * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home.
+ * `entries` are the new entry, and the one that it changes.
+ */
+export function defaultVolume(entries: readonly Entry[], featureLevel: number): true | { home: true } {
+  const isTold = entries.some(({ args, env, cwd, transport }) =>
+    new RegExp(`${volumeVariable}|"HOME":`).test(JSON.stringify([args, env, cwd, transport])),
+  )
+  const volume = { home: true } as const
+  return !isTold && isAllowed({ volume }, featureLevel) ? volume : true
+}
+
+const isAllowed = (keys: Entry, featureLevel: number): boolean => featureLevel >= (levelNeededBy(keys)?.level ?? 1)

@@ -1,0 +1,52 @@
+import { OperatingError } from '../operating-error.ts'
+
+/** A server's volume: a directory that follows it from node to node. With `per: principal`, each user has one. */
+export type VolumeSettings = {
+  readonly bytesMax: number
+  /** Unset means `server`. */
+  readonly per?: VolumeOwner
+  /** The limit on all users' volumes together. Set exactly with `per: principal`. */
+  readonly totalBytesMax?: number
+  /** The volume is the server's `$HOME`. */
+  readonly home?: true
+  /** Patterns of paths that are not stored. */
+  readonly exclude?: readonly string[]
+}
+
+export const volumeOwners = ['server', 'principal'] as const
+export type VolumeOwner = (typeof volumeOwners)[number]
+
+type Definition = { readonly volume?: VolumeSettings | null } | undefined
+
+/** Whether the server has one volume, which all its callers share. */
+export function hasSharedVolume(server: Definition): boolean {
+  return Boolean(server?.volume) && !hasUserVolumes(server)
+}
+
+export function hasUserVolumes(server: Definition): boolean {
+  return server?.volume?.per === 'principal'
+}
+
+export function lacksUsers(server: string): OperatingError {
+  const message = `server ${server} would keep a volume for each user, but without authentication there are no users; turn authentication on, or give it one volume for everybody with --volume`
+  return new OperatingError('bad-request', message)
+}
+
+export const volumeVariable = 'QUORATE_VOLUME'
+
+/** Stays unexpanded in a definition, because only the node that runs the server knows the directory. */
+export const volumeReference = `\${${volumeVariable}}`
+
+type Link = {
+  readonly kind: string
+  readonly args?: readonly string[]
+  readonly env?: Readonly<Record<string, string>>
+  readonly cwd?: string | null
+}
+
+/** Whether a server's link tells it of its volume, so that it keeps its data there by itself. */
+export function refersToVolume(link: Link): boolean {
+  return [...(link.args ?? []), ...Object.values(link.env ?? {}), link.cwd].some((text) =>
+    text?.includes(volumeReference),
+  )
+}

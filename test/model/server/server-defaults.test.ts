@@ -1,0 +1,48 @@
+import { expect, it } from 'vitest'
+import { newServerDefaults } from '../../../src/model/server/server-defaults.ts'
+
+const keysOf = (entry, state = 'unknown', facts = {}) =>
+  newServerDefaults(entry, state, { featureLevel: 5, authentication: true, ...facts }).keys
+const command = { command: 'c' }
+const one = { placement: { replicas: 1 } }
+const spread = { placement: { replicas: 1, users: 'spread' } }
+
+it.each([
+  ['stateless', { isolation: 'shared', ...one }],
+  ['stateful', { isolation: 'principal', lostState: 'fail', ...spread }],
+  ['unknown', { isolation: 'principal', lostState: 'notify', ...spread }],
+])('lets the answer %s decide', (state, keys) => {
+  expect(keysOf(command, state)).toEqual(keys)
+  expect(keysOf({ transport: command }, state)).toEqual(keys)
+  expect(keysOf({ url: 'u' }, state)).toEqual({})
+})
+
+it.each([
+  [command, { featureLevel: 4 }, { isolation: 'principal', ...one }],
+  [command, { featureLevel: 3 }, one],
+  [command, { authentication: false }, one],
+  [{ ...command, volume: true }, {}, one],
+  [{ ...command, placement: { exclusive: true } }, {}, { placement: { exclusive: true, replicas: 1 } }],
+])('keeps the released defaults for %j with %j', (entry, facts, keys) => {
+  expect(keysOf(entry, 'unknown', facts)).toEqual(keys)
+})
+
+it.each([
+  [{ isolation: 'shared' }, one],
+  [{ isolation: 'principal' }, spread],
+  [{ lostState: 'fail', placement: { replicas: 2 } }, { isolation: 'principal' }],
+  [{ lostState: 'fail', placement: { replicas: null } }, { isolation: 'principal' }],
+  [{ isolation: 'principal', placement: { users: 'replicas' } }, { placement: { users: 'replicas', replicas: 1 } }],
+])('overrides no choice of %j', (entry, keys) => {
+  expect(keysOf({ ...command, ...entry })).toEqual(keys)
+})
+
+it.each([
+  [{ sandbox: { read: ['/srv'] } }, undefined],
+  [{ sandbox: { write: ['/srv'] } }, undefined],
+  [{ placement: { resources: { gpu: 1 } } }, undefined],
+  [{ sandbox: { read: [], allowHosts: ['example.org'] } }, 'spread'],
+  [{ sandbox: { read: ['/srv'] }, placement: { users: 'spread' } }, 'spread'],
+])('spreads users only where every node is alike: %j', (entry, users) => {
+  expect(keysOf({ ...command, ...entry }).placement.users).toBe(users)
+})
