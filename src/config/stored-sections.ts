@@ -1,6 +1,6 @@
 /** Reads a section that arrives through the API, with the rules of a file. It expands no variable and reads no file. */
 import type { SettingSection } from '../model/cluster/settings.ts'
-import type { AddressGuard } from '../model/address-guard.ts'
+import type { AddressGuard } from '../std/os/address-guard.ts'
 import { isObject } from '../std/is-object.ts'
 import { treeOf } from './document/parse.ts'
 import type { Config } from './schema.ts'

@@ -6,7 +6,7 @@
 import type { Config } from '../../config/schema.ts'
 import { alertsSection } from '../../config/sections/alerts.ts'
 import { llmSection } from '../../config/sections/query.ts'
-import type { AddressGuard } from '../../model/address-guard.ts'
+import type { AddressGuard } from '../../std/os/address-guard.ts'
 import { sameValue } from '../../std/same-value.ts'
 import type { StoredSettings } from './stored-settings.ts'
 

@@ -10,7 +10,7 @@
  * off, and reaches only the addresses that this node's `registry.allowHosts` permits.
  */
 import { readSections, type SectionValues, type StoredSections } from '../../config/stored-sections.ts'
-import type { AddressGuard } from '../../model/address-guard.ts'
+import type { AddressGuard } from '../../std/os/address-guard.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { settingSections, type SettingSection } from '../../model/cluster/settings.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'

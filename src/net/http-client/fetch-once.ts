@@ -1,6 +1,6 @@
 import type { LookupFunction } from 'node:net'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { AddressGuard } from '../../model/address-guard.ts'
+import type { AddressGuard } from '../../std/os/address-guard.ts'
 import { openPool } from './http-pool.ts'
 import { presenting, type ClientTls } from './trust.ts'
 

@@ -1,5 +1,5 @@
 import type { Config } from '../../../config/schema.ts'
-import type { AddressGuard } from '../../../model/address-guard.ts'
+import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { PolicyLookup } from '../../../model/server/server-policy.ts'

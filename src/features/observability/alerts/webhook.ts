@@ -3,7 +3,7 @@ import { addAbortSignal, type Readable } from 'node:stream'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
 import { requestedWaitMs } from '../../../model/requested-wait.ts'
 import { redactText, secretsInRequest } from '../../../model/secrets.ts'
-import type { AddressGuard } from '../../../model/address-guard.ts'
+import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
 /** `guard` is set if the webhook is stored. */

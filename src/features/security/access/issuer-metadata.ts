@@ -1,6 +1,6 @@
 /** Fetches the documents of the cluster's token issuer. */
 import { isSecureUrl } from '../../../config/sections/secure-url.ts'
-import type { AddressGuard } from '../../../model/address-guard.ts'
+import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { fetchOnce } from '../../../net/http-client/fetch-once.ts'

@@ -1,7 +1,7 @@
 import type { JwtConfig } from '../../../config/sections/auth.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
-import type { AddressGuard } from '../../../model/address-guard.ts'
+import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import {
   hasUnsplitRoles,
   idsOfClaims,

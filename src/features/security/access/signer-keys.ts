@@ -1,7 +1,7 @@
 /** Checks the JWTs of one signer against the keys that it publishes. The JOSE library loads on first use. */
 import type { JWTPayload, JWTVerifyGetKey } from 'jose'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { AddressGuard } from '../../../model/address-guard.ts'
+import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { PolicyStore } from './policy-store.ts'
