@@ -1,7 +1,7 @@
 /**
- * Every case in which a check lets a broken promise pass. Each quotes the sentence of the manual that
- * tells users of it, and a run prints how often each was used. If a seed fails and no sentence fits, the product has a
- * fault.
+ * Every case in which a check lets a broken promise pass. Each names the section of the manual that tells users of
+ * it, and a run prints how often each was used. If a seed fails and the manual states no such exception, the product
+ * has a fault.
  */
 import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import type { History } from '../history.ts'
@@ -21,9 +21,8 @@ import { policiesUntil } from './policies.ts'
 import { isLossNotice, isUnanswered } from './promises.ts'
 
 type Exemption = {
-  readonly sentence: string
-  /** The page with the sentence, unless that is docs/reference/guarantees.md. */
-  readonly page?: string
+  /** The section that states the exception, relative to `docs/`. */
+  readonly statedIn: `${string}.md#${string}`
   readonly applies: (history: History, subject) => boolean
 }
 
@@ -45,13 +44,14 @@ export const exemptions = {
   /** The subject is a `SilentChange` of `lost-state.ts`. */
   silentChange: {
     'trusted-hint': {
-      page: 'docs/reference/servers/add.md',
-      sentence: 'with `notify`, workflow steps, approved calls and guards still trust the hint, and do not fail.',
+      // With `lostState: notify`, workflow steps, approved calls and guards trust the server's hint, and do not fail.
+      statedIn: 'reference/servers/add.md#lost-state',
       applies: (history, { served, next }) =>
         trustsHint(history, next) || served.every((call) => call.tool !== 'put' || trustsHint(history, call)),
     },
     'late-notice': {
-      sentence: 'Lost writes are reported once the nodes reconnect.',
+      // Lost writes are reported once the nodes reconnect.
+      statedIn: 'reference/guarantees.md#lost-state',
       applies(history, change) {
         const { served, next, later } = change
         const apart = callsOutOfTouch(history, change)
@@ -62,16 +62,17 @@ export const exemptions = {
       },
     },
     'no-notice': {
-      sentence:
-        'No notice comes if the node that served you stops before it next reaches a majority, or if your connection breaks just then.',
+      // Lost state is not reported if the serving node stops before it next reaches a majority, or the connection
+      // breaks just then.
+      statedIn: 'reference/guarantees.md#lost-state',
       applies: (history, change) =>
         callsOutOfTouch(history, change).some((call) =>
           nodesOf(call).some((node) => stoppedBeforeContact(history, node, call)),
         ) || change.between.some((call) => isUnanswered(call) && call.ended > change.next.process.openedAt),
     },
     'split-before-upgrade': {
-      page: 'docs/operate/upgrade.md',
-      sentence: 'A client that reaches both sides of a partition can lose state without a notice.',
+      // During an upgrade, a client that reaches both sides of a partition can lose state without being told.
+      statedIn: 'operate/upgrade.md#guarantees-during-an-upgrade',
       applies: (history, change) =>
         wasBelow(history, levelOf.lastingMarks, change.served[0].began) && callsOutOfTouch(history, change).length > 0,
     },
@@ -80,7 +81,8 @@ export const exemptions = {
   /** A `call` that returned to the process of the call `before`, after the `other` call had reached another. */
   secondProcess: {
     'two-sides': {
-      sentence: "During a partition or freeze, you can have two processes, and each lacks the other's writes.",
+      // During a partition or freeze, you can have two processes, and each lacks the other's writes.
+      statedIn: 'reference/guarantees.md#lost-state',
       applies: (history, { before, other, call }) =>
         other.process.node !== call.process.node &&
         wereApart(history, [before, other, call].flatMap(nodesOf), before.began, call.ended),
@@ -90,7 +92,8 @@ export const exemptions = {
   /** A `call` with a notice, although the process of the call `before` is kept. `earlier` has the client's other such. */
   falseNotice: {
     'repeated-notice': {
-      sentence: 'possibly more than once.',
+      // After a partition, the same lost state can be reported more than once.
+      statedIn: 'reference/guarantees.md#lost-state',
       applies(history, { call, before, earlier }) {
         const changedAt = history.networkChanges.findLast((at) => at <= call.ended)
         if (changedAt === undefined || call.ended < history.faultsBeganAt) return false
@@ -113,11 +116,13 @@ export const exemptions = {
   /** A call or a repeat that a rule of the seed has refused. */
   refusedCall: {
     'revoked-key': {
-      sentence: 'Keys, policies and limits apply to every call, also to a repeat and during a change.',
+      // Keys, policies and limits apply to every call, also to a repeat and during a change.
+      statedIn: 'reference/guarantees.md#calls',
       applies: (_, { client, ended }) => client.person.revokedAt <= ended,
     },
     'by-policy': {
-      sentence: 'Keys, policies and limits apply to every call, also to a repeat and during a change.',
+      // Keys, policies and limits apply to every call, also to a repeat and during a change.
+      statedIn: 'reference/guarantees.md#calls',
       applies(history, { client, error, isRisky, first, began, ended }) {
         const isHeldRepeat = first?.text !== undefined && ['approval-pending', 'abandoned'].includes(error?.code)
         if (!(first?.isRisky ?? isRisky) || !(error?.code === 'denied' || isHeldRepeat)) return false
@@ -128,7 +133,8 @@ export const exemptions = {
       },
     },
     'no-room': {
-      sentence: 'Keys, policies and limits apply to every call, also to a repeat and during a change.',
+      // Keys, policies and limits apply to every call, also to a repeat and during a change.
+      statedIn: 'reference/guarantees.md#calls',
       applies: (history, { client, error }) =>
         history.server(client.server).room === 'tight' && /raise isolatedMax/.test(error?.message),
     },
@@ -137,7 +143,8 @@ export const exemptions = {
   /** A repeat that got an error, although the `first` call with its key was answered. */
   failedRepeat: {
     'answer-out-of-reach': {
-      sentence: 'A repeat can fail, without running, if its node is stopping or cannot reach the stored answer.',
+      // A repeat can fail, without running, if its node is stopping or cannot reach the stored answer.
+      statedIn: 'reference/guarantees.md#calls',
       applies(history, call) {
         const { first, via, error, ended } = call
         const isOutage = outageCodes.has(error.code) || error.message === 'this node is stopping'
@@ -147,7 +154,8 @@ export const exemptions = {
       },
     },
     'expired-by-clocks': {
-      sentence: 'If several clocks are ahead within a few seconds of each other, a key can be refused as expired.',
+      // If several clocks are ahead within a few seconds of each other, a key can be refused as expired.
+      statedIn: 'reference/guarantees.md#calls',
       applies: ({ troubles }, { error, began, ended }) =>
         error.code === 'unauthenticated' &&
         troubles.all(['clock']).filter(({ from, to }) => from <= ended && to >= began - 5000).length >= 2,
@@ -157,17 +165,19 @@ export const exemptions = {
   /** A request that passed although a change, which ended at `since`, forbids it. */
   oldRules: {
     'reload-under-way': {
-      sentence: 'Until every node has reloaded its file, the previous policy can still apply.',
+      // Until every node has reloaded its file, the previous policy can still apply.
+      statedIn: 'reference/guarantees.md#cluster',
       applies: (_, { began, reload }) => began <= reload?.to,
     },
     'rules-not-learned': {
-      sentence:
-        'A node applies the keys, roles and policies that it knows, and learns of a change only from a majority.',
+      // A node applies the keys, roles and policies that it knows, and learns of a change only from a majority.
+      statedIn: 'reference/guarantees.md#cluster',
       applies: (history, { via, began, since }) =>
         !hadCaughtUp(history, via, since, began) && !wasInTouch(history, via, since, began),
     },
     'file-not-published': {
-      sentence: 'A file that is reloaded during an outage may take effect only once the cluster has recovered.',
+      // A file that is reloaded during an outage may take effect only once the cluster has recovered.
+      statedIn: 'reference/guarantees.md#cluster',
       applies: ({ troubles, recoveredAt }, { began, reload }) =>
         reload !== undefined && began < recoveredAt && troubles.between(reload.from, reload.to, outages),
     },
@@ -176,7 +186,8 @@ export const exemptions = {
   /** Two processes of an exclusive server, or of one volume. */
   overlap: {
     'frozen-node': {
-      sentence: 'A frozen node cannot stop its exclusive server.',
+      // A frozen node cannot stop its exclusive server.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { older, newer }) =>
         [older, newer].some(({ node, openedAt }) =>
           history.troubles
@@ -186,8 +197,8 @@ export const exemptions = {
         ),
     },
     'fenced-volume': {
-      sentence:
-        "On a node that was cut off, a volume's process can run beside its successor, but it can store nothing.",
+      // On a node that was cut off, a volume's process can run beside its successor, but it can store nothing.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { older, newer }) =>
         newer.volume !== undefined &&
         older.node !== newer.node &&
@@ -201,8 +212,9 @@ export const exemptions = {
   /** A user's process that started while their last one was still exiting. */
   earlyStart: {
     'account-connection': {
-      sentence:
-        "After a change or a fault, a personal server may connect an account while that account's last process is still exiting.",
+      // After a change or a fault, a personal server may connect an account while that account's last process is still
+      // exiting.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { server, openedAt }) =>
         history.server(server).credential === 'personal' &&
         (history.troubles.between(0, openedAt, changes, server) ||
@@ -213,8 +225,8 @@ export const exemptions = {
   /** A completed rollout of a version that does not start. */
   badVersion: {
     'no-account': {
-      sentence:
-        'If no reachable node knows a recent user of a personal server, its new version is accepted without a test.',
+      // If no reachable node knows a recent user of a personal server, its new version is accepted without a test.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies(history, { server, began, ended }) {
         const isKnownUser = ({ client, process, ended: calledAt }): boolean =>
           process?.server === server &&
@@ -231,8 +243,8 @@ export const exemptions = {
   /** A process with a release that appeared after the update was asked for. */
   newerRelease: {
     'repeated-install': {
-      sentence:
-        'An install that a fault has interrupted is repeated, and takes the release that is the latest by then.',
+      // An install that a fault has interrupted is repeated, and takes the release that is the latest by then.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies({ installs, troubles }, { server, openedAt }) {
         const own = installs.filter((install) => install.server === server && install.at < openedAt)
         const isRepeat = ({ request, at }): boolean => {
@@ -248,13 +260,15 @@ export const exemptions = {
   /** A call that ran on a node which was reported as drained from `from` on. */
   drainedNode: {
     'stale-drained': {
-      sentence: 'Below feature level 6, a drain that follows a cancelled one can be reported as `drained` too early.',
+      // Below feature level 6, a drain that follows a cancelled one can be reported as `drained` too early.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { node, from }) =>
         wasBelow(history, levelOf.drainedAt, from) &&
         history.troubles.all(['drained'], node).some(({ to }) => to < from),
     },
     'drain-not-learned': {
-      sentence: 'A node that has restarted or was cut off may run calls until it has learned of its drain.',
+      // A node that has restarted or was cut off may run calls until it has learned of its drain.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { node, from, drainBeganAt, call }) =>
         !hadCaughtUp(history, node, from, call.began) && !wasInTouch(history, node, drainBeganAt, call.ended),
     },
@@ -263,8 +277,8 @@ export const exemptions = {
   /** A cluster that has not recovered in the usual time. */
   slowRecovery: {
     'wrong-clocks': {
-      sentence:
-        'If most clocks were ahead, steps and schedules can wait until the real time reaches what those clocks showed.',
+      // If most clocks were ahead, steps and schedules can wait until the real time reaches what those clocks showed.
+      statedIn: 'reference/guarantees.md#workflows',
       applies: ({ troubles }) => troubles.count('clock') >= 2,
     },
   },
@@ -272,7 +286,8 @@ export const exemptions = {
   /** A `server` that does not serve after the faults, and whose status says why. */
   unservedServer: {
     'missing-program': {
-      sentence: 'A server stays unavailable on a machine that lacks its program, and its steps wait.',
+      // A server stays unavailable on a machine that lacks its program, and its steps wait.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { server }) => lacksProgram(history, server),
     },
   },
@@ -280,8 +295,8 @@ export const exemptions = {
   /** A client of `server` whose `calls` since the faults include no read without a notice. */
   unservedClient: {
     evictions: {
-      page: 'docs/reference/servers/add.md',
-      sentence: 'Users who outnumber `isolatedMax` evict each other, and can get a notice with every call.',
+      // Users who outnumber `isolatedMax` evict each other, and can lose their state with every call.
+      statedIn: 'reference/servers/add.md#lost-state',
       applies: (history, { server, calls }) =>
         history.server(server).room === 'tight' && history.plan.users.length > tightRoom && calls.some(isLossNotice),
     },
@@ -290,13 +305,15 @@ export const exemptions = {
   /** A run with this `status` and these `steps` that does not end. */
   openRun: {
     'paused-run': {
-      sentence: 'By default, the run pauses.',
+      // By default, a step with an unknown outcome pauses its run.
+      statedIn: 'reference/guarantees.md#workflows',
       applies: (history, { status, steps }) =>
         status === 'paused' &&
         steps.some((step) => step.status === 'unknown' && history.server(serverOf(step)) !== undefined),
     },
     'step-without-program': {
-      sentence: 'A server stays unavailable on a machine that lacks its program, and its steps wait.',
+      // A server stays unavailable on a machine that lacks its program, and its steps wait.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { steps }) =>
         steps.some((step) => step.status !== 'succeeded' && lacksProgram(history, serverOf(step))),
     },
@@ -305,12 +322,14 @@ export const exemptions = {
   /** A `call` that got a notice in a quiet seed, and its client's `lastWrite` before it. */
   plannedLoss: {
     replaced: {
-      sentence: 'A user whose process is replaced still gets the notice of lost state.',
+      // A user whose process is replaced is told of the lost state.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: ({ troubles }, { call: { client, ended } }) =>
         troubles.between(0, ended, moves) || troubles.between(0, ended, replacements, client.server),
     },
     'fell-asleep': {
-      sentence: 'So does a user whose idle process was put to sleep.',
+      // A user whose idle process was put to sleep is told of the lost state.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: (history, { call, lastWrite }) =>
         history.server(call.client.server).sleep && call.ended - (lastWrite?.began ?? 0) >= idleMs,
     },
@@ -319,13 +338,15 @@ export const exemptions = {
   /** A call that failed during a planned change. */
   failedCall: {
     'held-call': {
-      sentence:
-        'A node that drains answers a held call with `approval-pending`, and the caller collects the outcome from another node.',
+      // A node that drains answers a held call with `approval-pending`, and the caller collects the outcome from
+      // another node.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: ({ troubles }, { error, began, ended }) =>
         error.code === 'approval-pending' && troubles.between(began, ended, moves),
     },
     'drain-timeout': {
-      sentence: 'A drain ends a call that has waited for one of these starts for longer than the drain timeout.',
+      // A drain ends a call that has waited for a process to start for longer than the drain timeout.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies(history, { client, began, ended }) {
         const server = history.server(client.server)
         const mayWait = server.start === 'slow' && (stopsFirst(server) || server.sleep)
@@ -337,21 +358,25 @@ export const exemptions = {
   /** A `call` that waited for a start during a planned change. `previous` is its client's call before that. */
   waitingCall: {
     'own-steps': {
-      sentence: 'A workflow run or an approval adds its own delay, even if the process is ready.',
+      // A workflow run or an approval adds its own delay, even if the process is ready.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: ({ approvedAt }, { call: { client, word, process, began }, previous }) =>
         (isRun(client.kind) || approvedAt.has(word)) && (process ?? previous?.process)?.openedAt + slowStartMs < began,
     },
     'stops-first': {
-      sentence:
-        'A server that is exclusive, or has a volume or a device, stops before its replacement starts, and its calls wait.',
+      // A server that is exclusive, or has a volume or a device, stops before its replacement starts, and its calls
+      // wait.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: (history, { call }) => stopsFirst(history.server(call.client.server)),
     },
     'first-call': {
-      sentence: "A client's first call waits for its process.",
+      // A client's first call waits for its process.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: (_, { previous }) => previous === undefined,
     },
     asleep: {
-      sentence: 'A call wakes a replica that has fallen asleep, or a shared process that nobody has used on its node.',
+      // A call wakes a replica that has fallen asleep, or a shared process that nobody has used on its node.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies(history, { call }) {
         const { client, process, began } = call
         const earlier = history.calls.filter(
@@ -368,13 +393,14 @@ export const exemptions = {
       },
     },
     'no-successor': {
-      sentence:
-        'A process that is still starting during a change gets no replacement in advance, so its next call waits again.',
+      // A process that is still starting during a change gets no replacement in advance, so its next call waits again.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: ({ troubles }, { previous: { began, ended } }) =>
         ended - began >= slowStartMs && troubles.between(began, ended, replacements),
     },
     'move-before-upgrade': {
-      sentence: "Below feature level 5, a user's process on another node may start only with their next call.",
+      // Below feature level 5, a user's process on another node may start only with their next call.
+      statedIn: 'reference/guarantees.md#planned-changes',
       applies: ({ plan, troubles }, { call }) =>
         beginsBelow(plan, levelOf.userProcesses) && troubles.between(0, call.ended, moves),
     },
@@ -383,8 +409,9 @@ export const exemptions = {
   /** Anything that a `server` did wrong at the time `at`, after an update to a version that does not start. */
   untriedVersion: {
     'own-users-only': {
-      sentence:
-        'Below feature level 7, a node may try a personal server only with its own users, so do not drain during such an update.',
+      // Below feature level 7, a node may try a personal server only with its own users, so do not drain during such an
+      // update.
+      statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { server, at }) =>
         history.server(server).credential === 'personal' &&
         history.troubles

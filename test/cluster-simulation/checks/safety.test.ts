@@ -3,7 +3,8 @@
  * correct twin.
  */
 import { describe, expect, it } from 'vitest'
-import { sourceOf } from '../../tiers.ts'
+import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { isBroken } from '../../markdown.ts'
 import { allExemptions } from './exemptions.ts'
 import { disturbedCalls } from './planned.ts'
 import { lostWrites } from './promises.ts'
@@ -298,9 +299,11 @@ it.each([
 })
 
 describe('an exemption', () => {
-  it('quotes a sentence of the manual', () => {
-    const textOf = (page = 'docs/reference/guarantees.md') => sourceOf(page).replaceAll(/\s+/g, ' ')
-    const unfounded = allExemptions.filter(([, { page, sentence }]) => !textOf(page).includes(sentence))
+  it('refers to a section of the manual', () => {
+    const unfounded = allExemptions.filter(([, { statedIn }]) => {
+      const [page, anchor] = statedIn.split('#')
+      return isBroken(repositoryRoot, { file: `docs/${page}`, anchor })
+    })
     expect(unfounded.map(([name]) => name)).toEqual([])
   })
 
