@@ -32,6 +32,7 @@ export class GossipDriver {
   readonly #links: GossipLinks
   readonly #listeners: ((event: MemberEvent) => void)[] = []
   readonly #changeListeners: ((change: KeyChange) => void)[] = []
+  readonly #roundTripListeners: ((peer: NodeId, ms: number) => void)[] = []
   readonly #endListeners: ((phase: 'removed' | 'superseded') => void)[] = []
   readonly #refusals: LogThrottle
   readonly #counters = { messagesIn: 0, bytesIn: 0, messagesRefused: 0 }
@@ -81,7 +82,9 @@ export class GossipDriver {
     if (from.node !== peer || from.generation !== generation) {
       return this.#refuse(peer, `the sender claims to be ${from.node} in generation ${from.generation}`)
     }
+    const roundTripMs = message.kind === 'ack' ? this.#links.roundTripMs(peer, message.seq) : undefined
     this.#step({ kind: 'message', message })
+    if (roundTripMs !== undefined) for (const listener of this.#roundTripListeners) listener(peer, roundTripMs)
   }
 
   /** Replaces the list of initial contacts. */
@@ -110,6 +113,11 @@ export class GossipDriver {
   /** Subscribes to future changes and deletions of other nodes' values. */
   onChange(listener: (change: KeyChange) => void): void {
     this.#changeListeners.push(listener)
+  }
+
+  /** Subscribes to the round trips of this node's pings. */
+  onRoundTrip(listener: (peer: NodeId, ms: number) => void): void {
+    this.#roundTripListeners.push(listener)
   }
 
   /**

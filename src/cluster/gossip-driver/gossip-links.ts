@@ -66,6 +66,12 @@ export class GossipLinks {
     return link?.generation
   }
 
+  /** If the ack answers the last ping that was sent to the node, the time since then. */
+  roundTripMs(node: NodeId, seq: number): number | undefined {
+    const ping = this.#open.get(node)?.ping
+    return ping?.seq === seq ? this.#now() - ping.atMs : undefined
+  }
+
   /** Opens the kept lanes, closes idle ones, and returns the messages that waited too long for a connection. */
   tick(): GossipMessage[] {
     for (const node of this.#kept) if (!this.#open.has(node)) this.#dial(node)
@@ -93,7 +99,9 @@ export class GossipLinks {
     this.#counters.messagesOut += 1
     this.#counters.bytesOut += payload.length
     const link = this.#open.get(message.to)
-    if (link !== undefined) link.usedAtMs = this.#now()
+    if (link === undefined) return true
+    link.usedAtMs = this.#now()
+    if (message.kind === 'ping') link.ping = { seq: message.seq, atMs: link.usedAtMs }
     return true
   }
 
@@ -135,7 +143,11 @@ export type GossipLinksOptions = {
 
 export const gossipLane = 'gossip'
 
-type OpenLink = { readonly generation: number; usedAtMs: number }
+type OpenLink = {
+  readonly generation: number
+  usedAtMs: number
+  ping?: { readonly seq: number; readonly atMs: number }
+}
 type Dialled = {
   readonly address: string
   readonly sinceMs: number

@@ -34,7 +34,7 @@ import type { ServeCalls } from './inbound-calls.ts'
 import { CallSender } from './call-sender.ts'
 import { decodePartMessage } from './part-codec.ts'
 import { PartReceiver, type PartSenderOptions } from './parts.ts'
-import { PeerDoubts } from './peer-doubts.ts'
+import { PeerDoubts, type PeerDoubtsOptions } from './peer-doubts.ts'
 
 /**
  * Assembles the `calls` lane: outbound and inbound calls, control messages, handoffs, notification queues and RPCs.
@@ -214,7 +214,8 @@ export class CallsLane {
 }
 
 export type CallsLaneOptions = CallLimits &
-  PartSenderOptions & {
+  PartSenderOptions &
+  Pick<PeerDoubtsOptions, 'measured'> & {
     /** This node's id. */
     readonly node: NodeId
     readonly transport: Pick<Transport, 'send' | 'isOpen' | 'probe'>

@@ -16,6 +16,8 @@ import { LinkWaits, type LinkWaitsOptions } from './link-waits.ts'
 export type PeerDoubtsOptions = LinkWaitsOptions & {
   readonly transport: Pick<Transport, 'probe'>
   readonly clock: Clock
+  /** The peer has answered a ping in this time. */
+  readonly measured?: (peer: NodeId, roundTripMs: number) => void
 }
 
 type Waiter = DoubtWait & { readonly peer: NodeId; readonly ended: LightSignal; end(how: DoubtWaitEnd): void }
@@ -87,6 +89,7 @@ export class PeerDoubts implements Doubts {
       remeasureMs,
       ping: (ended) => (transport.probe ? transport.probe(peer, callsLane, waitMaxMs, ended) : ended(false)),
       cleared: () => this.#release(peer),
+      measured: (ms) => this.#options.measured?.(peer, ms),
       doubted: () => this.#endAsk(peer, false),
     })
     this.#links.get(peer)?.stop()

@@ -28,6 +28,8 @@ export type LinkDoubtOptions = {
   cleared(): void
   /** A doubt has begun. */
   doubted?(): void
+  /** A ping was answered in this time. */
+  measured?(roundTripMs: number): void
 }
 
 /** Until the first measurement, the link may span continents. */
@@ -153,7 +155,11 @@ export class LinkDoubt {
     this.#pingedAt = clock.monotonic()
     this.#options.ping((isAnswered) => {
       this.#isPinging = false
-      if (isAnswered) this.#measured(clock.monotonic() - this.#pingedAt)
+      if (isAnswered) {
+        const roundTripMs = clock.monotonic() - this.#pingedAt
+        this.#measured(roundTripMs)
+        this.#options.measured?.(roundTripMs)
+      }
       // After a failed ping, nothing else would end the doubt. The next request finds out what became of the link.
       this.heard()
     })

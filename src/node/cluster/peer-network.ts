@@ -18,6 +18,8 @@ import { parseSecrets } from '../../net/identity/secret.ts'
 import type { Log } from '../../std/log/log.ts'
 import { CallsLane, callsLaneDefaults } from '../../mcp/forwarding/calls-lane.ts'
 import type { GossipDriver } from '../../cluster/gossip-driver/gossip-driver.ts'
+import { GossipedDistances } from '../../cluster/gossip-driver/gossiped-distances.ts'
+import type { Distances } from '../../model/cluster/distance.ts'
 import { FirstLinks } from '../../net/peers/first-links.ts'
 import { livenessMs, LinkTimeouts, peerHeartbeatMs } from '../../net/peers/link-timeouts.ts'
 import type { Rpc } from '../../net/peers/rpc.ts'
@@ -53,6 +55,7 @@ export type PeerNetwork = {
   readonly notifications: NotificationSource
   readonly handoffs: LinkedHandoffs
   readonly gossip: GossipDriver
+  readonly distances: Distances
   readonly linkReports: LinkReports
   readonly voting: Voting
   /** The advertised addresses of all three listeners. */
@@ -87,6 +90,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const { levels, secrets } = consensus
   const linked = new Map<NodeId, PeerHello>()
   let gossip: GossipDriver | null = null
+  let distances: GossipedDistances | null = null
   const joins = new Joins({
     clusterName: cluster.name,
     get secret() {
@@ -159,6 +163,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     expectsLink,
     supportsRpc: (peer) => Math.max(levels.current, linked.get(peer)?.featureLevel ?? 1) >= levelOf.peerRpc,
     sendsParts: () => levels.current >= levelOf.callParts,
+    measured: (peer, ms) => distances?.measured(peer, ms),
     transit: options.transit,
     traffic: options.traffic,
     node,
@@ -208,6 +213,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     log,
   })
   const driver = gossip
+  distances = new GossipedDistances({ self: node, gossip: driver, members, clock })
   const voting = new Voting({
     self: node,
     mayVote: config.node.voter,
@@ -269,6 +275,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     control: new ControlRouter({ self: node, here: control, links: lane.control }),
     notifications: lane.notifications,
     handoffs: lane.handoffs,
+    distances,
     linkReports,
     voting,
     gossip: driver,

@@ -29,6 +29,9 @@ export const clusterSecret = 'the secret of a simulated cluster, and of no other
 export type ClusterOptions = {
   readonly seed?: number
   readonly nodes?: number
+  /** The region of each node, from n1 on. Those of different regions are `roundTripMs` apart, by default 200. */
+  readonly regions?: readonly string[]
+  readonly roundTripMs?: number
   /** Sections of every node's file. `auth: {}` turns authentication off. */
   readonly config?: object
   readonly scripts?: Record<string, Script>
@@ -62,10 +65,12 @@ export class Cluster {
   #turn = 0
   readonly #joinTokens = new Map<Machine, string>()
 
-  constructor({ seed = 1, nodes = 3, config = {}, scripts = {}, services = {} }: ClusterOptions) {
+  constructor({ seed = 1, nodes = 3, config = {}, scripts = {}, services = {}, ...distance }: ClusterOptions) {
     this.random = new SeededRandom(seed)
     this.network = new Network(this.time, this.random.between(1, 3))
     this.network.services = services
+    this.network.roundTripMs = distance.roundTripMs ?? this.network.roundTripMs
+    distance.regions?.forEach((region, index) => this.network.regions.set(`n${index + 1}`, region))
     this.scripts = scripts
     this.config = {
       auth: { apiKeys: [{ name: 'admin', key: adminKey, roles: ['admin'] }] },

@@ -49,6 +49,8 @@ export class Machine {
   syncMsMax = 3
   /** What a slow disk adds to each sync. */
   slowSyncMs = () => 0
+  /** The main thread is so busy that it reads each frame from another node this late, and reports that. */
+  loopDelayMs = 0
   /** How long an operation on a file may take. */
   fileMsMax = 0
   /** Machines of different kinds need different builds of a package. */
@@ -190,7 +192,7 @@ export class Machine {
   #ports(process: NodeProcess): NodePorts {
     const { network } = this
     const random = this.#random.fork()
-    const noDelay = { meanMs: 0, p50Ms: 0, p99Ms: 0, maxMs: 0 }
+    const delayOf = (ms: number) => ({ meanMs: ms, p50Ms: ms, p99Ms: ms, maxMs: ms })
     return {
       clock: process.clock,
       random,
@@ -201,7 +203,7 @@ export class Machine {
         heap: () => ({ used: this.heapBytes / 64, limit: this.heapBytes }),
         limits: () => ({ cores: 4, bytes: this.memoryBytes }),
         hostPressure: () => ({ cpu: 0.1, memory: 0.1 }),
-        loopDelay: () => ({ start() {}, stop() {}, take: () => noDelay }),
+        loopDelay: () => ({ start() {}, stop() {}, take: () => delayOf(this.loopDelayMs) }),
       },
       network: {
         createServer: (options, listener) => new SimulatedServer(network, this, options, listener),
@@ -220,7 +222,8 @@ export class Machine {
   }
 
   async #postJoin(process: NodeProcess, address: string, { body, signal }) {
-    await process.sleep(4 * this.network.latencyMs)
+    const latencyMs = this.network.latencyBetween(this, this.network.hostAt(address))
+    await process.sleep(4 * latencyMs)
     const listener = this.network.reach(this, address)
     if (typeof listener === 'string') throw new Error(`the connection was ${listener}`)
     const { answer, answerMs } = listener.options.posts
@@ -230,7 +233,7 @@ export class Machine {
       answered,
       process.sleep(answerMs).then(() => ({ status: 408, text: '' })),
     ])
-    await process.sleep(this.network.latencyMs)
+    await process.sleep(latencyMs)
     return { status, body: Buffer.from(text) }
   }
 

@@ -3,11 +3,21 @@ import type { NodeProcess } from './node-process.ts'
 import type { Service } from './scripted-service.ts'
 import type { Time } from './time.ts'
 
-export type Host = { readonly id: string; readonly isPowered: boolean; readonly process: NodeProcess | null }
+export type Host = {
+  readonly id: string
+  readonly isPowered: boolean
+  readonly process: NodeProcess | null
+  readonly loopDelayMs?: number
+}
 
 export class Network {
   readonly time: Time
+  /** One way, within a region. Clients are always in the region of the node that they call. */
   readonly latencyMs: number
+  /** The region of each host. Those without one are all in the same. */
+  readonly regions = new Map<string, string>()
+  /** Between any two regions. */
+  roundTripMs = 200
   readonly hosts = new Map<string, Host>()
   /** Transports and HTTP servers, by `HOST:PORT`. */
   readonly listeners = new Map()
@@ -28,6 +38,11 @@ export class Network {
   constructor(time: Time, latencyMs: number) {
     this.time = time
     this.latencyMs = latencyMs
+  }
+
+  /** One way. */
+  latencyBetween(a: Host, b: Host | undefined): number {
+    return this.regions.get(a.id) === this.regions.get(b?.id) ? this.latencyMs : this.roundTripMs / 2
   }
 
   /** Cuts every wire between the two sides. Returns a function that repairs them. */

@@ -28,6 +28,7 @@ type End = {
   isOpen
   unsent
   freeAt
+  arrivesAt?: number
   watch
   tunnel: Tunnel | null
   relayed
@@ -167,7 +168,7 @@ export class SimulatedTransport implements Transport {
     const { tunnel } = end
     const to = tunnel?.relay ?? end.other.owner
     if (!this.#network.isWired(this.#host, to.#host)) return
-    const { time, latencyMs, bytesPerMs } = this.#network
+    const { time, bytesPerMs } = this.#network
     for (const frame of end.unsent.splice(0)) {
       this.#network.bytesSent += frame.bytes
       end.freeAt = Math.max(end.freeAt, time.elapsed) + frame.bytes / bytesPerMs
@@ -176,14 +177,27 @@ export class SimulatedTransport implements Transport {
         this.#forward(end)
       }
       if (tunnel) end.relayed.push(frame)
-      to.#process.later(Math.floor(end.freeAt - time.elapsed) + latencyMs, tunnel ? atRelay : frame.arrive)
+      this.#cross(to, end, Math.floor(end.freeAt), tunnel ? atRelay : frame.arrive)
     }
+  }
+
+  /** Frames keep their order on a wire, also when it becomes shorter. A busy main thread reads them late. */
+  #cross(to: SimulatedTransport, wire: { arrivesAt?: number }, leavesAt: number, arrive: () => void): void {
+    const busyMs = to.options.kind === 'peer' ? (to.#host.loopDelayMs ?? 0) : 0
+    const dueAt = leavesAt + this.#network.latencyBetween(this.#host, to.#host) + busyMs
+    wire.arrivesAt = Math.max(wire.arrivesAt ?? 0, dueAt)
+    to.#process.later(wire.arrivesAt - this.#network.time.elapsed, arrive)
+  }
+
+  /** The time of a handshake. */
+  #connectMs(from: Host, address: string): number {
+    return 4 * this.#network.latencyBetween(from, this.#network.hostAt(address))
   }
 
   /** The relay passes on what has reached it from this end. */
   #forward({ tunnel, relayed, other: { owner: to } }: End): void {
     if (!tunnel?.isOpen || !this.#network.isWired(tunnel.relay.#host, to.#host)) return
-    while (relayed[0]?.isAtRelay) to.#process.later(this.#network.latencyMs, relayed.shift().arrive)
+    while (relayed[0]?.isAtRelay) tunnel.relay.#cross(to, relayed, this.#network.time.elapsed, relayed.shift().arrive)
   }
 
   #hears(other: SimulatedTransport): boolean {
@@ -192,7 +206,7 @@ export class SimulatedTransport implements Transport {
 
   /** The listener that a new connection from this host reaches in time, or null. */
   async #connect(from: Host, address: string, timeoutMs: number): Promise<SimulatedTransport | null> {
-    await this.#process.sleep(4 * this.#network.latencyMs)
+    await this.#process.sleep(this.#connectMs(from, address))
     for (let leftMs = timeoutMs; leftMs > 0 && !this.#isClosed; leftMs -= retransmitMs) {
       const target = this.#network.reach(from, address)
       if (target !== 'silent') return target === 'refused' ? null : target
@@ -220,7 +234,7 @@ export class SimulatedTransport implements Transport {
     for (const end of tunnel.ends) {
       const { owner } = end
       if (this.#network.isWired(this.#host, owner.#host))
-        owner.#process.later(this.#network.latencyMs, () => owner.#close(end))
+        owner.#process.later(this.#network.latencyBetween(this.#host, owner.#host), () => owner.#close(end))
       else if (end.watch === null) owner.#watch(end, 0)
     }
   }
@@ -275,7 +289,7 @@ export class SimulatedTransport implements Transport {
   }
 
   #attempt(dialer: Dialer, waitedMs: number): void {
-    this.#process.later(waitedMs === 0 ? 4 * this.#network.latencyMs : retransmitMs, () => {
+    this.#process.later(waitedMs === 0 ? this.#connectMs(this.#host, dialer.address) : retransmitMs, () => {
       if (dialer.isStopped) return
       const target = this.#network.reach(this.#host, dialer.address)
       if (typeof target !== 'string') return this.#shakeHands(dialer, target)
