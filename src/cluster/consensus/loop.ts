@@ -26,7 +26,7 @@ import { Denials, removedError, Removals } from './removals.ts'
 import { StallWatch } from './stall-watch.ts'
 import { StatusReport, newCounters } from './status-report.ts'
 import { Ticker } from './ticker.ts'
-import { levelOf, refuseOutdated, supportedFeatureLevel } from '../../model/cluster/feature-level.ts'
+import { refuseOutdated, supportedFeatureLevel } from '../../model/cluster/feature-level.ts'
 
 /**
  * Wires up consensus for one node: bootstrap until there is a log, then Raft, over one store and one transport. After a
@@ -122,7 +122,7 @@ export class ConsensusLoop implements Consensus {
       admit: (hello) => refuseOutdated(hello, this.#featureLevel) ?? this.#admit(hello),
       relayPolicy: {
         isEnabled: options.usesRelays === true,
-        isSupported: () => this.#featureLevel >= levelOf.linkRelays,
+        featureLevel: () => this.#featureLevel,
         members: () => this.#committedMembers,
         addressOf: (member) => (this.#needsLinkTo(member) ? this.#links.addressOf(member) : undefined),
       },

@@ -256,6 +256,10 @@ export const levelOf = {
   lastRequests: 10,
   /** Nodes tell each other of the alert `backup_failed`, and stored settings may name it. */
   backupAlert: 10,
+  /** A relay asks a target that has dialled it to open the second half of a tunnel too. */
+  relayCallbacks: 10,
+  /** Autopilot moves a far leader. The cluster records when it last did, and which leader an operator has chosen. */
+  leaderMoves: 10,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

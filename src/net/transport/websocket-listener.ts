@@ -96,6 +96,12 @@ export class WebSocketListener {
     return { host: listen.host, port: typeof bound === 'object' && bound !== null ? bound.port : listen.port }
   }
 
+  /** Treats a connection that this node has made like one that it has accepted. */
+  adopt(socket: Socket): void {
+    if (this.#server.listening) this.#server.emit('connection', socket)
+    else socket.destroy()
+  }
+
   /** Lifts the limits for unauthenticated connections, once the peer has proven the secret or its POST has a slot. */
   proven(socket: Socket): void {
     this.#release(this.#secured.get(socket)?.tcp ?? socket)
@@ -219,7 +225,7 @@ function addressOf({ remoteAddress = 'unknown', remotePort = 0 }: Socket): strin
 }
 
 function endpointsOf(socket: Socket): string {
-  return `${addressOf(socket)} ${socket.localAddress}`
+  return `${addressOf(socket)} ${socket.localAddress} ${socket.localPort}`
 }
 
 export function lanePath(kind: ListenerKind, lane: string): string {

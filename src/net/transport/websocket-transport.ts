@@ -208,6 +208,7 @@ export class WebSocketTransport implements Transport {
         const authentication = this.#connections.get(connection as LaneConnection)?.authentication
         return this.#secrets.findLast((secret) => authentication?.hasProven(secret)) ?? this.#secrets[0]
       },
+      accept: (socket) => this.#listener.adopt(socket),
       connect: (dial) => new Promise((settled) => this.#upgrade({ ...dial, dialer: null, settled })),
     })
   }

@@ -89,6 +89,7 @@ export const frameTypes = {
   'relay-accepted': 122,
   'relay-offer': 123,
   'lane-moved': 124,
+  'relay-callback': 125,
 } as const
 
 /** True for the frames that the transport handles itself. */

@@ -4,15 +4,18 @@ import { frameTypes } from './frame-types.ts'
 import type { Malformed } from './frame.ts'
 import { pack, unpack } from './pack.ts'
 
-/** `node` is the third party: the target between the dialer and the relay, and the dialer between the other two. */
+/**
+ * `node` is the third party: the target between the dialer and the relay, and the dialer between the other two. In
+ * `relay-callback` it is the relay.
+ */
 export type RelayMessage =
   | { readonly kind: 'relay-wanted' | 'relay-check' | 'relay-accepted'; readonly node: NodeId }
-  | { readonly kind: 'relay-offer'; readonly node: NodeId; readonly ticket: string }
+  | { readonly kind: 'relay-offer' | 'relay-callback'; readonly node: NodeId; readonly ticket: string }
 
-const kinds = ['relay-wanted', 'relay-check', 'relay-accepted', 'relay-offer'] as const
+const kinds = ['relay-wanted', 'relay-check', 'relay-accepted', 'relay-offer', 'relay-callback'] as const
 
 export function encodeRelayMessage(message: RelayMessage): { type: number; payload: Uint8Array } {
-  const fields = message.kind === 'relay-offer' ? [message.node, message.ticket] : [message.node]
+  const fields = 'ticket' in message ? [message.node, message.ticket] : [message.node]
   return { type: frameTypes[message.kind], payload: pack(fields) }
 }
 
@@ -23,7 +26,7 @@ export function decodeRelayMessage(type: number, payload: Uint8Array): RelayMess
   if ('malformed' in fields) return fields
   const [node, ticket] = fields
   if (typeof node !== 'string' || !isNodeId(node)) return { malformed: `${kind}: node` }
-  if (kind !== 'relay-offer') return { kind, node }
+  if (kind !== 'relay-offer' && kind !== 'relay-callback') return { kind, node }
   const isTicket = typeof ticket === 'string' && /^[\w-]{1,64}$/.test(ticket)
   return isTicket ? { kind, node, ticket } : { malformed: `${kind}: ticket` }
 }

@@ -110,7 +110,6 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   })
   const linkTimeouts = new LinkTimeouts({ self: node, clock })
   const members = (): readonly NodeId[] => consensus.status().committedMembers
-  const supportsRelays = (): boolean => levels.current >= levelOf.linkRelays
   const transport = await options.network.peerTransport({
     ...transportDefaults,
     heartbeatMs: peerHeartbeatMs,
@@ -138,7 +137,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     admit: (hello) => refuseOutdated(hello, levels.current),
     relayPolicy: {
       isEnabled: cluster.relay,
-      isSupported: supportsRelays,
+      featureLevel: () => levels.current,
       members,
       addressOf: (member): string | undefined => others.peerAddressOf(member),
     },
@@ -246,7 +245,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     const membersNow = members().join()
     if (membersNow !== memberList) transport.relays?.review()
     memberList = membersNow
-    if (supportsRelays()) linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
+    if (levels.current >= levelOf.linkRelays)
+      linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
     voting.reportLinks()
   }
   consensus.onStatus(followStatus)

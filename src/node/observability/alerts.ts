@@ -209,7 +209,7 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers' | '
         downSince: downSinceOf(parts, id),
       })),
     ),
-    ...linksDown(peers.linkReports.faults()),
+    ...linksDown(peers.linkReports.problems()),
     ...clockSkews(time?.skews ?? []),
     ...dataAtRisk(parts.missingCopies.ofAllMembers().map((each) => ({ ...each, isDrained: drains.has(each.node) }))),
   ]

@@ -65,7 +65,7 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       fileKeys: declarations.get(id)?.declaration.keys.filter(({ hash }) => !revoked.has(hash)) ?? [],
     })),
     voterSets: [voters, votersOutgoing].filter(({ length }) => length > 0),
-    links: peers.linkReports.faults(),
+    links: peers.linkReports.problems(),
     usesRelays: peers.linkReports.raftLinks().usesRelays,
   }
 }

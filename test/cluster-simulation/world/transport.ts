@@ -29,6 +29,7 @@ type End = {
   unsent
   freeAt
   arrivesAt?: number
+  isAccepted?: boolean
   watch
   tunnel: Tunnel | null
   relayed
@@ -69,6 +70,9 @@ export class SimulatedTransport implements Transport {
         const end = this.#ends.get(`${peer} ${lane}`)
         return end && end.tunnel && (end.tunnel.relay.#host.id as never)
       },
+      isAccepted: (peer, lane) => this.#ends.get(`${peer} ${lane}`)?.isAccepted === true,
+      // The dialer's `#tunnel` makes this connection.
+      callBack: () => undefined,
       isDialled: (address, lane) => this.#dialers.has(`${address} ${lane}`),
       send: (...frame) => void this.send(...frame),
       probe: async (address, timeoutMs) => (await this.#connect(host, address, timeoutMs)) !== null,
@@ -219,13 +223,22 @@ export class SimulatedTransport implements Transport {
     const { port } = this.options.listen
     const address = `${offer.target}:${port}`
     const relay = await this.#connect(this.#host, `${offer.relay}:${port}`, 2500)
-    const target = relay && (await this.#connect(relay.#host, address, 2500))
+    const target = relay && (await this.#onward(relay, offer.target))
     if (target === null || !this.#hears(relay)) return
     const tunnel: Tunnel = { relay, ends: [], isOpen: true, release: null }
     tunnel.release = relay.relays.grants.admit(offer.target, offer.ticket, { close: () => relay.#closeTunnel(tunnel) })
     if (tunnel.release === null) return
     this.#network.tunnelsOpened += 1
     if (this.#refusal(address, target) !== null || this.#open(target, lane, null, tunnel) !== 'opened') tunnel.release()
+  }
+
+  /** The transport of the target, if the relay gets a connection to it in time. */
+  async #onward(relay: SimulatedTransport, node): Promise<SimulatedTransport | null> {
+    const { port } = this.options.listen
+    if (!relay.relays.requestCallback(node, 'ticket')) return this.#connect(relay.#host, `${node}:${port}`, 2500)
+    const host = this.#network.hosts.get(node)
+    const hasCalled = (await this.#connect(host, `${relay.#host.id}:${port}`, 4000)) === relay
+    return (hasCalled && host.process?.state === 'running' && this.#network.listeners.get(`${node}:${port}`)) || null
   }
 
   /** An end that the reset does not reach finds the lane silent. */
@@ -247,6 +260,7 @@ export class SimulatedTransport implements Transport {
     tunnel.release()
     for (const each of tunnel.ends) {
       each.tunnel = null
+      each.isAccepted = each !== end
       each.unsent.unshift(...each.relayed.splice(0))
       each.owner.#transmit(each)
     }
@@ -336,6 +350,7 @@ export class SimulatedTransport implements Transport {
     if (stale.some(Boolean)) return 'stale'
     const [here, there] = [this.#newEnd(peer.node, lane, dialer, tunnel), target.#newEnd(own.node, lane, null, tunnel)]
     ;[here.other, there.other] = [there, here]
+    there.isAccepted = true
     tunnel?.ends.push(here, there)
     target.#events.opened(own, lane, wireVersions.max)
     this.#events.opened(peer, lane, wireVersions.max)

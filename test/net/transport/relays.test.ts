@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { parseAddress } from '../../../src/model/addresses.ts'
+import { levelOf, supportedFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { joinKeyOf } from '../../../src/net/identity/join-token.ts'
 import { joinerKey, memberKey } from '../../../src/net/identity/link-keys.ts'
 import { ClusterSecret } from '../../../src/net/identity/secret.ts'
@@ -33,7 +34,12 @@ async function frontOf(address: string, rule): Promise<string> {
   return `127.0.0.1:${server.address().port}`
 }
 
-async function relayedPair({ action = 'reject', dialers = ['a', 'b'] } = {}) {
+async function relayedPair({
+  action = 'reject',
+  dialers = ['a', 'b'],
+  level = supportedFeatureLevel,
+  hasNat = false,
+} = {}) {
   const firewall = { action, openTo: null }
   // Slower than the direct path, so that frames on a new connection overtake those on the old one.
   const tunnels = { delayMs: 30, isLosing: false }
@@ -43,7 +49,7 @@ async function relayedPair({ action = 'reject', dialers = ['a', 'b'] } = {}) {
     const addresses = { http: '', peer: '', raft: '' }
     const relayPolicy = {
       isEnabled: true,
-      isSupported: () => true,
+      featureLevel: () => level,
       members: () => members[node],
       addressOf: (other) => (dialers.includes(node) ? fronts[other] : undefined),
     }
@@ -54,6 +60,7 @@ async function relayedPair({ action = 'reject', dialers = ['a', 'b'] } = {}) {
     )
     addresses.raft = node === 'r' ? await frontOf(started.address, tunnels) : started.address
     fronts[node] = await frontOf(started.address, firewall)
+    if (hasNat && node !== 'r') addresses.raft = fronts[node]
     return started
   }
   const [a, b, r] = await Promise.all(['a', 'b', 'r'].map(start))
@@ -85,6 +92,22 @@ function stream(a, b): () => string[] {
 const textsOf = ({ recorder }) => recorder.frames.map(({ text }) => text)
 
 describe('a relayed link', () => {
+  it.each([
+    ['two nodes that nobody can dial', { hasNat: true, action: 'drop' }],
+    ['nodes whose feature level has no callbacks', { level: levelOf.relayCallbacks - 1 }],
+  ])('joins %s', async (_, options) => {
+    const { a, b, r } = await relayedPair(options)
+    const large = 'x'.repeat(500_000)
+    for (const text of ['first', large]) {
+      a.transport.send(b.node, 'log', 20, Buffer.from(text))
+      b.transport.send(a.node, 'log', 20, Buffer.from(text))
+    }
+    await waitFor('the frames', () => [a, b].every((end) => textsOf(end).length === 2))
+    expect([a, b].map((end) => textsOf(end).join() === `first,${large}`)).toEqual([true, true])
+    expect(a.transport.relays.broken()).toEqual([{ peer: 'b', relay: 'r' }])
+    expect(r.recorder.frames).toEqual([])
+  })
+
   it.each([
     ['drop', ['a', 'b']],
     ['reject', ['a']],

@@ -13,6 +13,7 @@ import type { ListenerKind } from '../../../model/cluster/handshake.ts'
 import { compareIds, type NodeId } from '../../../model/ids.ts'
 import type { BrokenLink, LinkFault } from '../../../model/cluster/links.ts'
 import type { Clock } from '../../../std/clock.ts'
+import { mayVote } from './voting.ts'
 
 export type LinkReportsOptions = {
   readonly self: NodeId
@@ -61,6 +62,14 @@ export class LinkReports {
         }),
       )
     })
+  }
+
+  /** Two nodes behind NAT never get a direct link. If neither may vote, a relayed one is all that they need. */
+  problems(): LinkFault[] {
+    const isNonVoter = (node: NodeId): boolean => !mayVote(this.#options.gossip.published(node).state)
+    return this.faults().filter(
+      ({ from, to, port, relay }) => relay === null || port === 'raft' || !isNonVoter(from) || !isNonVoter(to),
+    )
   }
 
   raftLinks(): RaftLinks {

@@ -1,5 +1,6 @@
 /** Runs `Relays` on the sockets and lanes of a `WebSocketTransport`. */
 import { randomUUID } from 'node:crypto'
+import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { ListenerKind } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -26,6 +27,8 @@ export type RelayDriverOptions = Pick<RelayPorts, 'self' | 'policy' | 'clock' | 
   secrets(): readonly [ClusterSecret, ...ClusterSecret[]]
   /** The newest secret that both ends of the connection hold. */
   sharedSecret(connection: Contender): ClusterSecret
+  /** Hands a connection to the listener, as if that had accepted it. */
+  accept(socket: Socket): void
   /** Runs a lane's handshake on the socket. Resolves when the lane has opened or failed. */
   connect(dial: LaneDial): Promise<{ readonly isKeyRefused: boolean }>
 }
@@ -42,9 +45,11 @@ export class RelayDriver {
     this.relays = new Relays({
       ...options,
       relayOf: (peer, lane) => open.find(peer, lane)?.path.relay,
+      isAccepted: (peer, lane) => open.find(peer, lane)?.role === 'acceptor',
       send: (peer, lane, type, payload) => void open.find(peer, lane)?.send(type, payload),
       probe: (address, timeoutMs) => this.#sockets.probe(address, memberKey(options.secrets()[0], self), timeoutMs),
       tunnel: (offer, lane) => this.#tunnel(offer, lane),
+      callBack: (relay, ticket) => void this.#callBack(relay, ticket),
       move: (peer, address, lane) => this.#move(peer, address, lane),
       newTicket: randomUUID,
     })
@@ -52,8 +57,17 @@ export class RelayDriver {
 
   /** Returns false if the request is refused. */
   serve(request: TunnelRequest): boolean {
-    const address = this.#linkTo(request.target)?.peer?.addresses[this.#options.kind]
-    return address !== undefined && this.#sockets.serve(request, address, this.relays.grants)
+    const { self, kind } = this.#options
+    const { target } = request
+    if (target === self) return this.#sockets.takeCallback(request)
+    const address = this.#linkTo(target)?.peer?.addresses[kind]
+    if (address === undefined) return false
+    return this.#sockets.serve(request, this.relays.grants, () => {
+      const ticket = randomUUID()
+      return this.relays.requestCallback(target, ticket)
+        ? this.#sockets.awaitCallback(ticket)
+        : this.#sockets.dial(address)
+    })
   }
 
   stop(): void {
@@ -77,6 +91,15 @@ export class RelayDriver {
       const { isKeyRefused } = await options.connect({ raw, secret, address, lane, path: { relay, isMove: false } })
       if (!isKeyRefused) return
     }
+  }
+
+  async #callBack(relay: NodeId, ticket: string): Promise<void> {
+    const options = this.#options
+    const link = this.#linkTo(relay)
+    if (!link?.peer) return
+    const key = memberKey(options.sharedSecret(link), options.self)
+    const socket = await this.#sockets.callBack(link.peer.addresses[options.kind], key, { target: relay, ticket })
+    if (socket !== null) options.accept(socket)
   }
 
   async #move(peer: NodeId, address: string, lane: string): Promise<void> {

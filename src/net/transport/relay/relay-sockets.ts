@@ -2,6 +2,9 @@
  * The sockets of relays: the probe of a direct path, and both ends of a tunnel. A tunnel is `CONNECT NODE` with a
  * ticket, inside TLS with a member's key. Each has connections of its own, so a relayed snapshot queues behind no lane
  * of the relay. The relay reads only as fast as the other side accepts, and so buffers one read in each direction.
+ *
+ * A target that calls back sends `CONNECT RELAY` with the ticket of the `relay-callback`, which works once. It gets no
+ * answer: the next bytes are the dialer's.
  */
 import { connect, type Socket } from 'node:net'
 import { parseAddress } from '../../../model/addresses.ts'
@@ -20,10 +23,14 @@ export const ticketHeader = 'quorate-ticket'
 const established = 'HTTP/1.1 200 OK\r\n\r\n'
 /** For the relay's connection to the target. The dialer allows twice as long, for both connections. */
 const connectMs = 2500
+/** A callback takes three round trips, where a connection takes one. */
+const callbackMs = 4000
 
 export class RelaySockets {
   readonly #clock: Clock
   readonly #sockets = new Set<Socket>()
+  /** The tunnels that wait for their target to call back, by ticket. */
+  readonly #callbacks = new Map<string, (socket: Socket | null) => void>()
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -41,10 +48,10 @@ export class RelaySockets {
   }
 
   /** Resolves with a socket that leads to the target's listener, or with null whatever has failed. */
-  async open(relayAddress: string, key: LinkKey, { target, ticket }: RelayOffer): Promise<Socket | null> {
+  async open(relayAddress: string, key: LinkKey, offer: RelayOffer): Promise<Socket | null> {
     if (parseAddress(relayAddress) === undefined) return null
     const socket = connectLink(relayAddress, key)
-    socket.write(`CONNECT ${target} HTTP/1.1\r\nhost: ${target}\r\n${ticketHeader}: ${ticket}\r\n\r\n`)
+    socket.write(connectRequest(offer))
     // The answer is one TLS record, and the target is silent until it is spoken to.
     const answer = await this.#first(socket, 'data', 2 * connectMs)
     if (String(answer?.[0]) === established && !socket.destroyed) return socket
@@ -52,27 +59,66 @@ export class RelaySockets {
     return null
   }
 
-  /** `address` is what the target has advertised on its own link. Returns false if the request is refused. */
-  serve({ socket, target, ticket }: TunnelRequest, address: string, grants: RelayGrants): boolean {
-    const listener = parseAddress(address)
-    if (listener === undefined || !openFiles().take('work')) return false
+  /** Resolves with a socket on which the dialer of a tunnel speaks next, or with null. */
+  async callBack(relayAddress: string, key: LinkKey, request: Omit<TunnelRequest, 'socket'>): Promise<Socket | null> {
+    if (parseAddress(relayAddress) === undefined || !openFiles().take('work')) return null
+    const socket = connectLink(relayAddress, key)
+    socket.write(connectRequest(request))
+    return (await this.#first(socket, 'secureConnect', callbackMs)) && socket
+  }
+
+  /** Joins the request's socket to the one that `reachTarget` gives. Returns false if the request is refused. */
+  serve(
+    { socket, target, ticket }: TunnelRequest,
+    grants: RelayGrants,
+    reachTarget: () => Promise<Socket | null>,
+  ): boolean {
+    if (!openFiles().take('work')) return false
     const release = grants.admit(target, ticket, { close: () => socket.destroy() })
     if (release === null) return false
-    const onward = connect({ ...listener, lookup: sharedLookup, noDelay: true })
-    socket.once('close', () => {
-      release()
-      onward.destroy()
-    })
-    onward.once('close', () => socket.destroySoon())
-    void this.#first(onward, 'connect', connectMs).then((connected) => {
-      if (connected === null) return
+    socket.once('close', release)
+    void reachTarget().then((onward) => {
+      if (onward === null || onward.destroyed || socket.destroyed) {
+        onward?.destroy()
+        return void socket.destroy()
+      }
+      socket.once('close', () => onward.destroy())
+      onward.once('close', () => socket.destroySoon())
       socket.write(established)
       socket.pipe(onward).pipe(socket)
     })
     return true
   }
 
+  /** `address` is what the target has advertised on its own link. */
+  async dial(address: string): Promise<Socket | null> {
+    const listener = parseAddress(address)
+    if (listener === undefined) return null
+    const socket = connect({ ...listener, lookup: sharedLookup, noDelay: true })
+    return (await this.#first(socket, 'connect', connectMs)) && socket
+  }
+
+  awaitCallback(ticket: string): Promise<Socket | null> {
+    return new Promise((resolve) => {
+      const end = (socket: Socket | null): void => {
+        this.#callbacks.delete(ticket)
+        timer.cancel()
+        resolve(socket)
+      }
+      const timer = this.#clock.after(callbackMs, () => end(null))
+      this.#callbacks.set(ticket, end)
+    })
+  }
+
+  /** Returns false if no tunnel waits for this ticket. */
+  takeCallback({ socket, ticket }: TunnelRequest): boolean {
+    const end = this.#callbacks.get(ticket)
+    end?.(socket)
+    return end !== undefined
+  }
+
   close(): void {
+    for (const end of this.#callbacks.values()) end(null)
     for (const socket of this.#sockets) socket.destroy()
   }
 
@@ -93,4 +139,8 @@ export class RelaySockets {
       })
     })
   }
+}
+
+function connectRequest({ target, ticket }: Omit<TunnelRequest, 'socket'>): string {
+  return `CONNECT ${target} HTTP/1.1\r\nhost: ${target}\r\n${ticketHeader}: ${ticket}\r\n\r\n`
 }

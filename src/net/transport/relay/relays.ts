@@ -6,12 +6,14 @@
  * 2. Each of those that reaches the target directly sends it `relay-check`, and the target answers `relay-accepted`.
  * 3. The relay sends the dialer `relay-offer`, with a ticket. A dead or frozen target thus causes no tunnel.
  * 4. The dialer now knows that the target is alive, and probes the direct path. If that fails, it opens a tunnel for
- *    each lane with the ticket.
+ *    each lane with the ticket. The relay's connection to the target goes the same way as their link. So if the target
+ *    has dialled that, perhaps from behind NAT, the relay sends it `relay-callback`, and it dials again.
  * 5. Both ends keep probing. When the direct path works again, each lane moves to it without closing.
  *
  * `Detours` is the side of the two ends, and `RelayGrants` that of the relay. Neither touches a socket. The ordinary
  * dialers go on meanwhile and learn nothing from a relay, so its failure says nothing about the target.
  */
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { BrokenLink } from '../../../model/cluster/links.ts'
 import { unreachable } from '../../../std/assert.ts'
@@ -32,7 +34,7 @@ export class Relays {
       ...ports,
       isNeighbour: (peer) =>
         policy.isEnabled &&
-        policy.isSupported() &&
+        policy.featureLevel() >= levelOf.linkRelays &&
         ports.relayOf(peer, lane) === null &&
         policy.members().includes(peer),
       tell(peer, message) {
@@ -55,6 +57,15 @@ export class Relays {
     return this.#detours.broken()
   }
 
+  /** Returns false if this node has to dial the target instead. */
+  requestCallback(target: NodeId, ticket: string): boolean {
+    const context = this.#context
+    if (context.policy.featureLevel() < levelOf.relayCallbacks) return false
+    if (!context.isAccepted(target, context.lanes[0] ?? '')) return false
+    context.tell(target, { kind: 'relay-callback', node: context.self, ticket })
+    return true
+  }
+
   receive(from: NodeId, message: RelayMessage): void {
     const { node } = message
     switch (message.kind) {
@@ -68,6 +79,9 @@ export class Relays {
         return this.grants.accepted(node, from)
       case 'relay-offer':
         return void this.#detours.offered({ relay: from, target: node, ticket: message.ticket })
+      case 'relay-callback':
+        if (this.#context.policy.isEnabled) this.#context.callBack(from, message.ticket)
+        return undefined
       default:
         return unreachable(message)
     }
