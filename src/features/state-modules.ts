@@ -1,6 +1,7 @@
 import type { StateModule } from '../state/machine/module.ts'
 import { forcedDrainsState } from './cluster/drain/state.ts'
 import { enrolmentState } from './cluster/enrolment/state.ts'
+import { leaderMovesState } from './cluster/membership/state/leader-moves.ts'
 import { outagesState } from './cluster/membership/state/outages.ts'
 import { placementState } from './servers/placement/state.ts'
 import { affinityState, processesState } from './servers/bindings/state.ts'
@@ -64,6 +65,7 @@ export const stateModules: readonly StateModule[] = [
   placementState,
   forcedDrainsState,
   outagesState,
+  leaderMovesState,
   enrolmentState,
   settingsState,
 ]

@@ -57,6 +57,7 @@ export function wireOperations(
     | 'directory'
     | 'publisher'
     | 'autopilot'
+    | 'leaderMover'
     | 'nodeCommands'
     | 'changeMembers'
     | 'authority'
@@ -103,7 +104,7 @@ export function wireOperations(
     warningsFor: parts.consequences.ofPresent,
   })
   handleNodeMetrics(operations, { self: node, rpc: parts.peers.rpc, isMember, scrape })
-  handleMembership(operations, { ...parts, views, tokens, leadership: consensus.leadership })
+  handleMembership(operations, { ...parts, views, tokens, leadership: parts.leaderMover })
   handleTools(operations, { catalog: (context) => access.inventory(context), toolCalls })
   const lastRequests = shareLastRequests({
     rpc: parts.peers.rpc,

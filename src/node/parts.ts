@@ -15,6 +15,7 @@ import type { Config } from '../config/schema.ts'
 import type { makeGateway } from '../mcp/gateway/gateway.ts'
 import type { Log } from '../std/log/log.ts'
 import type { ClusterAuthority } from '../features/cluster/enrolment/cluster-authority.ts'
+import type { LeaderMover } from '../features/cluster/membership/leader-mover.ts'
 import type { AutopilotDriver } from '../features/cluster/membership/autopilot.ts'
 import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import type { Recorder } from '../features/observability/history/recorder.ts'
@@ -119,6 +120,7 @@ export type MembershipParts = {
   readonly directory: Directory
   readonly publisher: Publisher
   readonly autopilot: AutopilotDriver
+  readonly leaderMover: LeaderMover
   readonly nodeCommands: NodeCommands
   readonly drains: DrainRequests
 }

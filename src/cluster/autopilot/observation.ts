@@ -94,6 +94,8 @@ export type HoldKind =
   | 'too-few-left'
   /** The change would not have a stable majority. */
   | 'no-sure-majority'
+  /** Another voter would be a better leader, but may not take over now. */
+  | 'leader-stays'
 
 export type AutopilotOptions = {
   readonly votersMax: number

@@ -1,6 +1,6 @@
-/** The `autopilot` section: automatic promotion, demotion and removal of members. */
+/** The `autopilot` section: automatic promotion, demotion and removal of members, and the leader's place. */
 import { z } from 'zod'
-import { wholeNumber } from '../keys.ts'
+import { flag, wholeNumber } from '../keys.ts'
 
 export const autopilotSection = z.strictObject({
   deadVoterMs: wholeNumber({
@@ -17,6 +17,7 @@ export const autopilotSection = z.strictObject({
     max: 315_360_000_000,
     about: 'time before a member that is down is removed',
   }),
+  moveLeader: flag({ default: true, about: 'move leadership to a voter that is nearer to the others' }),
   stabilizationMs: wholeNumber({
     default: 2000,
     unit: 'ms',

@@ -2,6 +2,8 @@ import type { Reports } from '../../cluster/autopilot/observation.ts'
 import type { RaftStatus } from '../../cluster/raft/effects.ts'
 import { AutopilotDriver } from '../../features/cluster/membership/autopilot.ts'
 import { autopilotKey, encodeVerdict } from '../../features/cluster/membership/autopilot-views.ts'
+import { LeaderMover } from '../../features/cluster/membership/leader-mover.ts'
+import { leaderMovesState } from '../../features/cluster/membership/state/leader-moves.ts'
 import { downTimes, OutageRecorder } from '../../features/cluster/membership/outages.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -10,6 +12,7 @@ import type { Parts } from '../parts.ts'
 /** Starts autopilot, which re-evaluates the voters whenever Raft or gossip reports a change. */
 export function startAutopilot(
   parts: Parts<'consensus' | 'cluster' | 'events' | 'peers' | 'changeMembers' | 'missingCopies'>,
+  leaderMover: Pick<LeaderMover, 'holds'>,
 ): AutopilotDriver {
   const { config, consensus, cluster, peers, events, missingCopies, stops, clock, random, log } = parts
   const { gossip, voting, linkReports } = peers
@@ -36,6 +39,7 @@ export function startAutopilot(
     gossip,
     state: cluster.state,
     change: parts.changeMembers,
+    leaderHolds: () => leaderMover.holds,
     links: () => linkReports.raftLinks(),
     isFetching: (learner) => missingCopies.isFetching(learner),
     mayVote: (member) => voting.mayVote(member),
@@ -58,4 +62,26 @@ export function startAutopilot(
   gossip.onMember(reconcile)
   autopilot.start()
   return autopilot
+}
+
+/** Starts the part of autopilot that keeps the leader near the other voters. */
+export function startLeaderMover(parts: Parts<'consensus' | 'cluster' | 'peers' | 'drainingMembers'>): LeaderMover {
+  const { config, consensus, cluster, peers, drainingMembers, stops, clock, log } = parts
+  const mover = new LeaderMover({
+    isEnabled: config.autopilot.moveLeader,
+    state: cluster.module(leaderMovesState),
+    raft: () => consensus.status().raft,
+    leadership: consensus.leadership,
+    distances: peers.distances,
+    unfit() {
+      // A leader needs a link to every member, and should not depend on a relay for one.
+      const cutOff = new Set(peers.linkReports.raftLinks().faults.flatMap(({ from, to }) => [from, to]))
+      return (node) =>
+        cutOff.has(node) || drainingMembers.has(node) || cluster.state.drains().has(node) || !peers.voting.mayVote(node)
+    },
+    clock,
+    log,
+  })
+  stops.add('leader-mover', () => mover.stop())
+  return mover
 }

@@ -1,6 +1,6 @@
 import type { ProcessUsage } from '../../features/observability/history/process-usage.ts'
 import type { Dispatch } from '../../mcp/calls/dispatch.ts'
-import { startAutopilot } from './autopilot.ts'
+import { startAutopilot, startLeaderMover } from './autopilot.ts'
 import { wireDrainRequests } from './draining.ts'
 import { Directory } from '../../features/cluster/membership/directory.ts'
 import { NamingDifferences } from '../../features/cluster/membership/naming-differences.ts'
@@ -86,7 +86,8 @@ export function wireMembership(
   consensus.onStatus(() => events.raftChanged(consensus.status().raft))
   events.raftChanged(consensus.status().raft)
   peers.gossip.onMember((event) => events.memberChanged(event))
-  const autopilot = startAutopilot(parts)
+  const leaderMover = startLeaderMover(parts)
+  const autopilot = startAutopilot(parts, leaderMover)
   const mayVote = (other: NodeId): boolean => peers.voting.mayVote(other)
   const promotions = new RequestedPromotions({
     raft: () => consensus.status().raft,
@@ -122,6 +123,7 @@ export function wireMembership(
     directory,
     publisher,
     autopilot,
+    leaderMover,
     nodeCommands,
     drains: wireDrainRequests({ ...parts, nodeCommands }),
   }

@@ -59,7 +59,8 @@ export class AutopilotDriver {
     if (this.#isStopped) return
     const raft = this.#options.raft()
     if (raft === null || raft.role !== 'leader') return this.#reset()
-    this.#verdict = this.#withBlocked(this.#core.observe(this.#observe(raft)))
+    const verdict = this.#withBlocked(this.#core.observe(this.#observe(raft)))
+    this.#verdict = { ...verdict, holds: [...verdict.holds, ...(this.#options.leaderHolds?.() ?? [])] }
     this.#logVerdict(this.#verdict)
     this.#options.onVerdict?.(this.#verdict)
     const { decision } = this.#verdict
@@ -179,6 +180,8 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly events: { explain(node: NodeId, why: string | null): void }
   /** Called after each evaluation, and with null when this node stops leading. */
   readonly onVerdict?: (verdict: Verdict | null) => void
+  /** Why leadership does not move. */
+  readonly leaderHolds?: () => Verdict['holds']
   readonly links?: () => Observation['links']
   readonly mayVote?: (node: NodeId) => boolean
   readonly reports?: (raft: RaftStatus) => Observation['reports']

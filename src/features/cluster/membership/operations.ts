@@ -136,7 +136,8 @@ export const raftTransfer = defineOperation({
   output: z.object({ leader: z.string() }),
   permission: 'operate',
   mutates: true,
-  description: 'Without `forward`, a node that does not lead returns `not-leader` with the address of the leader.',
+  description:
+    'Without `forward`, a node that does not lead returns `not-leader` with the address of the leader. Autopilot does not move a leader that was chosen in this way.',
   ...change,
 })
 

@@ -1,0 +1,32 @@
+/** What limits autopilot's moves of the leader. Each move changes the leader, so only the log can remember it. */
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
+import { defineModule, table } from '../../../../state/machine/module.ts'
+
+/** Each table has at most one record, under this key. */
+export const lastKey = 'last'
+
+export const leaderMovesState = defineModule({
+  name: 'leader-moves',
+  level: levelOf.leaderMoves,
+  tables: {
+    /** `at` is in log time. */
+    moves: table<{ readonly at: number }>(),
+    /** The term of the leader that an operator has chosen. A term has one leader, so the choice ends with it. */
+    choices: table<{ readonly term: number }>(),
+  },
+  commands: {
+    moving({ tables: { moves }, time }, _: null) {
+      moves.set(lastKey, { at: time })
+      return null
+    },
+    chosen({ tables: { choices } }, term: number) {
+      if (term > (choices.get(lastKey)?.term ?? 0)) choices.set(lastKey, { term })
+      return null
+    },
+  },
+  // A restored cluster counts its terms anew.
+  onRestore({ tables }) {
+    tables.moves.clear()
+    tables.choices.clear()
+  },
+})
