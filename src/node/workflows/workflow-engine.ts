@@ -68,6 +68,7 @@ export function startWorkflowEngine(
     voters: () => consensus.status().raft?.configuration.voters ?? [],
     isReachable: (other: NodeId) => other === node || peers.reachable(other),
     doubts: peers.doubts,
+    distances: peers.distances,
     isDraining: (other: NodeId) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
     refusesSteps: (other: NodeId) =>
       other === node

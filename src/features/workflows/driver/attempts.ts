@@ -11,7 +11,7 @@ import { blobOf, type RunBlobs } from '../blobs/run-blobs.ts'
 import { depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, AttemptReport, Effect, StepCall } from '../core/ports.ts'
 import type { RunSpec } from '../state/records.ts'
-import type { Liveness } from './liveness.ts'
+import { lostAfterMs, type Liveness } from './liveness.ts'
 import { executeAttempt } from './messages.ts'
 import type { RuntimeOptions } from './options.ts'
 import { lost, notSent } from './outcomes.ts'
@@ -26,8 +26,6 @@ export type FollowedAttempt = {
   readonly report: (outcome: AttemptReport) => void
 }
 
-/** An attempt counts as lost when its node has been unreachable for this long. */
-const lostAfterMs = 2000
 const requestTimeoutMs = 60_000
 /** The errors with which RPC promises that the handler did not run. */
 const undeliveredCodes = new Set(['server-unavailable', 'overloaded', 'too-large'])

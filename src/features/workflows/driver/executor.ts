@@ -224,6 +224,7 @@ export class Executor {
       ? tools.call(call, argumentsText, cancelled, reports, sending.stepFiles)
       : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled))
     const ms = Math.round(clock.monotonic() - startedAt)
+    this.#lease.renewAhead()
     const timing = state.featureLevel >= levelOf.serverWaits ? timingOf(outcome) : null
     const waitMs = timing?.requestedWaitMs
     if (waitMs !== undefined) this.#waits.add(run, this.#serverOf(call), waitMs || ownerHearsMs)

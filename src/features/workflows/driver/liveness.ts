@@ -4,6 +4,9 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { Incarnation } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
 
+/** An attempt counts as lost when its node has been unreachable for this long. */
+export const lostAfterMs = 2000
+
 export class Liveness {
   readonly #options: RuntimeOptions
   readonly #unreachableSince = new Map<NodeId, number>()

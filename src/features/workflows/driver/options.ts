@@ -20,6 +20,7 @@ import type { PacedTarget } from './item-pacer.ts'
 import type { AttemptRequest, ToolProgress } from './messages.ts'
 import type { RunAffinity } from './run-affinity.ts'
 import type { TurnMarks } from './turn-marks.ts'
+import type { Distances } from '../../../model/cluster/distance.ts'
 import type { StoredLimits } from '../../../model/cluster/stored-limits.ts'
 import type { Origin } from '../../../model/identity/holding.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
@@ -49,6 +50,7 @@ export type RuntimeOptions = {
   readonly voters: () => readonly NodeId[]
   readonly isReachable: (node: NodeId) => boolean
   readonly doubts: Doubts
+  readonly distances: Pick<Distances, 'to'>
   readonly isDraining: (node: NodeId) => boolean
   /** A node under an operator's drain runs steps for as long as it accepts calls. Default: `isDraining`. */
   readonly refusesSteps?: (node: NodeId) => boolean
