@@ -9,12 +9,14 @@ export const appendBytesMax = 1 * MiB
 export const proposalBytesMax = 2 * MiB
 /** Maximum uncommitted bytes on the leader. */
 export const uncommittedBytesMax = 32 * MiB
-/**
- * Append requests in flight per member. The bytes fit in the lane's send buffer. The count is low because waiting
- * entries are batched: the member has its next batch when its disk finishes one, and no entry costs its own round trip.
- */
-export const inflightMax = 4
+/** Append requests in flight per member. The bytes fit in the lane's send buffer. */
+export const inflightMax = 256
 export const inflightBytesMax = 4 * MiB
+/**
+ * The limit while the member answers within a tick. It is low because waiting entries are batched: the member has its
+ * next batch when its disk finishes one. On a far link, that wait would cost a write most of a second round trip.
+ */
+export const inflightNewMax = 4
 /** How long a leader holds proposals for its next round. It holds at most `appendBytesMax`. */
 export const roundHoldMs = 10
 /** With this many uncommitted entries, a leader is under load and paces its rounds. */

@@ -24,6 +24,7 @@ export function raftOptions(given: {
     electionTicks: Math.max(ticks, heartbeatTicks + 1),
     appendBytesMax: limits.appendBytesMax,
     inflightMax: limits.inflightMax,
+    inflightNewMax: limits.inflightNewMax,
     inflightBytesMax: limits.inflightBytesMax,
     proposalBytesMax: limits.proposalBytesMax,
     uncommittedBytesMax: limits.uncommittedBytesMax,

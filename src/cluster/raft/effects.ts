@@ -158,6 +158,8 @@ export type RaftOptions = {
   /** Maximum append requests, and bytes, in flight to one member. */
   readonly inflightMax: number
   readonly inflightBytesMax: number
+  /** A lower maximum of requests, which applies until one of them has been in flight across a tick. */
+  readonly inflightNewMax?: number
   /** Maximum size of a proposal's data. */
   readonly proposalBytesMax: number
   /** The leader refuses proposals that would take the uncommitted entries over this size. */

@@ -2,7 +2,7 @@ import type { Index } from './entry.ts'
 
 /** The flow control window of one member: its unacknowledged append requests, oldest first. */
 export class Inflights {
-  #requests: { readonly upTo: Index; readonly bytes: number }[] = []
+  #requests: { readonly upTo: Index; readonly bytes: number; readonly tick: number }[] = []
   #bytes = 0
 
   get isEmpty(): boolean {
@@ -14,9 +14,14 @@ export class Inflights {
     return this.#requests.length >= countMax || this.#bytes >= bytesMax
   }
 
+  /** Whether at least `count` requests are in flight, and none of them is from before this tick. */
+  hasOnlyNew(count: number, tick: number): boolean {
+    return this.#requests.length >= count && this.#requests[0]?.tick === tick
+  }
+
   /** Records a request whose last entry is `upTo`, which is higher than that of all earlier requests. */
-  add(upTo: Index, bytes: number): void {
-    this.#requests.push({ upTo, bytes })
+  add(upTo: Index, bytes: number, tick: number): void {
+    this.#requests.push({ upTo, bytes, tick })
     this.#bytes += bytes
   }
 

@@ -81,9 +81,11 @@ export function isReplicationDue(core: Core): boolean {
   return false
 }
 
-function canSendMore({ log, options }: Core, { awaiting, state, next, inflights }: Progress): boolean {
+function canSendMore({ log, options, ticks }: Core, { awaiting, state, next, inflights }: Progress): boolean {
   if (awaiting !== 'nothing') return false
   if (state === 'probe' || next <= log.baseIndex) return true
+  // A near member answers within the tick, so entries wait for that and share a request. A far one is not waited for.
+  if (inflights.hasOnlyNew(options.inflightNewMax ?? Infinity, ticks)) return false
   return next <= log.lastIndex && !inflights.isFull(options.inflightMax, options.inflightBytesMax)
 }
 
@@ -110,6 +112,7 @@ function sendAppend(core: Core, member: NodeId, progress: Progress): void {
   progress.inflights.add(
     last.index,
     entries.reduce((sum, entry) => sum + entryBytes(entry), 0),
+    core.ticks,
   )
   progress.next = last.index + 1
 }
