@@ -6,19 +6,23 @@ import type { Index } from '../cluster/raft/entry.ts'
 
 /**
  * Linearizable reads. Each read waits for a read index that was requested after the read arrived, then for the state to
- * apply that index. One request is in flight at a time, and reads that arrive meanwhile share the next. Reads have no
- * effect, so every error (`no-leader`, `no-quorum`, `overloaded`) is safe to retry.
+ * apply that index. Reads that arrive during a request share the next one. That is sent when the last is answered, or
+ * after `overlapAfterMs`, so that no read waits for another's trip to a far leader. Reads have no effect, so every
+ * error (`no-leader`, `no-quorum`, `overloaded`) is safe to retry.
  */
 export class Reads {
   readonly #options: ReadsOptions
   /** Reads that wait for the next request. */
   #waiting = new Set<Read>()
-  #inFlight: { readonly id: number; readonly reads: ReadonlySet<Read>; readonly timer: Timer } | null = null
+  /** By id. There are at most `requestTimeoutMs / overlapAfterMs` of them. */
+  readonly #inFlight = new Map<number, Request>()
+  /** Runs while reads wait behind the newest request. */
+  #overlap: Timer | null = null
   /** The reads of requests that were repeated. A slow cluster may still answer those, and never a newer one in time. */
   readonly #overdue = new Map<number, readonly Read[]>()
   /** Confirmed reads that wait for their index to be applied. */
   readonly #confirmed = new Map<Read, Index>()
-  #nextId = 0
+  #lastId = 0
   #pendingCount = 0
   readonly #stats = { reads: 0, readsFailed: 0, readRequests: 0 }
 
@@ -64,8 +68,10 @@ export class Reads {
 
   /** Called by consensus: the request's reads may proceed once `index` is applied. */
   readable(id: number, index: Index): void {
-    for (const read of this.#overdue.get(id) ?? this.#take(id))
+    for (const read of this.#overdue.get(id) ?? this.#take(id)) {
+      this.#waiting.delete(read)
       if (!read.isOver && !this.#confirmed.has(read)) this.#confirmed.set(read, index)
+    }
     this.#overdue.delete(id)
     this.applied(this.#options.appliedIndex())
     this.#sendRequest()
@@ -88,20 +94,30 @@ export class Reads {
   }
 
   stop(why: OperatingError): void {
-    const reads = [...this.#waiting, ...(this.#inFlight?.reads ?? []), ...this.#confirmed.keys()]
-    this.#inFlight?.timer.cancel()
-    this.#inFlight = null
+    const reads = [...this.#waiting, ...this.#confirmed.keys()]
+    for (const id of this.#inFlight.keys()) reads.push(...this.#take(id))
+    this.#cancelOverlap()
     this.#waiting.clear()
     this.#confirmed.clear()
     for (const read of reads) read.settled.reject(why)
   }
 
   #sendRequest(): void {
-    if (this.#inFlight !== null || this.#waiting.size === 0) return
+    if (this.#waiting.size === 0) return this.#cancelOverlap()
     const { clock, requestReadIndex } = this.#options
-    const id = (this.#nextId += 1)
+    const nowMs = clock.monotonic()
+    const waitMs = (this.#inFlight.get(this.#lastId)?.sentAtMs ?? -Infinity) + overlapAfterMs - nowMs
+    if (waitMs > 0) {
+      this.#overlap ??= clock.after(Math.ceil(waitMs), () => {
+        this.#overlap = null
+        this.#sendRequest()
+      })
+      return
+    }
+    this.#cancelOverlap()
+    const id = (this.#lastId += 1)
     const timer = clock.after(requestTimeoutMs, () => this.#retryRequest(id))
-    this.#inFlight = { id, reads: this.#waiting, timer }
+    this.#inFlight.set(id, { reads: this.#waiting, sentAtMs: nowMs, timer })
     this.#waiting = new Set()
     this.#stats.readRequests += 1
     requestReadIndex(id)
@@ -117,11 +133,15 @@ export class Reads {
   }
 
   #take(id: number): ReadonlySet<Read> {
-    if (this.#inFlight?.id !== id) return new Set()
-    const { reads, timer } = this.#inFlight
-    timer.cancel()
-    this.#inFlight = null
-    return reads
+    const request = this.#inFlight.get(id)
+    this.#inFlight.delete(id)
+    request?.timer.cancel()
+    return request?.reads ?? new Set()
+  }
+
+  #cancelOverlap(): void {
+    this.#overlap?.cancel()
+    this.#overlap = null
   }
 
   #fail(error: unknown): Promise<never> {
@@ -141,9 +161,12 @@ export type ReadsOptions = {
 export type ReadStats = { readonly reads: number; readonly readsFailed: number; readonly readRequests: number }
 
 type Read = { readonly settled: Deferred<void>; isOver: boolean }
+type Request = { readonly reads: ReadonlySet<Read>; readonly sentAtMs: number; readonly timer: Timer }
 
 /** Maximum pending linearizable reads on this node. */
 const readsMax = 16_384
 /** A request without a response is repeated after this time. */
 const requestTimeoutMs = 1000
+/** On a local network, a request is answered sooner. */
+const overlapAfterMs = 20
 const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const

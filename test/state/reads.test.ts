@@ -96,6 +96,27 @@ describe('a linearizable read', () => {
     expect(reads.stats).toEqual({ reads: 3, readsFailed: 0, readRequests: 2 })
   })
 
+  it('overlaps a slow request after 20 ms, and never uses one that was sent before it arrived', async () => {
+    const clock = new HandClock()
+    const { reads, asked } = makeReads(clock)
+    const all = [watched(reads.read(5000)), watched(reads.read(5000))]
+    clock.pass(19)
+    expect(asked).toEqual([1])
+    clock.pass(1)
+    all.push(watched(reads.read(5000)))
+    expect(asked).toEqual([1, 2])
+    reads.readable(1, 0)
+    await settle()
+    expect(all.map((read) => read.end())).toEqual(['read', 'open', 'open'])
+    expect(asked).toEqual([1, 2])
+    reads.readable(2, 0)
+    await settle()
+    expect(all.map((read) => read.end())).toEqual(['read', 'read', 'open'])
+    reads.readable(3, 0)
+    await settle()
+    expect([all[2]?.end(), clock.timers]).toEqual(['read', 0])
+  })
+
   it('fails with no-leader if unconfirmed, and later reads send a new request', async () => {
     const { reads, asked } = makeReads()
     const first = watched(reads.read(5000))
