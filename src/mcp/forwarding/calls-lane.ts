@@ -215,7 +215,7 @@ export class CallsLane {
 
 export type CallsLaneOptions = CallLimits &
   PartSenderOptions &
-  Pick<PeerDoubtsOptions, 'measured'> & {
+  Pick<PeerDoubtsOptions, 'measured' | 'isFar'> & {
     /** This node's id. */
     readonly node: NodeId
     readonly transport: Pick<Transport, 'send' | 'isOpen' | 'probe'>

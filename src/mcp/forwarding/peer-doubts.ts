@@ -18,6 +18,8 @@ export type PeerDoubtsOptions = LinkWaitsOptions & {
   readonly clock: Clock
   /** The peer has answered a ping in this time. */
   readonly measured?: (peer: NodeId, roundTripMs: number) => void
+  /** Whether the peer is so far away that calls keep its link warm. Default: none is. */
+  readonly isFar?: (peer: NodeId) => boolean
 }
 
 type Waiter = DoubtWait & { readonly peer: NodeId; readonly ended: LightSignal; end(how: DoubtWaitEnd): void }
@@ -54,6 +56,7 @@ export class PeerDoubts implements Doubts {
 
   ask(peer: NodeId): Promise<boolean> | null {
     const link = this.#links.get(peer)
+    if (this.#options.isFar?.(peer) === true) link?.keepWarm()
     if (link?.isQuiet !== true) return null
     if (link.isDoubted) return Promise.resolve(false)
     const answer = this.#asks.get(peer) ?? deferred<boolean>()

@@ -11,9 +11,14 @@
  * arrived within the same allowance, it waits for the answer to a ping. A busy link never waits. The wait is no doubt,
  * and becomes one no sooner than an unanswered request would.
  *
+ * On a far link, that wait would double the time of most calls. So its owner can keep it warm: each answer to a ping
+ * is followed by the next ping, until the link has had no call for `warmMs`. The price is that a call can then be
+ * written to a node that froze up to two and a half round trips ago, as on a busy link.
+ *
  * A link has at most one timer and one ping, however many requests it carries. An idle link has neither, once
  * it is calibrated.
  */
+import { isFar } from '../../model/cluster/distance.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
 
 export type LinkDoubtOptions = {
@@ -36,6 +41,7 @@ export type LinkDoubtOptions = {
 const assumedRoundTripMs = 150
 /** Enough to recover from a first measurement of any length. */
 const calibrationPingsMax = 8
+const warmMs = 60_000
 
 export class LinkDoubt {
   readonly #options: LinkDoubtOptions
@@ -47,6 +53,7 @@ export class LinkDoubt {
   #roundTripMs: number | null = null
   #pingedAt = -Infinity
   #heardAt = -Infinity
+  #warmUntil = -Infinity
   #isAsking = false
   #isPinging = false
 
@@ -68,6 +75,12 @@ export class LinkDoubt {
   ask(): void {
     this.#isAsking = true
     this.expectAnswer()
+    this.#ping()
+  }
+
+  /** A call is about to use the link, which is far. */
+  keepWarm(): void {
+    this.#warmUntil = this.#options.clock.monotonic() + warmMs
     this.#ping()
   }
 
@@ -108,6 +121,7 @@ export class LinkDoubt {
 
   stop(): void {
     this.#state = 'stopped'
+    this.#warmUntil = -Infinity
     this.#timer?.cancel()
     this.#calibration?.cancel()
   }
@@ -155,13 +169,15 @@ export class LinkDoubt {
     this.#pingedAt = clock.monotonic()
     this.#options.ping((isAnswered) => {
       this.#isPinging = false
+      const roundTripMs = clock.monotonic() - this.#pingedAt
       if (isAnswered) {
-        const roundTripMs = clock.monotonic() - this.#pingedAt
         this.#measured(roundTripMs)
         this.#options.measured?.(roundTripMs)
       }
       // After a failed ping, nothing else would end the doubt. The next request finds out what became of the link.
       this.heard()
+      // A link that has become near needs no warming, and would get thousands of pings a second.
+      if (isAnswered && isFar(roundTripMs, 0) && clock.monotonic() < this.#warmUntil) this.#ping()
     })
   }
 }

@@ -19,7 +19,7 @@ import type { Log } from '../../std/log/log.ts'
 import { CallsLane, callsLaneDefaults } from '../../mcp/forwarding/calls-lane.ts'
 import type { GossipDriver } from '../../cluster/gossip-driver/gossip-driver.ts'
 import { GossipedDistances } from '../../cluster/gossip-driver/gossiped-distances.ts'
-import type { Distances } from '../../model/cluster/distance.ts'
+import { isFar, type Distances } from '../../model/cluster/distance.ts'
 import { FirstLinks } from '../../net/peers/first-links.ts'
 import { livenessMs, LinkTimeouts, peerHeartbeatMs } from '../../net/peers/link-timeouts.ts'
 import type { Rpc } from '../../net/peers/rpc.ts'
@@ -163,6 +163,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     supportsRpc: (peer) => Math.max(levels.current, linked.get(peer)?.featureLevel ?? 1) >= levelOf.peerRpc,
     sendsParts: () => levels.current >= levelOf.callParts,
     measured: (peer, ms) => distances?.measured(peer, ms),
+    isFar: (peer) => isFar(distances?.to(peer) ?? 0, 0),
     transit: options.transit,
     traffic: options.traffic,
     node,

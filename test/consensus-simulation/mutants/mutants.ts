@@ -1,5 +1,6 @@
 import type { Mutant } from './mutant.ts'
 import { clusterMutants } from './cluster-mutants.ts'
+import { distanceMutants } from './distance-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
 import { outageMutants } from './outage-mutants.ts'
@@ -507,6 +508,7 @@ export const mutants: readonly Mutant[] = [
   ...secretMutants,
   ...storageMutants,
   ...joiningMutants,
+  ...distanceMutants,
   ...clusterMutants,
   ...rightsMutants,
   ...healthMutants,
