@@ -183,6 +183,7 @@ function nodeStatus(
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),
     sandboxLimitations: (other) => parts.servers.registry.sandboxLimitationsOf(other),
     caughtUp: () => catchUp.isDone && publisher.isDone,
+    distances: peers.distances,
     linkFaults: () => peers.linkReports.faults(),
     awaitedLinks: () => peers.awaitedLinks(),
     isStopping: () => stops.isRunning,

@@ -83,7 +83,7 @@ export class CallsLane {
     this.notifications = new NotificationRouter({ self: node, notificationQueues, links: this.#peerNotifications })
   }
 
-  get calls(): Peers & CancellableCalls {
+  get calls(): Peers & CancellableCalls & Pick<OutboundCalls, 'takeCounts'> {
     return this.#outbound
   }
 

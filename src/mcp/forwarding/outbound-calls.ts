@@ -29,6 +29,7 @@ export class OutboundCalls implements Peers {
   /** Calls that wait for their link to reconnect. */
   readonly #disconnected = new Set<OutboundCall>()
   readonly #links: LinkWaits
+  #sentTo = new Map<NodeId, number>()
   #resumed = 0
   /** The number of cancellations that wait for a link. At most `lateCancelsMax`. */
   #lateCancels = 0
@@ -55,7 +56,15 @@ export class OutboundCalls implements Peers {
     const frame = this.#options.sender.encode({ kind: 'call-start', call })
     const refused = this.#refusal(node, sent, frame)
     if (refused !== null) return Promise.resolve({ kind: 'not-sent', error: refused })
+    this.#sentTo.set(node, (this.#sentTo.get(node) ?? 0) + 1)
     return this.#track(node, sent, { caller, bytes: frameBytes(frame) })
+  }
+
+  /** How many calls each peer was sent since the last time. */
+  takeCounts(): ReadonlyMap<NodeId, number> {
+    const counts = this.#sentTo
+    this.#sentTo = new Map()
+    return counts
   }
 
   ask(node: NodeId): Promise<boolean> | null {

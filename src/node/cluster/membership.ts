@@ -42,6 +42,7 @@ export function wireMembership(
     cluster,
     calls: () => ({ ...calls.counters, active: calls.counters.active + servers.servedActive() }),
     used: () => processes.total,
+    takeForwarded: () => peers.takeCallCounts(),
     takeServers: () => servers.measurements.take(),
     clock,
     load: parts.load,

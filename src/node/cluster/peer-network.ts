@@ -72,6 +72,8 @@ export type PeerNetwork = {
   /** Replaces the addresses of `cluster.join`. */
   setJoin(addresses: readonly string[]): void
   figures(): PeerFigures
+  /** How many calls each peer was sent since the last time. */
+  takeCallCounts(): ReadonlyMap<NodeId, number>
   /** Called when a link opens. */
   onLinked(listener: () => void): void
   /** Ends the calls that this node executes for peers, with an unknown outcome. */
@@ -288,6 +290,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     awaitedLinks: () => firstLinks.awaited(),
     setJoin: (join) => links.setJoin(join),
     onLinked: (listener) => listeners.push(listener),
+    takeCallCounts: () => lane.calls.takeCounts(),
     figures() {
       const { framesMalformed, eventsDropped, notificationsDropped, controlMessagesDropped, peersBehind } =
         lane.counters

@@ -20,7 +20,7 @@ type ListOptions = NodeOptions & { readonly watch?: boolean }
 
 export function addNode(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('node').description('list, drain and remove nodes'), context)
-  verb('list', 'list nodes with their gossip status, Raft role and load', list).option(
+  verb('list', 'list nodes with their gossip status, Raft role, load and distance', list).option(
     '--watch',
     'keep printing cluster events until interrupted',
   )
@@ -88,6 +88,10 @@ const columns: readonly Column<Row>[] = [
   { title: 'CALLS', text: (row) => gauge(row, 'activeCalls', String) },
   { title: 'DRAINING', text: (row) => fieldText(row, 'draining') },
   { title: 'DISAGREES', text: (row) => fieldText(row, 'disagrees'), max: 80 },
+  {
+    title: 'ROUND TRIP',
+    text: ({ roundTripMs: ms }) => (typeof ms === 'number' ? `${ms.toFixed(ms < 10 ? 1 : 0)} ms` : '-'),
+  },
 ]
 
 function gauge(row: Row, name: string, text: (value: number) => string): string {

@@ -15,6 +15,7 @@ import { link } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
 import { basePath } from '../../client/storage.ts'
 import { Attention } from './attention.tsx'
+import { NodeBoxes } from './node-boxes.tsx'
 import { Topology } from './topology.tsx'
 
 const charts = ['throughput', 'latency', 'errors'] as const
@@ -46,10 +47,13 @@ export function OverviewPage(): VNode {
               <ClusterStats status={status} servers={servers} />
               <TrafficStats history={history.data} />
             </div>
-            <Attention status={status} servers={servers} />
-            <Card title="Topology" actions={<small>As seen by {status.node}</small>}>
-              <Topology status={status} servers={servers} />
-            </Card>
+            <div class="first-screen">
+              <Card title="Topology" actions={<small>As seen by {status.node}</small>}>
+                <Topology status={status} />
+              </Card>
+              <Attention status={status} servers={servers} />
+            </div>
+            <NodeBoxes status={status} servers={servers} />
             <ChartGrid charts={charts} query={history} />
             <Callers status={status} />
           </>

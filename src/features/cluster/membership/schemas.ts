@@ -29,6 +29,10 @@ export const memberSchema = z.object({
   status: z.enum(['alive', 'suspect', 'dead', 'left', 'unknown']).describe('Liveness according to gossip.'),
   downSince: timestamp.optional().describe('When the node went down. Absent unless it is known to be down.'),
   lastServers: ids.optional().describe('The servers that it ran when it went down. Absent unless it is down.'),
+  roundTripMs: z
+    .number()
+    .optional()
+    .describe('The lowest recent round trip from the answering node. Absent without a measured link.'),
   incarnation: z.int().describe('Rises each time the process refutes a suspicion.'),
   generation: z.int().describe('Rises each time the node starts.'),
   draining: z

@@ -7,7 +7,8 @@ import type { ServedCalls } from '../../../mcp/calls/call-measurements.ts'
 import type { Config } from '../../../config/schema.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import type { Member } from '../../../model/cluster/member.ts'
-import type { ServerName } from '../../../model/ids.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { callRateGauges } from './call-rates.ts'
 import { capacityState } from './capacity.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import { drainingKey } from '../drain/draining-members.ts'
@@ -77,8 +78,9 @@ export class SelfReport {
     const nowMs = clock.monotonic()
     const cpuMs = load.cpuMs()
     const pressure = pressureOf(this.#options.used(), this.#limits, load.hostPressure())
+    const periodMs = Math.max(cpuWindowMinMs, nowMs - this.#measuredAtMs)
     const gauges = new Map([
-      ['cpu', rounded((cpuMs - this.#cpuMs) / Math.max(cpuWindowMinMs, nowMs - this.#measuredAtMs))],
+      ['cpu', rounded((cpuMs - this.#cpuMs) / periodMs)],
       ['rssBytes', load.residentBytes() ?? 0],
       ['hostLoad', rounded(pressure.cpu)],
       ['hostMemoryUsed', rounded(pressure.memory)],
@@ -92,6 +94,7 @@ export class SelfReport {
       // Committed but not yet applied. The state may be ahead of the last consensus status.
       ['queue.committedEntries', Math.max(0, (raft?.commitIndex ?? 0) - cluster.state.appliedIndex)],
       ...(diskFreeBytes === null ? [] : [['diskFreeBytes', diskFreeBytes] as const]),
+      ...callRateGauges(this.#options.takeForwarded(), periodMs),
     ])
     this.#cpuMs = cpuMs
     this.#measuredAtMs = nowMs
@@ -109,6 +112,8 @@ export type SelfReportOptions = {
   readonly calls: () => { readonly active: number; readonly forwarded: number }
   /** The CPU and memory of the node and its stdio servers. */
   readonly used: () => MachineUse
+  /** The calls that each peer was sent since the last call. */
+  readonly takeForwarded: () => ReadonlyMap<NodeId, number>
   /** Per-server statistics since the last call. */
   readonly takeServers: () => ReadonlyMap<ServerName, ServedCalls>
   readonly clock: Clock

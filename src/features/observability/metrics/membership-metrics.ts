@@ -1,5 +1,7 @@
 /** Metrics of gossip, autopilot, join tokens and the node's lifecycle. */
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
+import type { Distances } from '../../../model/cluster/distance.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import { oneOf, type Metrics } from '../../../std/metrics.ts'
 import type { Draining } from '../../cluster/drain/draining.ts'
 import type { ActiveWork } from '../../cluster/drain/traffic.ts'
@@ -8,7 +10,7 @@ import type { Leadership } from '../../cluster/membership/leadership.ts'
 import type { OperatorTokens } from '../../cluster/membership/tokens.ts'
 
 export function addMembershipMetrics(metrics: Metrics, sources: MembershipSources): void {
-  const { node, version, gossip, autopilot, leadership, tokens, draining, traffic } = sources
+  const { node, version, gossip, peers, autopilot, leadership, tokens, draining, traffic } = sources
   metrics.gauge('quorate_node', 'Always 1. The labels identify the node and its version.', ['node', 'version'], () => [
     [node, version, 1],
   ])
@@ -21,6 +23,12 @@ export function addMembershipMetrics(metrics: Metrics, sources: MembershipSource
     'quorate_gossip_local_health',
     '0 if this node is healthy, up to 7 if it is slow or badly connected.',
     () => gossip.status().health,
+  )
+  metrics.gauge('quorate_peer_round_trip_seconds', 'The lowest recent round trip to each linked node.', ['peer'], () =>
+    peers.linked().flatMap(({ node: peer }) => {
+      const ms = peers.distances.to(peer)
+      return ms === undefined ? [] : [[peer, ms / 1000] as const]
+    }),
   )
   metrics.gauge('quorate_gossip_lanes', 'Open gossip connections.', () => gossip.counters.openNow)
   metrics.counter('quorate_gossip_probes_total', 'Probes of other nodes.', () => gossip.counters.probes)
@@ -91,6 +99,7 @@ type MembershipSources = {
   readonly node: string
   readonly version: string
   readonly gossip: Pick<GossipDriver, 'status' | 'counters'>
+  readonly peers: { readonly distances: Distances; linked(): readonly { readonly node: NodeId }[] }
   readonly autopilot: AutopilotDriver
   readonly leadership: Leadership
   readonly tokens: OperatorTokens

@@ -16,12 +16,14 @@ export function handleMonitoring(
   operations.register(clusterStatus, async (_input, { request }) => {
     const ownWarnings = (await warningsFor?.(request)) ?? []
     const status = views.status()
+    const members = views.members()
     const firing = alerts.current
     return {
       verdict: verdict(firing),
       ...status,
       warnings: [...status.warnings, ...ownWarnings],
-      members: views.members(),
+      members,
+      topology: views.topology(members),
       alerts: firing,
       callers: callers(),
     }
@@ -39,7 +41,7 @@ export function handleMonitoring(
 }
 
 export type MonitoringParts = {
-  readonly views: Pick<NodeStatus, 'status' | 'members' | 'readiness'>
+  readonly views: Pick<NodeStatus, 'status' | 'members' | 'topology' | 'readiness'>
   readonly alerts: Pick<Alerts, 'current'>
   readonly verdict: (firing: readonly Alert[]) => Verdict
   readonly events: Pick<ClusterEvents, 'open'>

@@ -13,7 +13,10 @@ import { memberViews } from '../../cluster/membership/member-views.ts'
 import { copyWarnings, leaveBlockerKey, type MissingCopies } from '../../cluster/membership/missing-copies.ts'
 import type { StateChecks } from '../../../state/state-checks.ts'
 import type { MemberView, QuarantineView, RaftView } from '../../cluster/membership/schemas.ts'
-import type { Readiness, StatusView } from './operations.ts'
+import { rounded } from '../../cluster/membership/server-gauges.ts'
+import type { Distances } from '../../../model/cluster/distance.ts'
+import type { Readiness, StatusView, TopologyLink } from './operations.ts'
+import { topologyOf } from './topology.ts'
 
 /** What this node currently knows about itself and its cluster. */
 export class NodeStatus {
@@ -105,14 +108,26 @@ export class NodeStatus {
       const holds = member.draining === 'drained' ? [] : this.#parts.drains.holds(member.id)
       const isLeaving = cluster.state.drains().get(member.id as NodeId) === 'leave'
       const blocker = isLeaving ? gossip.published(member.id as NodeId).state.get(leaveBlockerKey) : undefined
+      const roundTripMs = this.#roundTripMs(member.id as NodeId)
       return {
         ...member,
+        ...(roundTripMs !== undefined && { roundTripMs: rounded(roundTripMs) }),
         ...(member.downSince !== undefined && { lastServers: this.#parts.lastServers(member.id) }),
         ...(holds.length > 0 && { drainWaitsFor: holds }),
         ...(blocker ? { leaveWaitsFor: blocker } : {}),
         sandbox: this.#sandbox(member.id),
       }
     })
+  }
+
+  topology(members: readonly MemberView[]): TopologyLink[] {
+    return topologyOf(members, { faults: this.#parts.linkFaults(), distances: this.#parts.distances })
+  }
+
+  /** The last distance of a node without a link is no longer true. */
+  #roundTripMs(other: NodeId): number | undefined {
+    const { node, reachable, distances } = this.#parts
+    return other !== node && reachable(other) ? distances.to(other) : undefined
   }
 
   #stuckDrains(): string[] {
@@ -184,6 +199,7 @@ export type StatusParts = {
   readonly draining: Pick<Draining, 'phase' | 'accepts' | 'reason'>
   readonly drains: Pick<DrainRequests, 'holds'>
   readonly missingCopies: Pick<MissingCopies, 'byNode'>
+  readonly distances: Distances
   readonly linkFaults: () => readonly LinkFault[]
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus

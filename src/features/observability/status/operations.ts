@@ -26,6 +26,17 @@ const link = z.object({
   message: z.string(),
 })
 
+const topologyLink = z.object({
+  from: z.string(),
+  to: z.string(),
+  roundTripMs: z
+    .number()
+    .nullable()
+    .describe('The lowest recent one. Null if it is not measured, or the link is broken.'),
+  callsPerSecond: z.number().describe('Forwarded in either direction, in the last seconds.'),
+})
+export type TopologyLink = View<typeof topologyLink>
+
 const status = z.object({
   node: z.string(),
   leader: z.string().nullable(),
@@ -95,6 +106,9 @@ export const clusterStatus = defineOperation({
     verdict,
     ...status.shape,
     members: z.array(memberSchema),
+    topology: z
+      .array(topologyLink)
+      .describe('Each pair of live members. At most 120: broken links first, then the busiest.'),
     alerts: z.array(alertSchema).describe('The firing alerts whose condition still holds.'),
     callers: z
       .array(caller)

@@ -38,6 +38,7 @@ function startReport(parts: Partial<SelfReportOptions> = {}): {
     cluster: { queues: { proposals: 2, reads: 3 }, state: { appliedIndex: 42 } },
     calls: () => ({ active: 5, forwarded: 4 }),
     used: () => ({ cores: 0, bytes: 0 }),
+    takeForwarded: () => new Map(),
     takeServers: () => new Map(),
     clock,
     load: realLoad,
