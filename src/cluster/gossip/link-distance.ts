@@ -1,7 +1,7 @@
 /**
- * Estimates one link's distance from the round trips of its pings. Load must not look like distance, so a single fast
- * answer lowers the estimate at once. It rises only if every answer of the last half minute was slower, by more than
- * the delay of the two nodes' event loops explains.
+ * Estimates one link's distance: the lowest round trip of its pings in the last half minute. Load must not look like
+ * distance. The minimum takes care of short bursts. A node that is busy all the time delays every answer, so while the
+ * event loops of the two ends could explain much of a round trip, it may lower the estimate but not raise it.
  */
 import { nearMs } from '../../model/cluster/distance.ts'
 
@@ -10,12 +10,12 @@ const windowMs = 30_000
 const samplesMin = 3
 /** Answers within this time count as one sample, because one stall can delay them all. */
 const sampleMs = 1000
-/** An idle event loop also reports a little delay. */
-const busyMinMs = 10
+/** A ping can wait for twice a loop's usual delay, and the wait must be less than half of the round trip. */
+const loadFactor = 4
 
 export class LinkDistance {
-  /** Oldest first. `leastMs` is the part of the round trip that load cannot explain. */
-  readonly #samples: { readonly atMs: number; leastMs: number }[] = []
+  /** Oldest first. */
+  readonly #samples: { readonly atMs: number; ms: number }[] = []
   #estimateMs: number | undefined
 
   /** Undefined until an answer was fast, or several were slow. */
@@ -23,18 +23,17 @@ export class LinkDistance {
     return this.#estimateMs
   }
 
-  /** `loopDelayMs` is the sum of the longest recent delays of both event loops. */
+  /** `loopDelayMs` is the sum of the usual delays of both event loops. */
   record({ atMs, roundTripMs, loopDelayMs }: { atMs: number; roundTripMs: number; loopDelayMs: number }): void {
+    const isFast = roundTripMs < nearMs / 2
+    const isTrusted = isFast || loadFactor * loopDelayMs < roundTripMs
+    if (!isTrusted && this.#estimateMs === undefined) return
+    const ms = isTrusted ? roundTripMs : Math.min(roundTripMs, this.#estimateMs ?? Infinity)
     const samples = this.#samples
-    const leastMs = Math.max(0, roundTripMs - (loopDelayMs < busyMinMs ? 0 : loopDelayMs))
     const last = samples.at(-1)
-    if (last !== undefined && atMs - last.atMs < sampleMs) last.leastMs = Math.min(last.leastMs, leastMs)
-    else samples.push({ atMs, leastMs })
+    if (last !== undefined && atMs - last.atMs < sampleMs) last.ms = Math.min(last.ms, ms)
+    else samples.push({ atMs, ms })
     while (samples.length > samplesMin && atMs - (samples[0]?.atMs ?? atMs) > windowMs) samples.shift()
-
-    const isNear = roundTripMs < nearMs / 2
-    if (this.#estimateMs === undefined && samples.length < samplesMin && !isNear) return
-    const fastestMs = Math.min(roundTripMs, this.#estimateMs ?? (isNear ? roundTripMs : 0))
-    this.#estimateMs = Math.max(fastestMs, Math.min(...samples.map((sample) => sample.leastMs)))
+    if (isFast || samples.length >= samplesMin) this.#estimateMs = Math.min(...samples.map((sample) => sample.ms))
   }
 }

@@ -32,11 +32,11 @@ it('rises when every answer of half a minute was slower', () => {
 
 it('does not rise while busy event loops explain the delay', () => {
   expect(estimates([1, ...times(100, [200, 250])]).at(-1)).toBe(1)
-  expect(estimates(times(100, [200, 250])).at(-1)).toBe(0)
+  expect(estimates(times(100, [200, 250])).at(-1)).toBeUndefined()
 })
 
 it('still finds a busy node far if it is', () => {
-  expect(estimates(times(3, [230, 40])).at(-1)).toBe(190)
+  expect(estimates(times(3, [210, 20])).at(-1)).toBe(210)
 })
 
 it('keeps an estimate from answers that are minutes apart', () => {

@@ -39,7 +39,7 @@ export function Topology({ status }: { status: Status }): VNode {
     return { ...edge, start: placeOf(a, count), end: placeOf(b, count), share, isLabelled }
   })
   return (
-    <div class="network canvas" style={{ height: count <= 2 ? 130 : count === 3 ? 260 : 340 }}>
+    <div class="network canvas" style={{ height: `${count <= 2 ? 130 : count === 3 ? 260 : 340}px` }}>
       <svg aria-hidden="true">
         {edges.map(({ from, to, start, end, tone, width }) => (
           <line

@@ -78,13 +78,15 @@ export class SelfReport {
     const nowMs = clock.monotonic()
     const cpuMs = load.cpuMs()
     const pressure = pressureOf(this.#options.used(), this.#limits, load.hostPressure())
+    const loopDelay = this.#loopDelay.take()
     const periodMs = Math.max(cpuWindowMinMs, nowMs - this.#measuredAtMs)
     const gauges = new Map([
       ['cpu', rounded((cpuMs - this.#cpuMs) / periodMs)],
       ['rssBytes', load.residentBytes() ?? 0],
       ['hostLoad', rounded(pressure.cpu)],
       ['hostMemoryUsed', rounded(pressure.memory)],
-      ['loopDelayMs', rounded(this.#loopDelay.take().maxMs)],
+      ['loopDelayMs', rounded(loopDelay.maxMs)],
+      ['loopDelayMedianMs', rounded(loopDelay.p50Ms)],
       ['activeCalls', active],
       ['oldestWriteMs', rounded(oldestWriteMs)],
       ['syncP99Ms', rounded(syncP99Ms)],
