@@ -2,7 +2,7 @@ import { appendFileSync } from 'node:fs'
 import { expect } from 'vitest'
 
 /**
- * Reports a wall-clock duration to `npm run bench:durations`, which fails if it exceeds its budget. Tests do not judge
+ * Reports a wall-clock duration to `npm run bench -- durations`, which fails if it exceeds its budget. Tests do not judge
  * it, because they must pass on slow machines.
  */
 export function recordDuration(ms: number, budgetMs: number): void {

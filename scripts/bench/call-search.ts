@@ -2,7 +2,7 @@
  * Measures searches for calls among a million audit records of 50 people on one node: their time, and the longest stall
  * of the event loop, by which they would delay a call. The files are in the page cache.
  *
- *   npm run bench:call-search -- --records 1000000 --hours 160
+ *   npm run bench -- call-search --records 1000000 --hours 160
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

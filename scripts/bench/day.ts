@@ -17,7 +17,7 @@ import { releasedBuild } from '../lib/released-build.ts'
 import { api } from '../lib/workflow-api.ts'
 import { cpuUsOf } from './release/threads.ts'
 
-const { minutes, every, release } = commandLine('bench:day', "Measure the nodes' memory during light work.")
+const { minutes, every, release } = commandLine('bench -- day', "Measure the nodes' memory during light work.")
   .option('--minutes <n>', 'the duration', positiveNumber, 120)
   .option('--every <n>', 'the minutes that a row covers', positiveNumber, 10)
   .option('--release <commit>', 'measure that commit instead of this build')

@@ -1,6 +1,6 @@
 /**
  * Measures gather and resolve against the number of resources, on the server's node and through another node.
- * `npm run bench:gather -- [--sizes 100,300,1000] [--rounds 15]`
+ * `npm run bench -- gather [--sizes 100,300,1000] [--rounds 15]`
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'

@@ -3,7 +3,7 @@
  * take turns in each round. It first measures what a stdio server costs to start. fastmcp is installed into a temporary
  * folder, so the run needs access to an npm registry, unless `--installed` names a folder that has it.
  *
- * `npm run bench:library -- [--seconds 2] [--rounds 3] [--sessions 1,32] [--installed FOLDER]`
+ * `npm run bench -- library [--seconds 2] [--rounds 3] [--sessions 1,32] [--installed FOLDER]`
  */
 import { execFileSync, type ChildProcess } from 'node:child_process'
 import { on, once } from 'node:events'

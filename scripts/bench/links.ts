@@ -1,5 +1,5 @@
 /**
- * The latency of a forwarded call on a busy link, a quiet one and a relayed one: `npm run bench:links -- [--calls 1000]
+ * The latency of a forwarded call on a busy link, a quiet one and a relayed one: `npm run bench -- links [--calls 1000]
  * [--release COMMIT]`. One client calls through n2, and the server runs on n3. Every link passes through the partition
  * proxy, so a relayed call passes it twice. A release is measured only on direct links.
  */

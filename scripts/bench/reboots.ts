@@ -13,7 +13,7 @@ import { callTool, createAgent, openSession } from '../lib/raw-mcp.ts'
 import { printTable } from '../lib/table.ts'
 
 const { seconds, kill } = commandLine(
-  'bench:reboots',
+  'bench -- reboots',
   'Reboot five temporary nodes in turn, and count failed requests.',
 )
   .option('--seconds <n>', 'how long each node is off', wholeNumber(1), 90)

@@ -1,8 +1,8 @@
 /**
- * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [update] [volume]
+ * Measures routing against its targets: `npm run bench -- routing [balance] [failover] [kill] [update] [volume]
  * [writes] [choice] [sleep]`. Options: --servers N, --calls N, --seconds N (load after the kill) and --stdio (a process
  * for each replica in `kill`, instead of a connection to one HTTP server). For the cost per call, run
- * `bench:calls -- --released`. Exits with 1 if an unmarked call ran twice.
+ * `bench -- calls --released`. Exits with 1 if an unmarked call ran twice.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'

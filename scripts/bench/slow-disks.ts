@@ -2,7 +2,7 @@
  * One writer on three nodes whose every sync is slow, for this build, the last release and etcd in turn. strace adds
  * the delay to the running processes, so it needs Linux and the right to trace them.
  *
- *   npm run bench:slow-disks -- [--sync-ms 700] [--seconds 40]
+ *   npm run bench -- slow-disks [--sync-ms 700] [--seconds 40]
  */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'

@@ -2,7 +2,7 @@
  * Measures usage on one node with 2,000 users and 5,000 tools: the CPU that counting adds to a call, the size of the
  * folder after 400 days, and the CPU of a query over all of them.
  *
- *   npm run bench:usage -- --active 1000 --tools 8 --days 400
+ *   npm run bench -- usage --active 1000 --tools 8 --days 400
  *
  * On every day, `active` of the users each call `tools` different tools. Popular tools are chosen more often.
  */

@@ -1,6 +1,6 @@
 /**
  * Measures workflows on three local nodes with synced writes, against the key writes of the same cluster. `npm run
- * bench:workflows -- [--seconds 3] [--rounds 3] [--concurrent 500] [--memory-runs 4000] [--only
+ * bench -- workflows [--seconds 3] [--rounds 3] [--concurrent 500] [--memory-runs 4000] [--only
  * throughput,latency,...]`
  *
  * Throughput and latency are medians over the rounds. With `--released`, a cluster of the last release takes turns in

@@ -1,15 +1,18 @@
 /** The command line of a script: `--help`, checked values, and exit code 2 with a message for bad usage. */
 import { Command, InvalidArgumentError } from 'commander'
 
-/** `name` is the script's name in package.json. Report further usage errors with the result's `error`. */
+/**
+ * `name` is the script's name in package.json, or `bench -- NAME`. Report further usage errors with the result's `error`.
+ */
 export function commandLine(name: string, description: string): Command {
-  const command = new Command(`npm run ${name} --`)
+  const [script] = name.split(' ')
+  const command = new Command(`npm run ${name === script ? `${name} --` : name}`)
   return command
     .description(description)
-    .showHelpAfterError(`For usage, run: npm run ${name} -- --help`)
+    .showHelpAfterError(`For usage, run: ${command.name()} --help`)
     .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
     .action(() => {
-      if (process.env['npm_lifecycle_event'] === name) refuseFlagsThatNpmTook(command)
+      if (process.env['npm_lifecycle_event'] === script) refuseFlagsThatNpmTook(command)
     })
 }
 

@@ -20,12 +20,19 @@ export type EtcdCluster = {
   stop(): Promise<void>
 }
 
-export async function startEtcd(program: string, dir: string, nodes: number): Promise<EtcdCluster> {
+/** `front` puts a proxy before a member's peer port, and returns the proxy's port. */
+export async function startEtcd(
+  program: string,
+  dir: string,
+  { nodes, front }: { readonly nodes: number; readonly front?: (port: number) => Promise<number> },
+): Promise<EtcdCluster> {
   const ports = await freePorts(nodes * 2)
   const names = Array.from({ length: nodes }, (_, at) => `e${at + 1}`)
   const peerUrl = (at: number): string => `http://127.0.0.1:${ports[at * 2 + 1]}`
   const clientUrl = (at: number): string => `http://127.0.0.1:${ports[at * 2]}`
-  const cluster = names.map((name, at) => `${name}=${peerUrl(at)}`).join(',')
+  const fronts = await Promise.all(names.map(async (_, at) => front?.(ports[at * 2 + 1] ?? 0)))
+  const advertisedUrl = (at: number): string => `http://127.0.0.1:${fronts[at] ?? ports[at * 2 + 1]}`
+  const cluster = names.map((name, at) => `${name}=${advertisedUrl(at)}`).join(',')
   const log = openSync(path.join(dir, 'etcd.log'), 'a')
   const children = names.map((name, at) =>
     spawn(
@@ -36,7 +43,7 @@ export async function startEtcd(program: string, dir: string, nodes: number): Pr
         'listen-client-urls': clientUrl(at),
         'advertise-client-urls': clientUrl(at),
         'listen-peer-urls': peerUrl(at),
-        'initial-advertise-peer-urls': peerUrl(at),
+        'initial-advertise-peer-urls': advertisedUrl(at),
         'initial-cluster': cluster,
         logger: 'zap',
         'log-level': 'warn',

@@ -68,7 +68,7 @@ export async function startEtcdSystems(dir: string): Promise<KvSystem[]> {
   const program = findPeer('etcd', 'see https://etcd.io/docs/latest/install/')
   if (program === undefined) return []
   await mkdir(dir, { recursive: true })
-  const etcd = await startEtcd(program, dir, nodes)
+  const etcd = await startEtcd(program, dir, { nodes })
   const { version, targets, pids } = etcd
   const shared = { targets, pids }
   return [

@@ -1,4 +1,4 @@
-/** Registers many servers, for `bench:routing` and `bench:release`. */
+/** Registers many servers, for `bench -- routing` and `bench -- release`. */
 import { waitFor } from '../../../test/wait.ts'
 import type { LocalCluster, LocalNode } from '../../lib/local-cluster.ts'
 

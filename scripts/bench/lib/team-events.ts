@@ -1,5 +1,5 @@
 /**
- * The part of `bench:overload` that asks what one user's event costs in a team. The cluster has 60 HTTP servers of 50
+ * The part of `bench -- overload` that asks what one user's event costs in a team. The cluster has 60 HTTP servers of 50
  * tools, of which 20 are personal. Every user has connected three of those, and has two sessions with an open stream.
  */
 import { once } from 'node:events'

@@ -1,4 +1,4 @@
-/** The `update` part of `bench:routing`: counts the calls that fail while a server's definition changes. */
+/** The `update` part of `bench -- routing`: counts the calls that fail while a server's definition changes. */
 import { waitFor } from '../../../test/wait.ts'
 import type { LocalCluster } from '../../lib/local-cluster.ts'
 import { quantile } from '../../lib/table.ts'
