@@ -50,6 +50,13 @@ export async function callTool(
   }
 }
 
+export async function listTools(session: RawSession): Promise<string> {
+  const response = await post(session, { jsonrpc: '2.0', id: 1, method: 'tools/list' })
+  const text = await response.body.text()
+  if (!text.includes('"tools"')) throw new Error(`tools/list: ${response.statusCode} ${text.slice(0, 200)}`)
+  return text
+}
+
 const envelope = JSON.stringify({
   'io.modelcontextprotocol/protocolVersion': '2026-07-28',
   'io.modelcontextprotocol/clientInfo': { name: 'load', version: '1.0.0' },
