@@ -1,8 +1,9 @@
 /** `create --service` and `join --service` on three hosts, typed by an ordinary user with sudo. The tests build on each other. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { expectShown } from '../../guide-output.ts'
 import { addMemory } from './colleague.ts'
 import { bootHost, type Host } from './host.ts'
-import { guide, type Shell } from './shell.ts'
+import { guide, shownFor, type Shell } from './shell.ts'
 
 const unitFile = '/etc/systemd/system/quorate.service'
 const [packages, create, join] = guide('on each machine, for sandboxed servers')
@@ -67,6 +68,7 @@ it.each([
 it('creates a cluster, and signs in the user who ran sudo', async () => {
   const said = await first(create)
   console.log(said)
+  expectShown(said, shownFor('sudo quorate create --service\n'))
   expect(said).not.toContain('warning')
   link = /^sudo quorate join (\S+) --service$/m.exec(said)?.[1]
   expect(await first('quorate whoami')).toContain('admin')
@@ -98,7 +100,7 @@ it("leaves compiled code that belongs to root, and that the node's user loads", 
 it('joins a host that has the user already', async () => {
   const said = await second(joinCommand())
   console.log(said)
-  expect(said).toContain('node n2 is ready')
+  expectShown(said, shownFor('on each machine, for sandboxed servers'))
   expect(said).not.toContain('warning')
 })
 

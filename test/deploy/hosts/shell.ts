@@ -1,22 +1,28 @@
-/** Runs the commands of the deploy guide, as a reader would paste them. */
+/** Runs the commands of the deployment guides, as a reader would paste them. */
 import { execFile } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, symlinkSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { captures } from '../../markdown.ts'
+import { guideSteps, type GuideStep } from '../../guide-output.ts'
 import { cache, shared } from './places.ts'
 
 /** Resolves with stdout. Rejects, with both outputs, at the first command that fails. */
 export type Shell = (script: string) => Promise<string>
 
-/** The one block of the guide that contains this text. */
-export function guide(text: string): string {
-  const blocks = captures(readFileSync('docs/operate/deploy.md', 'utf8'), /^```sh\n(.*?)^```/gms)
-  const found = blocks.filter((block) => block.includes(text))
-  if (found.length !== 1) throw new Error(`${found.length} blocks of the guide contain "${text}"`)
+const pages = ['deploy', 'compose', 'kubernetes'].map((name) => `docs/operate/${name}.md`)
+
+function stepWith(text: string): GuideStep {
+  const found = pages.flatMap((page) => guideSteps(page)).filter(({ commands }) => commands.includes(text))
+  if (found.length !== 1) throw new Error(`${found.length} blocks of the guides contain "${text}"`)
   return found[0]
 }
+
+/** The one block of commands in the guides that contains this text. */
+export const guide = (text: string): string => stepWith(text).commands
+
+/** The output that the guides show for that block. */
+export const shownFor = (text: string): string => stepWith(text).shown
 
 /** `enter` is the command that leads to the shell's machine. */
 export function shellOf(enter: readonly string[], env: NodeJS.ProcessEnv): Shell {

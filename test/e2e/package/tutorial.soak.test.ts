@@ -9,6 +9,7 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import { afterAll, expect, it, onTestFinished } from 'vitest'
 import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
 import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { expectShown } from '../../guide-output.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 
@@ -65,29 +66,31 @@ it('works as it is written', async () => {
   for (const stream of [cluster.stdout, cluster.stderr]) stream?.on('data', (text) => (output += text))
   await waitFor(
     () => `the cluster: ${output}`,
-    () => output.includes('\ntry: '),
+    () => output.includes('Ctrl-C stops') && output.includes('3 of 3 servers are ready'),
     90_000,
   )
   expect(output).toContain('export QUORATE_API_KEY="$(cat data/dev-admin.key)"')
 
   for (const { file, text } of blocks) if (file !== undefined) writeFileSync(at(file), text)
-  const script = blocks.map(({ language, text }) => `${language === 'sh' ? text : ''}echo @@@\n`).join('')
-  const { stdout, stderr } = await promisify(execFile)('bash', ['-e', '-o', 'pipefail', '-c', script], {
+  // `script` gives the commands a terminal, because the page shows tables with their headings.
+  const steps = blocks.map(({ language, text }) => `${language === 'sh' ? text : ''}echo @@@\n`)
+  writeFileSync(at('steps.sh'), steps.join(''))
+  const { stdout } = await promisify(execFile)('script', ['-qec', 'bash -e -o pipefail steps.sh', '/dev/null'], {
     cwd: dir,
-    env: { ...env, QUORATE_URL: `http://${http}` },
+    env: { ...env, TERM: 'dumb', QUORATE_URL: `http://${http}` },
   })
-  const outputs = stdout.split('@@@\n')
-  const shown = blocks.flatMap(({ language, text }, index) =>
-    language === 'text' ? [[outputs[index - 1], text.trim()]] : [],
-  )
-  expect(shown.length).toBeGreaterThan(3)
-  for (const [actual, documented] of shown) expect(actual).toContain(documented)
+  const outputs = [output, ...stdout.split('@@@')]
+  const shown = blocks.flatMap(({ language, text }, index) => (language === 'text' ? [[outputs[index], text]] : []))
+  expect(shown.length).toBeGreaterThan(9)
+  // The cluster chooses the nodes, so a call may also run where it has arrived.
+  for (const [actual, text] of shown)
+    expectShown(actual, text, [/n\d (?:forwarded it to n\d|served it itself)/, /n\d:\w+/, /\bn\d\b/])
   expect(stdout).toMatch(/key:grace.*workflow\.run/)
   // CPU use decides which node runs `memory`, and so which one is drained.
-  const warnings = /^n1 is drained/m.test(stderr)
+  const warnings = /^n1 is drained/m.test(stdout)
     ? ['warning: server files becomes unavailable: it can run only on n1']
     : []
-  expect(stderr.match(/warning: .*/g) ?? []).toEqual(warnings)
+  expect(stdout.match(/warning: .*/g) ?? []).toEqual(warnings)
 
   const { url, headers } = JSON.parse(readFileSync(at('.cursor/mcp.json'), 'utf8')).mcpServers.quorate
   const client = new Client({ name: 'editor', version: '1' })
