@@ -1,9 +1,11 @@
 /** Machines on loopback that run `quorate create` and `quorate join`, each with a home and ports of its own. */
-import type { ChildProcess } from 'node:child_process'
+import { execFile, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { promisify } from 'node:util'
+import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
 import { spawnCli, tryCli } from './built-cli.ts'
 import { roomyAddresses } from './roomy-addresses.ts'
@@ -29,6 +31,20 @@ export class CreatedCluster {
   /** Runs a command that ends by itself. The machine `a` has the admin's login. */
   run(args: readonly string[], machine = 'a') {
     return tryCli(args, this.#options(machine))
+  }
+
+  /** Runs a command as in a terminal, where tables have headings. Resolves to both outputs, in their order. */
+  async inTerminal(args: readonly string[]): Promise<string> {
+    const { cwd, env } = this.#options('a')
+    const url = `https://127.0.0.1:${await this.portOf('a')}`
+    const asTerminal = 'data:text/javascript,process.stdout.isTTY = true'
+    const command = ['-c', '"$@" 2>&1', 'sh', process.execPath, '--import', asTerminal, builtCli, ...args]
+    const { stdout } = await promisify(execFile)('sh', command, { cwd, env: { ...env, QUORATE_URL: url } }).catch(
+      (error) => {
+        throw new Error(`${args.join(' ')} has failed: ${error.stdout}`)
+      },
+    )
+    return stdout
   }
 
   async json(...args: string[]) {

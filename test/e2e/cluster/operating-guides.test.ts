@@ -1,0 +1,84 @@
+/**
+ * Follows the guides for the most common operating tasks on one cluster, and checks the output that they show. The
+ * nodes run in the foreground, so this file does what systemd would. test/deploy/hosts has real services.
+ */
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { expectShown, guideSteps, type GuideStep } from '../../guide-output.ts'
+import { waitFor } from '../../wait.ts'
+import { CreatedCluster } from '../created-cluster.ts'
+
+const membership = 'docs/operate/membership.md'
+const backup = 'docs/operate/backup-and-recovery.md'
+const cluster = new CreatedCluster()
+/** The last link that a command has printed. */
+let link = ''
+
+async function type(command: string, machine: string): Promise<string> {
+  if (command === 'sudo reboot' || command === 'sudo systemctl stop quorate') {
+    await cluster.stop(machine, 'SIGTERM')
+    return ''
+  }
+  if (command === 'sudo systemctl start quorate') return (await cluster.start(machine)).stderr
+  const flags = /^sudo quorate join LINK (.*)--service$/.exec(command)?.[1]
+  if (flags !== undefined) return (await cluster.join(machine, link, ...flags.split(' ').filter(Boolean))).stderr
+
+  expect(command).toMatch(/^(?:sudo )?quorate /)
+  const local = { FILE: 'before-upgrade.snapshot', '/etc/quorate/cluster.yaml': cluster.at(machine, 'cluster.yaml') }
+  const words = command.replace(/^.*?quorate /, '').split(' ')
+  const output = await cluster.inTerminal(words.map((word) => local[word] ?? word))
+  link = /quorate:\/\/\S+/.exec(output)?.[0] ?? link
+  return output
+}
+
+async function follow({ commands, shown = '' }: GuideStep, machine = 'a'): Promise<void> {
+  const attempt = async () => {
+    let output = ''
+    for (const command of commands.trim().split('\n')) output += await type(command, machine)
+    expectShown(output.replaceAll(cluster.at(machine, 'data'), '/var/lib/quorate'), shown, [/\d+ seconds?/])
+  }
+  // A reader repeats only this command, while the cluster notices a change.
+  if (commands === 'quorate status\n') await expect.poll(attempt, { timeout: 60_000, interval: 500 }).toBeUndefined()
+  else await attempt()
+}
+
+beforeAll(async () => {
+  const created = await cluster.create('a')
+  for (const machine of ['b', 'c']) await cluster.join(machine, created.link)
+  await waitFor('three voters', async () => (await cluster.json('status')).verdict.failureTolerance === 1, 60_000)
+}, 180_000)
+afterAll(() => cluster.close())
+
+it('reboots a machine', async () => {
+  const [before, reboot, meanwhile, after, ...rest] = guideSteps(membership, 'Reboot a machine')
+  expect(rest).toEqual([])
+  await follow(before)
+  await follow(reboot, 'c')
+  await follow(meanwhile)
+  await cluster.start('c')
+  await follow(after)
+}, 180_000)
+
+it('replaces a dead machine', async () => {
+  const [before, token, join, after, ...rest] = guideSteps(membership, 'Replace a dead machine')
+  expect(rest).toEqual([])
+  await cluster.stop('c')
+  await follow(before)
+  await follow(token)
+  await follow(join, 'd')
+  await follow(after)
+}, 180_000)
+
+it('restores a backup', async () => {
+  await cluster.json('kv', 'put', 'price', '1')
+  await follow(guideSteps(backup, 'Save a snapshot')[0])
+  await cluster.json('kv', 'put', 'price', '2')
+
+  const [stop, restore, start, join, after] = guideSteps(backup, 'Restore')
+  await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
+  await follow(restore)
+  await follow(start)
+  await follow(join, 'b')
+  await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
+  await follow(after)
+  expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
+}, 240_000)
