@@ -72,6 +72,7 @@ it("finds why an MCP client's call failed with one command, through another node
     expect.stringMatching(/^ENOENT: notes.txt.+\[redacted\]$/),
     '-',
     expect.stringMatching(/^\S+ \d/),
+    'n1',
   ])
   expect((await cli('ada', 'call', 'show', id)).stdout).toContain('attempt 1\tn2: error')
 

@@ -60,6 +60,8 @@ const columns: readonly Column<CallView>[] = [
   { title: 'ERROR', text: errorOf, max: 100 },
 ]
 
+const receivedBy: Column<CallView> = { title: 'RECEIVED BY', text: ({ node }) => node }
+
 const gapTexts = {
   unreachable: 'did not answer or runs an older release, so its calls are not shown',
   disabled: 'records no calls; set calls.enabled: true',
@@ -86,22 +88,23 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
   for (const text of describeGaps(periods, timeText)) warn(terminal, `the list may be incomplete ${text}`)
   report({ calls, names, unreachable, disabled, gaps, cancelled, next }, () => {
     if (calls.length === 0) say(terminal, 'no recent calls match')
-    else printRows(terminal, calls, [...columns, ...lastColumns(terminal, calls, names)])
+    else printRows(terminal, calls, listColumns(terminal, calls, names))
     if (next !== undefined) say(terminal, 'more calls match; raise --limit to see them')
     if (cancelled) say(terminal, `not listed: ${describeCancelled(cancelled)}; see --outcome cancelled`)
   })
 }
 
-/** In a pipe, the client never takes the place of the user's name. */
-function lastColumns(
+/** Scripts read the columns of a pipe by position, so there each one keeps its place, and new ones go last. */
+function listColumns(
   { stdout }: Invocation['terminal'],
   calls: readonly CallView[],
   names: Parameters<typeof nameColumn>[0],
 ): Column<CallView>[] {
   const named: Column<CallView>[] = nameColumn(names)
-  if (calls.every(({ client }) => client === undefined)) return named
-  if (named.length === 0 && stdout.isTTY !== true) named.push({ title: 'NAME', text: () => '-' })
-  return [...named, { title: 'CLIENT', text: ({ client }) => client ?? '-', max: 30 }]
+  const client: Column<CallView> = { title: 'CLIENT', text: (call) => call.client ?? '-', max: 30 }
+  if (stdout.isTTY !== true) return [...columns, named[0] ?? { title: 'NAME', text: () => '-' }, client, receivedBy]
+  const route = columns.flatMap((column) => (column.title === 'REPLICA' ? [receivedBy, column] : [column]))
+  return [...route, ...named, ...(calls.some((call) => call.client !== undefined) ? [client] : [])]
 }
 
 async function show({ terminal, client, report }: Invocation, id: string): Promise<void> {
@@ -121,6 +124,7 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
       ['name', call.names?.[call.principal ?? '']],
       ['client', call.client],
       ['node', call.node],
+      ['replica', call.replica],
       ['server', call.server],
       ['answered by', call.answeredBy],
       ['method', call.method],
@@ -155,7 +159,7 @@ async function watch({ terminal, client, options }: Invocation<WatchOptions>): P
     if (event !== 'call') continue
     const call = JSON.parse(data) as CallView
     if (json === true) printJsonText(terminal, data)
-    else terminal.stdout.write(`${columns.map(({ text }) => oneLine(text(call))).join('\t')}\n`)
+    else terminal.stdout.write(`${[...columns, receivedBy].map(({ text }) => oneLine(text(call))).join('\t')}\n`)
   }
   throw new OperatingError('timeout', `${client.url} ended the stream; try another node`)
 }

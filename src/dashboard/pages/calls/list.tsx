@@ -102,6 +102,7 @@ function CallTable({
         Error: ({ error, code }) => <span class="clamp">{error ?? code ?? missing}</span>,
         Principal: ({ principal }) => <Principal id={principal} names={names} />,
         Client: ({ client }) => <span class="clamp">{client ?? missing}</span>,
+        'Received by': ({ node }) => node,
         Replica: ({ replica }) => replica ?? missing,
         Duration: ({ durationMs }) => formatDuration(durationMs),
         Time: ({ time }) => formatTime(time),
