@@ -53,6 +53,15 @@ it('raises no alert while one caller keeps getting a 500', () =>
     expect(await reports(cluster)).toEqual(['healthy'])
   }))
 
+it('is unhealthy on every node once one of them has shut out all replicas', () =>
+  withApi({ nodes: 3 }, async ({ cluster, api }) => {
+    api.serve = () => ({ status: 503 })
+    const options = { machine: cluster.machine('n2') }
+    for (let count = 0; count < 20; count++) await cluster.send(adminKey, 'POST /tools/s__post/call', {}, options)
+    await cluster.time.sleep(5000)
+    for (const report of await reports(cluster)) expect(report).toMatch(/^unhealthy/)
+  }))
+
 it('opens the breaker for a 503', () =>
   withApi({}, async ({ api, call }) => {
     api.serve = () => ({ status: 503 })

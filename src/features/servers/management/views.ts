@@ -61,10 +61,11 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   // Routing and the catalog are rebuilt on demand, which a server that was just registered does not need.
   const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
   const outage = parts.outageOf(name)
+  const openBreakers = shownBreakers(name, [...routing.values()], parts)
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
     const { health = 'unknown', breaker = 'closed', isServing = false, reason = '' } = routing.get(replica.node) ?? {}
     const reported = replicaStatus(replica, parts)
-    const openOn = isServing ? parts.openBreakers(name, replica.node) : []
+    const openOn = (isServing && openBreakers.get(replica.node)) || []
     const trouble = outage ?? (openOn.length === 0 ? '' : `its circuit breaker is open on ${openOn.join(', ')}`)
     const absent = reported.status === 'stopped' ? 'stopped' : 'failed'
     return {
@@ -117,6 +118,24 @@ function absentHosts({ absences, reachable, absenceOf }: ServerViewParts, server
     .filter(([, { since, servers }]) => since < index && servers.includes(server))
     .map(([node]) => node as NodeId)
     .filter((node) => !reachable(node) && absenceOf(node) !== 'stopped')
+}
+
+/**
+ * By replica, the other nodes whose breaker for it is open. One caller's errors can make each node shut out its own
+ * replica first, but never its last one. Together such breakers cover all replicas, although every node still has one
+ * to call. They would then show an outage that no caller meets, so they are left out.
+ */
+function shownBreakers(
+  name: ServerName,
+  states: ReturnType<ServerViewParts['routingOf']>,
+  parts: Pick<ServerViewParts, 'openBreakers'>,
+): ReadonlyMap<string, readonly NodeId[]> {
+  const running = states.filter((state) => isSound(state) || state.breaker !== 'closed')
+  const open = new Map(states.map(({ node }) => [node, parts.openBreakers(name, node as NodeId)]))
+  const openOn = ({ node }: { readonly node: string }): readonly NodeId[] => open.get(node) ?? []
+  const coverAll = running.filter(isSound).every((state) => openOn(state).length > 0)
+  const hasNoneLeft = (other: NodeId): boolean => running.every((state) => openOn(state).includes(other))
+  return coverAll && !running.flatMap(openOn).some(hasNoneLeft) ? new Map() : open
 }
 
 export type ServerViewParts = {
