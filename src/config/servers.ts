@@ -1,5 +1,6 @@
 import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../model/server/configured-server.ts'
 import { withCredentialUse } from '../model/server/credential-references.ts'
+import { balancingOf } from '../model/server/routing-policy.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Config } from './schema.ts'
@@ -83,7 +84,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     ...(server.isolatedMax !== null && { hasOwnIsolatedMax: true }),
     groups: [...new Set(server.groups)].sort(compareIds),
     domains: [...new Set(server.domains)],
-    loadBalancing: { ...defaults.loadBalancing, ...server.loadBalancing },
+    loadBalancing: balancingOf(defaults.loadBalancing, server.loadBalancing),
     ...(server.loadBalancing.strategy !== undefined && { hasOwnBalancing: true }),
     healthCheck,
     circuitBreaker: { ...defaults.circuitBreaker, ...server.circuitBreaker },

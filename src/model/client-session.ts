@@ -15,6 +15,11 @@ export type SessionOpening = {
   readonly capabilities: JsonText
   /** Idle timeout, in ms of log time. */
   readonly idleMs: number
+  /**
+   * The round trips in ms from the node that opened the session, to the nodes that were not near it. Absent if all were
+   * near. Since feature level 10.
+   */
+  readonly distances?: ReadonlyMap<NodeId, number>
 }
 
 /** The replicated record of a legacy-era client session. */

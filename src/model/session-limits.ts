@@ -21,3 +21,5 @@ export const touchesMax = 1000
 export const sessionHeartbeatMs = 60_000
 /** An entry that is this much later than that shows an outage. It allows for an election. */
 export const outageMinMs = 15_000
+/** The nodes whose distance a session records. The farthest ones are kept. */
+export const sessionDistancesMax = 64

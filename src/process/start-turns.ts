@@ -4,6 +4,7 @@
  *
  * - Only starts that compute hold a slot. One that hangs or waits for the network lets the next one begin.
  * - Starts that a caller waits for have slots of their own, so they never queue behind the others.
+ * - While a server that calls wait for computes, the other starts begin only now and then, so that it gets the CPU.
  * - A start that makes progress gets back the time that it loses to others, such as its share of one download line.
  * - What a start waits for may be invisible. So the servers that have timed out in company retry only a few at a time.
  *
@@ -40,6 +41,8 @@ const slotsPerCore = 2
 const slotsMin = 4
 /** A start gives up its slot after this long, in case it computes for ever. */
 const slotMsMax = 10_000
+/** Starts that no call waits for are held back for no longer than this after the last of them began. */
+const heldBackMsMax = 2000
 /** Longer than the interval at which an idle process is sampled. */
 const progressMs = 5000
 
@@ -50,9 +53,12 @@ export class StartTurns {
   readonly #running = new Map<Start, Turn>()
   /** By server, the calls that wait for its replica instead of one process. */
   readonly #callers = new Map<string, number>()
+  /** By server, until when calls that no replica has accepted yet count as waiting for it. */
+  readonly #wantedUntil = new Map<string, number>()
   readonly #timedOut = new Set<string>()
   #timer: Timer | null = null
   #tickedAt = 0
+  #unawaitedBeganAt = -Infinity
 
   constructor(clock: Clock, resources: ResourceWatch) {
     this.#clock = clock
@@ -98,7 +104,14 @@ export class StartTurns {
     return () => count(-1)
   }
 
+  /** Puts the server's starts first for this long, also one that is added meanwhile. */
+  hurryFor(server: string, ms: number): void {
+    this.#wantedUntil.set(server, this.#clock.monotonic() + ms)
+    this.#admit()
+  }
+
   forget(server: string): void {
+    this.#wantedUntil.delete(server)
     this.#timedOut.delete(server)
   }
 
@@ -106,6 +119,7 @@ export class StartTurns {
     for (let start = this.#next(); start !== undefined; start = this.#next()) {
       const beganAt = this.#clock.monotonic()
       const isRetry = this.#timedOut.has(start.server)
+      if (!this.#isAwaited(start)) this.#unawaitedBeganAt = beganAt
       this.#waiting.delete(start)
       this.#running.set(start, {
         beganAt,
@@ -126,16 +140,25 @@ export class StartTurns {
     const since = this.#clock.monotonic() - slotMsMax
     const recent = [...this.#running].filter(([, { beganAt }]) => beganAt > since)
     const computing = recent.filter(([, turn]) => turn.isComputing).map(([start]) => start)
-    const isAwaited = (start: Start): boolean => start.isAwaited() || this.#callers.has(start.server)
     const waiting = [...this.#waiting]
     // One server's many users must not keep another server's caller waiting.
-    const awaited = computing.filter(isAwaited)
+    const awaited = computing.filter((start) => this.#isAwaited(start))
     const hasSlot = (start: Start): boolean =>
       awaited.length < slots || (awaited.length < 2 * slots && awaited.every(({ server }) => server !== start.server))
-    const first = waiting.find((start) => isAwaited(start) && hasSlot(start))
+    const first = waiting.find((start) => this.#isAwaited(start) && hasSlot(start))
     if (first !== undefined || computing.length >= slots) return first
+    const mayHoldBack = this.#clock.monotonic() - this.#unawaitedBeganAt < heldBackMsMax
+    if (mayHoldBack && computing.some(({ server }) => this.#isWanted(server))) return undefined
     const mayRetry = recent.filter(([, turn]) => turn.isRetry).length < slotsMin
     return waiting.find(({ server }) => mayRetry || !this.#timedOut.has(server))
+  }
+
+  #isAwaited(start: Start): boolean {
+    return start.isAwaited() || this.#isWanted(start.server)
+  }
+
+  #isWanted(server: string): boolean {
+    return this.#callers.has(server) || (this.#wantedUntil.get(server) ?? -Infinity) > this.#clock.monotonic()
   }
 
   #arm(): void {

@@ -71,6 +71,17 @@ const unsubscribe = (id: SessionId, uri: string, server = files): Command => ({
 const pin = (id: SessionId, server: ServerName, node: NodeId): Command => ({ kind: 'session-pin', id, server, node })
 
 describe('a client session', () => {
+  it('keeps its distances in a snapshot', () => {
+    const state = new Fed()
+    const distances = new Map([[n2, 200]])
+    state.open(s1, { distances })
+    state.open(s2)
+    state.feed(pin(s1, files, n1))
+    expect(restored(state).clientSessions()).toEqual(state.clientSessions())
+    expect(restored(state).clientSession(s1)?.distances).toEqual(distances)
+    expect(restored(state).clientSession(s2)).not.toHaveProperty('distances')
+  })
+
   it('is stored as opened until it is closed, and its end is reported once', () => {
     const state = new Fed()
     const capabilities = asJsonText('{"roots":{}}')

@@ -85,7 +85,15 @@ export const policies = {
 }
 
 export const orchestrationSection = z.strictObject({
-  loadBalancing: policies.loadBalancing.prefault({}),
+  // A written `round_robin` includes far replicas, so it differs from no strategy.
+  loadBalancing: z
+    .strictObject({
+      strategy: optionalText<BalancingStrategy>({
+        about: 'how a replica is chosen for a call; if unset, round robin among the nearest replicas',
+        ...oneOf(balancingStrategies),
+      }),
+    })
+    .prefault({}),
   healthCheck: policies.healthCheck.prefault({}),
   circuitBreaker: policies.circuitBreaker.prefault({}),
   retry: policies.retry.prefault({}),

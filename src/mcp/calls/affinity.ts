@@ -31,6 +31,8 @@ export type Pins<Owner> = {
 export type CallSessions = Pins<SessionId> & {
   /** Whether the session's client accepts server-initiated requests. */
   asks(session: SessionId): boolean
+  /** The distances that choose the session's replica of this server. Undefined if all replicas count as near. */
+  distancesOf(session: SessionId, server: ServerName): Affinity['distances']
 }
 
 export type AffinityPorts = {
@@ -66,6 +68,7 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
       session,
       principal: null,
       apartFrom,
+      distances: ports.sessions.distancesOf(session.id, server),
     }
   }
   const pin = principal.pin ?? (route.isolation === 'principal' ? undefined : session.pin)

@@ -25,6 +25,7 @@ export class Attempts implements RouteRequest {
   affinity: CallAffinity | null = null
   returnsToPin = false
   reason: string | undefined
+  hasFurther = false
   /** Another server can take the call, so it does not wait for a replica to come back. */
   hasFallback = false
   /** What `FindWait` has said of the latest attempt. */
@@ -79,11 +80,14 @@ export class Attempts implements RouteRequest {
     return !this.isFollowUp && (this.affinity?.pin === undefined || !this.affinity.keepsState)
   }
 
-  /** A call looks for a free slot on the other replicas before it joins a queue. */
+  /**
+   * A call looks for a free slot on the other replicas before it joins a queue. Without a limit that is only needed if
+   * the near replicas get all calls, because balanced replicas fill up together.
+   */
   skipsQueueOn(node: NodeId): boolean {
     const isFree = this.only === null && this.affinity?.pin === undefined && this.affinity?.keepsState !== true
     return (
-      this.isLimited &&
+      (this.isLimited || this.hasFurther) &&
       isFree &&
       this.route.replicaCount > 1 &&
       this.full.length < slotProbesMax &&

@@ -1,5 +1,5 @@
 import { builtinServerName } from '../../model/server/builtin-server.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
 import { pause } from '../../std/pause.ts'
@@ -38,6 +38,8 @@ export type DispatchOptions = PinOptions & {
   readonly here: Calls & Resumable
   readonly peers: Peers
   readonly waiting: WaitingCalls
+  /** Called repeatedly while a call waits for a server that no replica runs yet. */
+  readonly hurryStart?: (server: ServerName, pin: NodeId | undefined) => void
   readonly random: Random
   readonly log: Log
 }
@@ -133,7 +135,10 @@ export class Dispatch implements Calls {
     const strategy = isLimited ? ('least_connections' as const) : undefined
     const hints = { prefer: prefer ?? (stays ? view.self : undefined), strategy }
     const target = route.choose(attempts, clock.monotonic(), hints)
-    if (target instanceof OperatingError) return target
+    if (target instanceof OperatingError) {
+      if (route.isStarting) this.#options.hurryStart?.(call.server, pin)
+      return target
+    }
     if (affinity?.principal && prefer === undefined) principals.pin(affinity.principal.id, call.server, target.node)
     return target.node
   }
@@ -229,6 +234,7 @@ export class Dispatch implements Calls {
           return failure === null || failure.error.code === 'not-here'
             ? unroutedOutcome(call, affinity, target)
             : failure
+        this.#options.hurryStart?.(call.server, pin)
       } else if (failure !== null && attempts.awaitsWithdrawal(target.replica, nowMs)) {
         delayMs = replicaPollMs
       } else if (failure !== null && attempts.owesBackoff(target.node)) {

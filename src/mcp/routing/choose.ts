@@ -2,6 +2,7 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { reasonForCallers, refusalOf, type Replica } from '../../model/server/replica.ts'
 import { SequenceHash } from '../../std/hash.ts'
+import { withoutFar } from './nearest.ts'
 import type { Target } from './pool.ts'
 import type { View } from './view.ts'
 
@@ -18,23 +19,27 @@ export type Affinity = {
    * because a drain has prepared its next process on that node.
    */
   readonly apartFrom?: NodeId | undefined
+  /** The distances in a session's record. Nodes would disagree if each used its own measurements. */
+  readonly distances?: ReadonlyMap<NodeId, number> | undefined
 }
 
 /**
- * Among the replicas of the lowest rank: the pin, its principal's node, or else the winner of rendezvous hashing. Every
- * node therefore chooses alike for a key, and a node that joins or leaves moves only its own share of keys.
+ * Among the replicas of the lowest rank: the pin, its principal's node, or else the winner of rendezvous hashing among
+ * those that are not far. Every node therefore chooses alike for a key, and a node that joins or leaves moves only its
+ * own share of keys.
  */
 export function preferredNode<T extends { readonly node: NodeId }>(
   replicas: readonly T[],
-  { key, pin, apartFrom }: Affinity,
+  { key, pin, apartFrom, distances }: Affinity,
   rankOf: (replica: T) => number,
 ): T | undefined {
   const lowestRank = Math.min(...replicas.map((replica) => rankOf(replica)))
   const candidates = replicas.filter((replica) => rankOf(replica) === lowestRank)
   const pinned = candidates.find(({ node }) => node === pin) ?? candidates.find(({ node }) => node === apartFrom)
   if (pinned !== undefined) return pinned
-  const weights = candidates.map(({ node }) => weightOf(key, node))
-  return candidates[weights.indexOf(Math.max(...weights))]
+  const near = distances === undefined ? candidates : withoutFar(candidates, (node) => distances.get(node))
+  const weights = near.map(({ node }) => weightOf(key, node))
+  return near[weights.indexOf(Math.max(...weights))]
 }
 
 /** The node that should hold a session's subscriptions. */

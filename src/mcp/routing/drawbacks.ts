@@ -1,6 +1,7 @@
 /**
  * What can count against a replica that accepts calls. The router ranks replicas by these, and explains its choice
- * with the same values. A replica's drawbacks are a set of bits, so that ranking allocates nothing.
+ * with the same values. A replica's drawbacks are a set of bits, so that ranking allocates nothing. The lightest
+ * drawback, distance, depends on which other replicas remain, so `nearest.ts` applies it after these.
  */
 export const drawback = {
   failed: { bit: 1, weight: 8, label: 'already tried' },

@@ -9,11 +9,15 @@ import type { Affinity } from './choose.ts'
 /** The reasons that involve no comparison of replicas. */
 export const fixedReasons = {
   onlyReplica: 'the only replica',
+  local: 'this node can reach the URL itself',
   followUp: 'it continues a task or request on that node',
   step: 'the workflow run placed the step on this node',
   gather: 'a gather reads all resources of a server from one replica',
   builtin: 'a built-in tool runs on the node that receives the call',
 } as const
+
+/** The cause for skipping a replica that has no other drawback. */
+export const farCause = 'far away'
 
 const strategyNames: Readonly<Record<BalancingStrategy, string>> = {
   round_robin: 'round robin',

@@ -9,8 +9,9 @@ import { breakerOpenError, noReplicaError, preferredNode, type Affinity } from '
 import { shortfallOf } from './demand.ts'
 import { decisiveDrawback, drawback, rankOfDrawbacks } from './drawbacks.ts'
 import { healthOf, type Health } from './health.ts'
+import { withoutFar } from './nearest.ts'
 import { Balancer, Target } from './pool.ts'
-import { balancingReason, pinnedReason, unpinnedReason } from './reasons.ts'
+import { balancingReason, farCause, fixedReasons, pinnedReason, unpinnedReason } from './reasons.ts'
 import { RetryBudget } from './retry-budget.ts'
 import { movingAverage } from './strategies.ts'
 import type { View } from './view.ts'
@@ -52,8 +53,17 @@ export type RouterOptions = {
   /** The unused share of the node, from 0 to 1. */
   headroomOf(node: NodeId): number
   breakerChanged(server: ServerName, node: NodeId, state: BreakerState): void
+  /** The round trip from this node. Undefined until it has been measured. */
+  readonly distanceTo: (node: NodeId) => number | undefined
+  /** Whether this node's file sets a strategy under `orchestration`. A policy cannot tell that from the default. */
+  setsStrategy(): boolean
+  /** Whether this node has a replica, and that replica only relays calls to another machine. */
+  callsOtherHost(server: ServerName): boolean
   readonly random: Random
 }
+
+/** Which replicas get the calls without affinity: this node's own, the near ones, or all that the strategy chooses. */
+export type Preference = 'local' | 'near' | 'none'
 
 export type RouteRequest = {
   readonly policy: RoutingPolicy
@@ -71,6 +81,8 @@ export type RouteRequest = {
   readonly isFollowUp?: boolean
   /** `choose` writes here why it chose its replica. With `only` or with hints, only the caller knows the reason. */
   reason?: string | undefined
+  /** `choose` writes here whether it has passed over equally good replicas, only because they are further away. */
+  hasFurther?: boolean
 }
 
 /** `eligible` are the replicas that were ranked. */
@@ -153,6 +165,12 @@ export class ServerRoute {
     return this.policy.isolation
   }
 
+  /** A strategy that the user has set, even `round_robin`, is followed whatever the distances are. */
+  get preference(): Preference {
+    if (this.policy.hasChosenBalancing || this.#options.setsStrategy()) return 'none'
+    return this.#options.callsOtherHost(this.#server) ? 'local' : 'near'
+  }
+
   /** No replica is ready, but one will be unless its start fails. */
   get isStarting(): boolean {
     return this.#downSinceMs !== null && this.#options.view.isStarting(this.#server)
@@ -165,6 +183,7 @@ export class ServerRoute {
   choose(request: RouteRequest, nowMs: number, hints?: RouteHints): NodeTarget | OperatingError {
     const { policy, affinity, demand, failed, full, only } = request
     const { view } = this.#options
+    request.hasFurther = false
     let ready = this.#ready()
     if (ready.length === 0) this.#downSinceMs ??= nowMs
     if (only !== null || (ready.length === 0 && !view.isStarting(this.#server))) ready = this.#readyOrClosed()
@@ -193,12 +212,24 @@ export class ServerRoute {
     if (configured === 'resource_aware')
       for (const each of admitted) each.headroom = this.#options.headroomOf(each.node)
     const strategy = failed.length === 0 && full.length === 0 ? configured : null
-    const candidates = this.pool.candidates(admitted, rankOf, strategy)
+    const best = this.pool.candidates(admitted, rankOf, strategy)
+    // A call with hints makes one attempt, so it cannot spill over. Those that are likely to queue come with a strategy.
+    const preference = best.length > 1 && hints?.strategy === undefined ? this.preference : 'none'
+    const usable = hints === undefined || preference === 'none' ? best : withFreeSlots(best, policy)
+    const local = preference === 'local' ? usable.find(({ node }) => node === view.self) : undefined
+    if (local !== undefined) {
+      request.hasFurther = true
+      request.reason = fixedReasons.local
+      return local
+    }
+    const candidates = preference === 'none' ? usable : withoutFar(usable, this.#options.distanceTo)
     const target = this.pool.pickAmong(candidates, strategy)
     if (target === undefined) return breakerOpenError(this.#server, ready, nowMs)
+    request.hasFurther = candidates.length < best.length
     if (only === null) {
-      const isAmongAll = candidates.length === this.#targets.length
+      const isAmongAll = best.length === this.#targets.length
       const skipped = isAmongAll ? [] : [...this.#skipped(request, { target, eligible: admitted }).values()]
+      for (let count = candidates.length; count < best.length; count += 1) skipped.push(farCause)
       request.reason = balancingReason(strategy, candidates.length, skipped)
     }
     return target
@@ -223,7 +254,11 @@ export class ServerRoute {
     const { node } = choice.target
     if (node === affinity.pin) return pinnedReason(affinity)
     const causes = this.#skipped(request, choice)
-    const candidates = this.#targets.length - causes.size
+    const { distances } = affinity
+    const best = this.#targets.filter((each) => !causes.has(each.node))
+    const near = withoutFar(best, (each) => distances?.get(each))
+    for (const each of best) if (!near.includes(each)) causes.set(each.node, farCause)
+    const candidates = near.length
     const ofPin = affinity.pin && causes.get(affinity.pin)
     return unpinnedReason(affinity, { node, candidates, skipped: [...causes.values()], ofPin })
   }
@@ -337,4 +372,10 @@ export class ServerRoute {
       `no node of server ${this.#server} has the resources for this call (${shortfalls.join('; ')}); raise node.capacity or request less`,
     )
   }
+}
+
+/** The targets at which this node's own calls leave a slot free, or all of them if there is none. */
+function withFreeSlots(targets: readonly NodeTarget[], { concurrencyMax }: RoutingPolicy): readonly NodeTarget[] {
+  const free = targets.filter(({ active }) => active < concurrencyMax)
+  return free.length > 0 ? free : targets
 }

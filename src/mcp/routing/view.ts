@@ -100,7 +100,11 @@ export class View {
 
   /** Whether a node that accepts calls is starting a replica, or has restarted and is about to. */
   isStarting(server: ServerName): boolean {
-    return this.replicasOf(server).some(
+    return this.startingReplicas(server).length > 0
+  }
+
+  startingReplicas(server: ServerName): readonly Replica[] {
+    return this.replicasOf(server).filter(
       (replica) =>
         (replica.status === 'starting' || causeOf(replica) === 'unreported') &&
         acceptsCalls(started, this.conditionOf(replica.node)),

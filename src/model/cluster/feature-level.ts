@@ -240,6 +240,10 @@ export const levelOf = {
 
   /** Autopilot makes a dead voter a learner. The cluster records since when a member is down, and why one was removed. */
   demotion: 10,
+  /** A session records the distances of the node that opened it. */
+  sessionDistances: 10,
+  /** A node asks another to start a server first, because a call waits for it. */
+  awaitedStarts: 10,
   /** A node answers whether its file has changed a server's entry since the last reload. */
   changedEntries: 10,
   /** A stored OAuth login records the granted scope, and that the server refuses its tokens. */

@@ -1,5 +1,11 @@
 import type { ApiSettings } from './http-api.ts'
-import { spreadsUsers, type Affinity, type ConfiguredServer, type ToolPolicy } from './configured-server.ts'
+import {
+  spreadsUsers,
+  type Affinity,
+  type BalancingStrategy,
+  type ConfiguredServer,
+  type ToolPolicy,
+} from './configured-server.ts'
 import { isPersonal } from './credential-references.ts'
 import type { ServerName } from '../ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
@@ -98,13 +104,23 @@ function isStdio(server: ServerPolicy | ConfiguredServer): boolean {
   return ('link' in server ? server.link.kind : server.transport) === 'stdio'
 }
 
+/** The balancing of a server, given its own setting and that of `orchestration`. */
+export function balancingOf(
+  defaults: DefaultBalancing,
+  own: Partial<RoutingPolicy['loadBalancing']> = {},
+): RoutingPolicy['loadBalancing'] {
+  return { strategy: own.strategy ?? defaults.strategy ?? defaultRoutingPolicy.loadBalancing.strategy }
+}
+
+type DefaultBalancing = { readonly strategy: BalancingStrategy | null }
+
 /** Converts each definition once. */
 export function routingPolicies(
   lookup: (server: ServerName) => ReturnType<PolicyLookup> | ConfiguredServer,
-  defaults: Pick<RoutingPolicy, 'loadBalancing' | 'circuitBreaker' | 'retry'>,
+  defaults: Pick<RoutingPolicy, 'circuitBreaker' | 'retry'> & { readonly loadBalancing: DefaultBalancing },
 ): (server: ServerName) => RoutingPolicy {
   const { loadBalancing, circuitBreaker, retry } = defaults
-  const fallback = { ...defaultRoutingPolicy, loadBalancing, circuitBreaker, retry }
+  const fallback = { ...defaultRoutingPolicy, loadBalancing: balancingOf(loadBalancing), circuitBreaker, retry }
   const converted = new WeakMap<object, RoutingPolicy>()
   return (name) => {
     const server = lookup(name)

@@ -4,10 +4,13 @@ import { Router, type ReplicaState } from '../../mcp/routing/router.ts'
 import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { ServerName } from '../../model/ids.ts'
 import { routingPolicies } from '../../model/server/routing-policy.ts'
+import { callsOtherHost } from '../../model/server/other-host.ts'
+import { distancesToRecord } from '../../features/clients/sessions/distances.ts'
 import { gossipedAmounts } from '../../features/cluster/membership/capacity.ts'
 import { drainingKey } from '../../features/cluster/drain/draining-members.ts'
 import { View } from '../../mcp/routing/view.ts'
 import { ToolCalls } from '../../features/clients/tools/tool-calls.ts'
+import { awaitedStarts } from '../../features/servers/routing/awaited-starts.ts'
 import { breakerPublisher } from '../../features/servers/routing/breaker-gossip.ts'
 import { handleRouting } from '../../features/servers/routing/handlers.ts'
 import { healthEvents, type ServerReplicaState } from '../../features/servers/routing/health-events.ts'
@@ -79,11 +82,18 @@ export function wireRouting(
     },
   })
   const publishBreaker = breakerPublisher(peers.gossip, () => clock.now())
+  const setsStrategy = (): boolean => servers.registry.config.orchestration.loadBalancing.strategy !== null
+  parts.sessions.recordDistancesWith(() =>
+    setsStrategy() ? undefined : distancesToRecord(cluster.state.members(), peers.distances),
+  )
   const router: Router = new Router({
     view,
     policyOf: routingPolicies(policiesWithReads(servers.registry, cluster.module(apisState)), config.orchestration),
     capacityOf: (other) => gossipedAmounts(peers.gossip.published(other).state),
     headroomOf: (other) => headroomOf(peers.gossip.published(other).gauges),
+    distanceTo: (other) => peers.distances.to(other),
+    setsStrategy,
+    callsOtherHost: (server) => callsOtherHost(servers.upstreams.definition(server)),
     breakerChanged(server, replica, breaker) {
       log[breaker === 'open' ? 'warn' : 'info']('breaker-changed', { server, replica, breaker })
       events.publish('server-breaker', { server, node: replica, breaker })
@@ -101,6 +111,14 @@ export function wireRouting(
     random,
     here: servers.resumableCalls,
     peers: peers.calls,
+    hurryStart: awaitedStarts({
+      view,
+      distances: peers.distances,
+      startTurns: servers.connections.pool.startTurns,
+      rpc: peers.rpc,
+      featureLevel: () => cluster.state.featureLevel,
+      clock,
+    }),
     linkWaitMs: (other) => peers.linkWaitMs(other),
     sessions,
     principals,
@@ -173,6 +191,7 @@ function wireReporting(
   handleRouting(operations, {
     self: parts.node,
     router,
+    distances: peers.distances,
     rpc: peers.rpc,
     clock,
     members: () => cluster.state.members().map((member) => member.node),

@@ -62,6 +62,54 @@ it("starts a caller's process, and wakes a sleeping server, ahead of the queue",
     expect(cluster.time.elapsed - askedAt).toBeLessThan(1000)
   }))
 
+/** Restarts n2 with 20 servers, and calls the one whose start would come last. Returns the starts in their order. */
+async function restartAndCall(cluster, through: string, started: string[]) {
+  const add20 = Array.from({ length: 20 }, (_, at) =>
+    add(cluster, `s${at}`, 'slow', { placement: { where: { node: 'n2' } } }),
+  )
+  await Promise.all(add20)
+  await cluster.waitFor('all servers', async () => (await servingOf(cluster)) === 20, 120_000)
+  const restart = async () => {
+    cluster.machine('n2').kill()
+    started.length = 0
+    await cluster.start()
+  }
+  await restart()
+  await cluster.waitFor('all starts', () => started.length === 20, 120_000)
+  const last = started.at(-1)
+  await restart()
+  await cluster.time.sleep(500)
+  const options = { machine: cluster.machine(through) }
+  return { last, answer: cluster.admin(`POST /tools/${last}__hello/call`, { arguments: {} }, options) }
+}
+
+it.each(['n2', 'n1'])('starts the server that a call through %s waits for next, after a restart of n2', (through) => {
+  const [started, slow] = [[], sharing('core')]
+  const scripts = { slow: (process) => (started.push(process.server), slow(process)) }
+  return simulate({ scripts }, async (cluster) => {
+    const { last, answer } = await restartAndCall(cluster, through, started)
+    await answer
+    // Four starts were running when the call arrived.
+    expect(started.indexOf(last)).toBe(4)
+    await cluster.waitFor('all servers', async () => (await servingOf(cluster)) === 20, 120_000)
+  })
+})
+
+it('holds other starts back while a call waits for one, but lets one begin every two seconds', () => {
+  const startedAt = []
+  const endless = (process) => ((process.runnable = 1), new Promise<never>(() => undefined))
+  const quick = (process) => (startedAt.push(process.machine.time.elapsed), ready)
+  return simulate({ nodes: 1, scripts: { endless, quick } }, async (cluster) => {
+    cluster.machines[0].parts.servers.connections.pool.startTurns.hurryFor('wanted', 5000)
+    await add(cluster, 'wanted', 'endless')
+    await addMany(cluster, 'quick', 10)
+    await cluster.time.sleep(4000)
+    expect(startedAt).toHaveLength(2)
+    await cluster.time.sleep(2000)
+    expect(startedAt).toHaveLength(10)
+  })
+})
+
 it('lets no hanging start hold up another, and gives it no more time', () =>
   simulate(
     { nodes: 1, scripts: { hung: () => new Promise<never>(() => undefined), quick: () => ready } },

@@ -30,7 +30,7 @@ export const onThreeNodes = (scenario, { config = {}, nodes = 3 } = {}) =>
     scenario(helpersOf(cluster)),
   )
 
-function helpersOf(cluster) {
+export function helpersOf(cluster) {
   /** Without `node`, the running nodes take turns. */
   const api = (route, body?, node?) => cluster.send(null, route, body, node ? { machine: cluster.machine(node) } : {})
 

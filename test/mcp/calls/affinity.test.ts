@@ -90,6 +90,7 @@ function cluster(
     peers: { call: (node, given) => perform(node, given), resume: () => expect.fail() },
     sessions: {
       asks: () => options.asks ?? false,
+      distancesOf: () => undefined,
       pinOf: (session) => pins.get(session),
       pin: (session, _, node) => pins.set(session, node),
     },

@@ -71,7 +71,12 @@ function scripted(options: { replicas: readonly Replica[]; answer: (node: string
     here: { call: (given) => perform('local', given), resume: () => resumed('local') },
     peers: { call: (node, given) => perform(node, given), resume: (node) => resumed(node) },
     linkWaitMs: () => 0,
-    sessions: { asks: () => true, pinOf: () => undefined, pin: () => expect.fail('nothing is pinned') },
+    sessions: {
+      distancesOf: () => undefined,
+      asks: () => true,
+      pinOf: () => undefined,
+      pin: () => expect.fail('nothing is pinned'),
+    },
     clock: { monotonic: () => now, after: () => expect.fail('nothing is waited for') },
     log: silentLog,
   })

@@ -70,7 +70,7 @@ function simulate({ nodes = ['a', 'b', 'c'], policy = {}, isolation = 'shared', 
         return Promise.resolve(world.answer(node))
       },
     },
-    sessions: { asks: () => false, pinOf: () => world.pin, pin: () => undefined },
+    sessions: { distancesOf: () => undefined, asks: () => false, pinOf: () => world.pin, pin: () => undefined },
     clock: {
       monotonic: () => world.now,
       after(ms, fire) {

@@ -13,6 +13,9 @@ export function routingOver(view: View, options: Partial<RouterOptions> = {}) {
     capacityOf: () => null,
     headroomOf: () => 1,
     breakerChanged: () => undefined,
+    distanceTo: () => undefined,
+    setsStrategy: () => false,
+    callsOtherHost: () => false,
     random,
     ...options,
   })

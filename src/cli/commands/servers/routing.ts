@@ -18,13 +18,14 @@ export function addRouting(program: Command, context: CommandContext): void {
 
 async function show({ terminal, client, options, report }: Invocation, name: string): Promise<void> {
   report(await client.call(routingShow, { name }), (body) => {
-    say(terminal, `strategy: ${body.strategy}${exceptionText(body)}`)
+    say(terminal, `strategy: ${body.strategy}${preferenceTexts[body.prefers ?? 'none']}${exceptionText(body)}`)
     const rows = body.replicas.flatMap((replica) => [
       { ...replica, endpoint: '-', measuredBy: body.measuredBy },
       ...replica.endpoints.map((each) => ({
         ...each,
         node: replica.node,
         measuredBy: replica.node,
+        distanceMs: undefined,
         endpoint: `${each.index} (${each.tier})`,
       })),
     ])
@@ -39,11 +40,18 @@ async function show({ terminal, client, options, report }: Invocation, name: str
       { title: 'REASON', text: (row) => row.reason || '-' },
       { title: 'MEASURED BY', text: (row) => row.measuredBy ?? '-' },
       { title: 'AGE', text: (row) => (row.latencyAgeMs === undefined ? '-' : durationText(row.latencyAgeMs)) },
+      { title: 'DISTANCE', text: (row) => (row.distanceMs === undefined ? '-' : `${row.distanceMs.toFixed(1)} ms`) },
     ])
     const command = onward(terminal, options, `history show latency_p95 --server ${name} --since 6h`)
     say(terminal, `a node measures only its own calls since it started; for those of all nodes, see: ${command}`)
   })
 }
+
+const preferenceTexts = {
+  local: " only if this node's own replica cannot take the call",
+  near: ' among the nearest replicas',
+  none: '',
+} as const
 
 /** The calls that the strategy does not decide. */
 function exceptionText({ affinity, isolation }: View<typeof routingShow.output>): string {

@@ -117,7 +117,7 @@ function Replicas({ server }: { server: ServerDetail }): VNode {
             CPU: server.load?.memoryBytes ? `${Math.round(server.load.cpuCores * 100)}%` : undefined,
             Disk: server.load?.diskBytes ? formatBytes(server.load.diskBytes) : undefined,
             Evictions: server.processes?.evictions || undefined,
-            Balancing: routing?.strategy,
+            Balancing: routing && routing.strategy + preferenceTexts[routing.prefers ?? 'none'],
             Source: server.source,
             Version: server.version ?? undefined,
             Rollout: server.rollout.status === 'none' ? undefined : <Badge state={server.rollout.status} />,
@@ -250,3 +250,5 @@ function Latency({ latencyMs, latencyAgeMs }: { latencyMs?: number | null; laten
     </>
   )
 }
+
+const preferenceTexts = { local: ', local replica first', near: ', nearest replicas first', none: '' } as const

@@ -44,6 +44,7 @@ export class ClientSessions implements ClusterSessions {
   #opening = 0
   #opened = 0
   #seeks = 0
+  #distances: (() => SessionOpening['distances']) | undefined
   readonly #unwatch: () => void
 
   constructor(options: ClientSessionsOptions) {
@@ -80,15 +81,18 @@ export class ClientSessions implements ClusterSessions {
       throw new OperatingError('bad-request', `cannot open session: invalid parameters; ${limit}`)
     }
     const holder = holderOf(context)
-    const result = await this.#propose(opening, holder).catch((error: unknown) => {
-      // Even if the session was created, no client has its id, so the client can safely open another.
-      throw isCode(error, ['outcome-unknown'])
-        ? new OperatingError('no-quorum', 'cannot open session: timed out waiting for a quorum', {
-            ...soon,
-            cause: error,
-          })
-        : error
-    })
+    const distances = cluster.state.featureLevel >= levelOf.sessionDistances ? this.#distances?.() : undefined
+    const result = await this.#propose({ ...opening, ...(distances && { distances }) }, holder).catch(
+      (error: unknown) => {
+        // Even if the session was created, no client has its id, so the client can safely open another.
+        throw isCode(error, ['outcome-unknown'])
+          ? new OperatingError('no-quorum', 'cannot open session: timed out waiting for a quorum', {
+              ...soon,
+              cause: error,
+            })
+          : error
+      },
+    )
     // If the session exists, an earlier attempt created it.
     if (result.kind === 'refused' && cluster.state.clientSession(opening.id) === undefined) throw full(result.reason)
     this.#opened += 1
@@ -108,6 +112,11 @@ export class ClientSessions implements ClusterSessions {
     } finally {
       this.#opening -= 1
     }
+  }
+
+  /** Installs the source of the distances that a new session records. */
+  recordDistancesWith(distances: () => SessionOpening['distances']): void {
+    this.#distances = distances
   }
 
   /** Called for sessions that open through this node. The client's `initialize` waits for the listener. */

@@ -49,7 +49,11 @@ export type BindingsOptions = Omit<RecordsOptions, 'state' | 'onSessionUse' | 'l
 export function makeBindings(options: BindingsOptions): BindingStores {
   const { node, cluster, policyOf, log } = options
   const asks: CallSessions['asks'] = (session) => options.sessions.asks(session)
-  const sessions = Object.assign(sessionPins(options.sessions, log), { asks })
+  const distancesOf: CallSessions['distancesOf'] = (session, server) => {
+    const distances = options.sessions.find(session)?.distances
+    return distances === undefined || policyOf(server)?.hasOwnBalancing === true ? undefined : distances
+  }
+  const sessions = Object.assign(sessionPins(options.sessions, log), { asks, distancesOf })
   const lateMoves = new LateMoves({
     ...options,
     knownGeneration: (id) => cluster.state.members().find((member) => member.node === id)?.generation,

@@ -3,17 +3,16 @@
  * leader pins the session to another node, which subscribes again. A broken link alone does not move a pin. A call of
  * the session may move it sooner.
  */
-import type { Pins } from '../../../mcp/calls/affinity.ts'
+import type { CallSessions } from '../../../mcp/calls/affinity.ts'
 import { homeOf } from '../../../mcp/routing/choose.ts'
 import type { View } from '../../../mcp/routing/view.ts'
-import type { SessionId } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 
 export type FailoverOptions = {
   readonly state: Pick<StateReader, 'clientSessions'>
   readonly view: View
-  readonly sessions: Pins<SessionId>
+  readonly sessions: Omit<CallSessions, 'asks'>
   readonly isLeader: () => boolean
   readonly clock: Pick<Clock, 'after'>
 }
@@ -30,7 +29,7 @@ export function failOverSubscriptions({ state, view, sessions, isLeader, clock }
       if (subscriptions.length === 0) continue
       for (const server of new Set(subscriptions.map((subscription) => subscription.server))) {
         const pin = sessions.pinOf(id, server)
-        const best = homeOf(view, server, { key: id, pin })
+        const best = homeOf(view, server, { key: id, pin, distances: sessions.distancesOf(id, server) })
         if (best === undefined || best === pin || (pin !== undefined && view.awayOf(server, pin) === 'alive')) continue
         if (before.has(`${id} ${server}`)) sessions.pin(id, server, best)
         suspect.add(`${id} ${server}`)

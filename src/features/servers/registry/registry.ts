@@ -6,6 +6,7 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { supportedFeatureLevel } from '../../../model/cluster/feature-level.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { balancingOf } from '../../../model/server/routing-policy.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server/server-policy.ts'
 import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -267,7 +268,7 @@ export class Registry implements RegistrationContext {
       rollout: tables.rollouts.get(name),
       policy: {
         ...policy,
-        loadBalancing: { ...defaults.loadBalancing, ...overrides.loadBalancing },
+        loadBalancing: balancingOf(defaults.loadBalancing, overrides.loadBalancing),
         ...('strategy' in overrides.loadBalancing && { hasOwnBalancing: true }),
         circuitBreaker: { ...defaults.circuitBreaker, ...overrides.circuitBreaker },
         retry: { ...defaults.retry, ...overrides.retry },

@@ -1,6 +1,7 @@
 import type { AdmissionUsage } from '../../../mcp/calls/admission.ts'
 import type { Router } from '../../../mcp/routing/router.ts'
 import type { EndpointState } from '../../../mcp/upstream/server/endpoint-set.ts'
+import type { Distances } from '../../../model/cluster/distance.ts'
 import { isServerName, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -14,7 +15,7 @@ import { routingShow, routingUsage } from './operations.ts'
  */
 export function handleRouting(
   operations: OperationRegistry,
-  { self, router, rpc, clock, members, usage, endpoints }: RoutingParts,
+  { self, router, distances, rpc, clock, members, usage, endpoints }: RoutingParts,
 ): void {
   rpc.handle(readUsage, usage)
   rpc.handle(readEndpoints, endpoints)
@@ -26,16 +27,18 @@ export function handleRouting(
         'not-found',
         `server ${JSON.stringify(name.slice(0, 100))} is unknown or has no replicas`,
       )
-    const { policy, affinity, isolation } = router.of(name)
+    const { policy, affinity, isolation, preference } = router.of(name)
     const { hasEndpoints, loadBalancing } = policy
     const replicas = states.map(async (state) => ({
       ...state,
+      distanceMs: distances.to(state.node),
       endpoints: hasEndpoints ? await rpc.request(state.node, readEndpoints, name, { timeoutMs }).catch(() => []) : [],
     }))
     return {
       server: name,
       measuredBy: self,
       strategy: loadBalancing.strategy,
+      prefers: preference,
       affinity,
       isolation,
       replicas: await Promise.all(replicas),
@@ -59,6 +62,7 @@ export function handleRouting(
 export type RoutingParts = {
   readonly self: NodeId
   readonly router: Router
+  readonly distances: Distances
   readonly rpc: Rpc
   readonly clock: Clock
   readonly members: () => readonly NodeId[]

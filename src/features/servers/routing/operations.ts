@@ -31,13 +31,23 @@ export const routingShow = defineOperation({
     server: z.string(),
     measuredBy: z.string().optional().describe('The answering node. The figures of replicas cover only its calls.'),
     strategy: z.string(),
+    prefers: z
+      .enum(['local', 'near', 'none'])
+      .optional()
+      .describe("Which replicas get calls first: the answering node's own, the nearest ones, or all alike."),
     affinity: z
       .enum(['auto', 'principal', 'none'])
       .optional()
       .describe('The affinity in force, which outranks the strategy.'),
     isolation: z.string().optional().describe('A caller with a connection of its own stays with that connection.'),
     replicas: z.array(
-      z.object({ node: z.string(), isServing: z.boolean(), ...observed, endpoints: z.array(endpoint) }),
+      z.object({
+        node: z.string(),
+        isServing: z.boolean(),
+        ...observed,
+        distanceMs: z.number().optional().describe('The round trip from the answering node. Absent until measured.'),
+        endpoints: z.array(endpoint),
+      }),
     ),
   }),
   permission: 'read',

@@ -6,6 +6,7 @@ import { logLevels } from '../../../../model/log-level.ts'
 import type { LogLevel } from '../../../../model/log-level.ts'
 import {
   pinsMax,
+  sessionDistancesMax,
   sessionIdleMaxMs,
   sessionIdleMinMs,
   sessionTextBytesMax,
@@ -17,39 +18,49 @@ import { isJsonWithin, isServer, isText, isWhole } from '../../../../state/machi
 
 /** Client sessions as lists of stored fields, and the validation of those fields. */
 export function openingFields(opening: SessionOpening): SequenceValue[] {
+  return [...fixedFields(opening), ...distanceFields(opening)]
+}
+
+function fixedFields(opening: SessionOpening): SequenceValue[] {
   const { id, path, transport, protocolVersion, clientInfo, capabilities, idleMs } = opening
   return [id, path, transports.indexOf(transport), protocolVersion, clientInfo, capabilities, idleMs]
 }
 
+/** The last field of a command or record. Without distances, both have the form of earlier levels. */
+function distanceFields({ distances }: SessionOpening): SequenceValue[] {
+  return distances === undefined ? [] : [[...distances].flat()]
+}
+
 export function openingOf(fields: readonly unknown[]): SessionOpening | undefined {
-  const [id, path, transportNumber, protocolVersion, clientInfo, capabilities, idleMs] = fields
-  if (fields.length !== openingLength || !isSession(id) || !isText(path, pathLengthMax)) return undefined
+  const [id, path, transportNumber, protocolVersion, clientInfo, capabilities, idleMs, ...more] = fields
+  const distances = more.length === 1 ? distancesOf(more[0]) : undefined
+  if ((more.length > 0 && distances === undefined) || !isSession(id) || !isText(path, pathLengthMax)) return undefined
   const transport = typeof transportNumber === 'number' ? transports[transportNumber] : undefined
   if (transport === undefined || !isText(protocolVersion, versionLengthMax)) return undefined
   if (!isJsonWithin(clientInfo, sessionTextBytesMax) || !isJsonWithin(capabilities, sessionTextBytesMax))
     return undefined
   if (!isWhole(idleMs) || idleMs < sessionIdleMinMs || idleMs > sessionIdleMaxMs) return undefined
-  return { id, path, transport, protocolVersion, clientInfo, capabilities, idleMs }
+  return { id, path, transport, protocolVersion, clientInfo, capabilities, idleMs, ...(distances && { distances }) }
 }
 
 export function sessionFields(session: SessionRecord): SequenceValue[] {
   const { revision, openedAt, usedAt, level, subscriptions, pins } = session
   return [
-    ...openingFields(session),
+    ...fixedFields(session),
     revision,
     openedAt,
     usedAt,
     level && logLevels.indexOf(level),
     subscriptions.flatMap(({ server, uri }) => [server, uri]),
     [...pins].flat(),
+    ...distanceFields(session),
   ]
 }
 
 export function sessionOf(fields: readonly unknown[]): SessionRecord | undefined {
-  const opening = openingOf(fields.slice(0, openingLength))
   const [revision, openedAt, usedAt, place, subscriptionList, pinList, ...more] = fields.slice(openingLength)
-  if (opening === undefined || more.length > 0 || !isWhole(revision) || !isWhole(openedAt) || !isWhole(usedAt))
-    return undefined
+  const opening = openingOf([...fields.slice(0, openingLength), ...more])
+  if (opening === undefined || !isWhole(revision) || !isWhole(openedAt) || !isWhole(usedAt)) return undefined
   const level = place === null ? null : levelAt(place)
   const subscriptions = subscriptionsOf(subscriptionList)
   const pins = pinsOf(pinList)
@@ -110,6 +121,17 @@ function pinsOf(value: unknown): Map<ServerName, NodeId> | undefined {
     pins.set(server, node)
   }
   return pins.size === pairs?.length ? pins : undefined
+}
+
+/** A node may appear only once. */
+function distancesOf(value: unknown): Map<NodeId, number> | undefined {
+  const pairs = pairsOf(value, sessionDistancesMax)
+  const distances = new Map<NodeId, number>()
+  for (const [node, ms] of pairs ?? []) {
+    if (!isText(node) || !isNodeId(node) || !isWhole(ms)) return undefined
+    distances.set(node, ms)
+  }
+  return distances.size === pairs?.length ? distances : undefined
 }
 
 function pairsOf(value: unknown, countMax: number): (readonly [unknown, unknown])[] | undefined {

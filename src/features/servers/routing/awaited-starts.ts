@@ -1,0 +1,53 @@
+/**
+ * After a restart, a node starts all its servers, a few at a time. A call that needs the last of them would wait for
+ * all the others. It waits on the node that received it, because no replica accepts it yet, so that node has to tell a
+ * starting replica's node which server to put first.
+ *
+ * The request lapses by itself, and is repeated while calls wait. So a lost message or a dead node leaves nothing behind.
+ */
+import type { View } from '../../../mcp/routing/view.ts'
+import type { Distances } from '../../../model/cluster/distance.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { StartTurns } from '../../../process/start-turns.ts'
+import type { Clock } from '../../../std/clock.ts'
+
+export type AwaitedStartsOptions = {
+  readonly view: Pick<View, 'self' | 'startingReplicas'>
+  readonly distances: Pick<Distances, 'to'>
+  readonly startTurns: Pick<StartTurns, 'hurryFor'>
+  readonly rpc: Rpc
+  readonly featureLevel: () => number
+  readonly clock: Pick<Clock, 'monotonic'>
+}
+
+const hurryStart: RpcMethod<ServerName, null> = { name: 'routing.hurry-start' }
+const repeatMs = 1000
+const lapseMs = 3000
+
+/** Returns the function to call while a call waits for the server. It asks the call's pin, or else the nearest node. */
+export function awaitedStarts(options: AwaitedStartsOptions): (server: ServerName, pin: NodeId | undefined) => void {
+  const { view, distances, startTurns, rpc, featureLevel, clock } = options
+  /** The requests of the current interval, as `server node`. */
+  const sent = new Set<string>()
+  let sentSince = -Infinity
+  rpc.handle(hurryStart, (server) => {
+    startTurns.hurryFor(server, lapseMs)
+    return null
+  })
+  const distanceTo = (node: NodeId): number => (node === view.self ? -1 : (distances.to(node) ?? 0))
+  return (server, pin) => {
+    const starting = view.startingReplicas(server).map(({ node }) => node)
+    const node = starting.find((each) => each === pin) ?? starting.toSorted((a, b) => distanceTo(a) - distanceTo(b))[0]
+    if (node === undefined) return
+    if (node === view.self) return startTurns.hurryFor(server, lapseMs)
+    if (clock.monotonic() - sentSince >= repeatMs) {
+      sent.clear()
+      sentSince = clock.monotonic()
+    }
+    if (featureLevel() < levelOf.awaitedStarts || sent.has(`${server} ${node}`)) return
+    sent.add(`${server} ${node}`)
+    rpc.request(node, hurryStart, server, { timeoutMs: repeatMs }).catch(() => undefined)
+  }
+}
