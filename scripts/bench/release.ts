@@ -19,20 +19,22 @@ import { lastRelease, releasedBuild } from '../lib/released-build.ts'
 import { printTable } from '../lib/table.ts'
 import { bridge, freeze } from './release/bridge.ts'
 import { compare, type Benchmark } from './release/comparison.ts'
-import { memory, register, start, status } from './release/footprint.ts'
-import { audited, calls, list, steps, writes } from './release/rates.ts'
+import { firstCall, memory, register, start, status } from './release/footprint.ts'
+import { audited, calls, list, remote, steps, writes } from './release/rates.ts'
 import { team } from './release/team.ts'
 
 const benchmarks: Record<string, Benchmark> = {
   steps,
   writes,
   calls,
+  remote,
   audited,
   team,
   list,
   bridge,
   freeze,
   start,
+  firstCall,
   memory,
   register,
   status,

@@ -1,4 +1,5 @@
 /** What it costs to start a node, to keep it, to give it many servers, and to ask for its status. */
+import { fileURLToPath } from 'node:url'
 import { execFile } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
@@ -41,6 +42,34 @@ export const start: Benchmark = {
         const writeCpuMs = cpuMsOf(cluster) / cluster.nodes.length
         await killAll()
         return { readyCpuMs, writeMs, writeCpuMs }
+      },
+    }
+  },
+}
+
+/** A node with 20 servers restarts, and a client at once calls the one that would start last. */
+export const firstCall: Benchmark = {
+  figures: [
+    { key: 'firstCallMs', label: 'First call after a restart with 20 servers, ms' },
+    { key: 'allMs', label: '  Until all of them run, ms' },
+  ],
+  rounds: 5,
+  async prepare(cli, settings) {
+    const script = import.meta.resolve('@modelcontextprotocol/server-everything/dist/index.js')
+    const server = { command: process.execPath, args: [fileURLToPath(script), 'stdio'] }
+    const names = Array.from({ length: 20 }, (_, at) => `s${at + 10}`)
+    const servers = Object.fromEntries(names.map((name) => [name, server]))
+    const node = (await startCluster(cli, settings, { nodes: 1, servers })).node('n1')
+    const call = (name: string): Promise<unknown> =>
+      api(node, `POST /v1/tools/${name}__echo/call`, { arguments: { message: 'hello' } })
+    await node.kill('SIGTERM')
+    return {
+      async sample() {
+        await node.restart()
+        const firstCallMs = await timed(() => call('s29'))
+        const restMs = await timed(() => Promise.all(names.map(call)))
+        await node.kill('SIGTERM')
+        return { firstCallMs, allMs: firstCallMs + restMs }
       },
     }
   },

@@ -81,6 +81,30 @@ export const calls: Benchmark = {
   },
 }
 
+/** A URL server with the default placement. Its name must not look like loopback, so the nodes resolve it themselves. */
+export const remote: Benchmark = {
+  figures: [...rateFigures('remote', 'Calls a second to a URL on another host, 64 clients'), loneFigure('call')],
+  rounds,
+  async prepare(cli, settings) {
+    const http = { url: (await startRawServer(settings)).replace('127.0.0.1', 'upstream.test') }
+    const nodeArgs = ['--import', `data:text/javascript,${encodeURIComponent(resolveUpstream)}`]
+    const cluster = await startCluster(cli, settings, { servers: { http }, nodeArgs })
+    const load = await callsThrough(cluster, 'n1', settings)
+    const lone = load.clients[0] as Client
+    return { loads: { remote: load }, lone: () => lone().then(() => 1) }
+  },
+}
+
+const resolveUpstream = `
+  import dns from 'node:dns'
+  import { syncBuiltinESMExports } from 'node:module'
+  for (const owner of [dns, dns.promises]) {
+    const { lookup } = owner
+    owner.lookup = (host, ...rest) => lookup(host === 'upstream.test' ? '127.0.0.1' : host, ...rest)
+  }
+  syncBuiltinESMExports()
+`
+
 export const audited: Benchmark = {
   figures: rateFigures('audited', 'Calls a second with the audit log, one node'),
   rounds,

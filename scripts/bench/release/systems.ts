@@ -21,9 +21,14 @@ import type { Settings } from './comparison.ts'
 export async function startCluster(
   cli: string,
   settings: Settings,
-  { key, ...options }: Partial<LocalClusterOptions> & { readonly key?: string } = {},
+  { key, nodeArgs = [], ...options }: Partial<LocalClusterOptions> & { readonly key?: string } = {},
 ): Promise<LocalCluster> {
-  const cluster = await startLocalCluster({ nodes: 3, cli, nodeArgs: profiling(settings), ...options })
+  const cluster = await startLocalCluster({
+    nodes: 3,
+    cli,
+    nodeArgs: [...profiling(settings), ...nodeArgs],
+    ...options,
+  })
   settings.defer(async () => {
     await cluster.stop()
     for (const { id, pid } of cluster.nodes) nameProfiles(settings, id, pid)
