@@ -28,13 +28,14 @@ export function possiblePairsOf(plan: Plan): string[] {
 
 /**
  * Whether one server of the plan meets all of these: events, `OPTION=VALUE`, options that are not plain, `sagas`,
- * `keys`, `relay`, and `quiet` or `faults`.
+ * `keys`, `relay`, `regions`, and `quiet` or `faults`.
  */
 export function hasAll(plan: Plan, words: readonly string[]): boolean {
   const common = [
     plan.isQuiet ? 'quiet' : 'faults',
     ...(plan.hasSagas ? ['sagas'] : []),
     ...(plan.hasRelay ? ['relay'] : []),
+    ...(plan.distance ? ['regions'] : []),
     ...(plan.hasKeys ? ['keys'] : []),
   ]
   return plan.servers.some((server) => {

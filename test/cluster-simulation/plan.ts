@@ -58,11 +58,40 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   const hasSingleFaults = oneIn(2)
   // A relay that leaves takes the calls in flight with it, which only a fault may do.
   const hasRelay = oneIn(3) && heldAt === null && planned.every(({ name }) => name !== 'shrink')
-  return { seed, isQuiet, nodes, heldAt, hasRelay, hasSagas, hasKeys, hasSingleFaults, servers, users, planned, mixed }
+  // A quiet seed allows no call to wait, and distance is a wait.
+  const distance = !isQuiet && oneIn(3) ? drawDistance(random) : null
+  return {
+    seed,
+    isQuiet,
+    nodes,
+    heldAt,
+    distance,
+    hasRelay,
+    hasSagas,
+    hasKeys,
+    hasSingleFaults,
+    servers,
+    users,
+    planned,
+    mixed,
+  }
 }
 
 const some = <Value>(random: SeededRandom, count: number, values: readonly Value[]): Value[] =>
   Array.from({ length: count }, () => random.pick(values))
+
+/** The list has regions for the machines that join later, too. */
+function drawDistance(random: SeededRandom) {
+  const regions = some(
+    random,
+    12,
+    random.pick([
+      ['eu', 'us'],
+      ['eu', 'us', 'asia'],
+    ]),
+  )
+  return { regions, roundTripMs: random.pick([80, 200]) }
+}
 
 function drawUsers(random: SeededRandom, servers: readonly { name: string }[], count: number) {
   const kinds = some(random, 3, [...clientKinds, ...clientKinds.filter((kind) => !isRun(kind))])

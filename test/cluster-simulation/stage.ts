@@ -74,7 +74,7 @@ export class Stage extends History {
       consensus: { snapshotEntries: 500, heartbeatMs: 200 },
       ...this.fileSections(),
     }
-    this.cluster = new Cluster({ seed: plan.seed, nodes: plan.nodes, config })
+    this.cluster = new Cluster({ seed: plan.seed, nodes: plan.nodes, config, ...plan.distance })
     Object.assign(this.cluster.scripts, { boxes: boxes(this), 'ledger.test': ledger(this) })
     this.cluster.scripts['boxes.test'] = this.cluster.scripts['boxes']
     this.#watchMachines()
