@@ -42,7 +42,15 @@ export type {
   SessionEvents,
 } from './library/session.ts'
 
-/** Starts a node in this process. Resolves when it can serve calls. */
+/**
+ * Starts a node in this process. Resolves when it can serve calls.
+ *
+ * @example
+ * const node = await createNode({ config: 'cluster.yaml' })
+ * await node.mount('search', 'https://search.example.org/mcp')
+ * console.log(`MCP clients connect to ${node.urls.mcp}`)
+ * await node.close()
+ */
 export async function createNode<Data extends object = JsonObject>(
   options: CreateNodeOptions<Data> = {},
 ): Promise<QuorateNode<Data>> {
@@ -50,7 +58,14 @@ export async function createNode<Data extends object = JsonObject>(
   return startEmbeddedNode(options as CreateNodeOptions) as Promise<unknown> as Promise<QuorateNode<Data>>
 }
 
-/** Connects to every server of an `mcpServers` object, without a node, a port or a data directory. */
+/**
+ * Connects to every server of an `mcpServers` object, without a node, a port or a data directory.
+ *
+ * @example
+ * const client = await connectServers({ mcpServers: { git: { command: 'uvx', args: ['mcp-server-git'] } } })
+ * const { content } = await client.callTool('git__git_status', { repo_path: '.' })
+ * await client.close()
+ */
 export async function connectServers(options: ConnectServersOptions): Promise<ServersClient> {
   return (await import('./library/remote/connect-servers.ts')).openServers(options)
 }

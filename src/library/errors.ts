@@ -20,7 +20,12 @@ export class UnexpectedStateError extends FastMCPError {
   }
 }
 
-/** An error whose message is meant for the client. `maskErrors` hides the message of every other error. */
+/**
+ * An error whose message is meant for the client. `maskErrors` hides the message of every other error.
+ *
+ * @example
+ * throw new UserError('there is no order 1041; list the orders first')
+ */
 export class UserError extends UnexpectedStateError {
   override readonly name: string = 'UserError'
 }

@@ -1,15 +1,16 @@
 import { execFile } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { onTestFinished } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { captures } from '../markdown.ts'
 
 const run = promisify(execFile)
 const inRepository = (file: string) => path.join(repositoryRoot, file)
 
 /**
- * Compiles the library's examples, and the code in its manual, in a project that has the packed package. Returns the
+ * Compiles the library's examples, and the code in its manual and its doc comments, in a project that has the packed package. Returns the
  * errors.
  */
 export async function compilePrograms(app: string): Promise<string> {
@@ -30,6 +31,7 @@ export async function compilePrograms(app: string): Promise<string> {
     const blocks = [...readFileSync(inRepository(page), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)]
     writeFileSync(path.join(app, `${path.basename(page)}.ts`), blocks.map(([, code]) => code).join('\n'))
   }
+  writeFileSync(path.join(app, 'comments.ts'), examplesOfComments())
   writeFileSync(path.join(app, 'package.json'), JSON.stringify({ type: 'module' }))
   writeFileSync(
     path.join(app, 'tsconfig.json'),
@@ -39,6 +41,21 @@ export async function compilePrograms(app: string): Promise<string> {
     () => '',
     (error) => `${error.message}${error.stdout}`,
   )
+}
+
+/** Each example is a block of its own, which may use the names that are declared here. */
+function examplesOfComments(): string {
+  const files = readdirSync(inRepository('src/library'), { recursive: true, encoding: 'utf8' })
+  const examples = ['../index.ts', ...files.filter((file) => file.endsWith('.ts'))].flatMap((file) =>
+    captures(readFileSync(inRepository(`src/library/${file}`), 'utf8'), /@example\n([^]*?)\*\//g),
+  )
+  if (examples.length === 0) throw new Error('the doc comments have no examples')
+  return `import { readFile } from 'node:fs/promises'
+import { connect, connectServers, createNode, defineServer, proxy, UserError } from 'quorate'
+import type { QuorateNode, RemoteCluster, Server } from 'quorate'
+import { z } from 'zod'
+declare const server: Server, node: QuorateNode, cluster: RemoteCluster
+${examples.map((code) => `void (async () => {\n${code.replaceAll(/^ *\* ?/gm, '')}\n})`).join('\n')}`
 }
 
 /** Runs Node in the project, with free ports. The promise resolves only if the process ends by itself with code 0. */

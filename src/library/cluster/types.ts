@@ -17,7 +17,14 @@ import type { workflowForget, workflowMemory } from '../../features/workflows/me
 
 /** Failures reject with a `QuorateError`. */
 export type Cluster = {
-  /** A tool's own failure is a result with `isError`. */
+  /**
+   * Calls a tool by its public name. A tool's own failure is a result with `isError`.
+   *
+   * @example
+   * // If the program repeats this after a crash, the order is still placed once.
+   * const result = await cluster.callTool('shop__order', { item: 'tea' }, { idempotencyKey: 'order-1041' })
+   * if (result.isError) console.error(result.content)
+   */
   callTool<Structured = JsonObject>(name: string, args?: object, options?: CallOptions): Promise<ToolResult<Structured>>
   listTools(options?: CallOptions): Promise<ListedTool[]>
   readonly searchTools: KeyedMethod<typeof tools.toolSearch, 'query'>
@@ -54,7 +61,14 @@ export type Cluster = {
       definition: string | WorkflowDefinition | object,
       options?: CallOptions,
     ): Output<typeof workflows.workflowApply>
-    /** Resolves when the run ends, pauses or needs an approval. */
+    /**
+     * Resolves when the run ends, pauses or needs an approval.
+     *
+     * @example
+     * await cluster.workflows.apply('sum', { steps: { add: { tool: 'math__add', arguments: { a: 1, b: 2 } } } })
+     * const run = await cluster.workflows.run('sum')
+     * console.log(run.status)
+     */
     run(name: string, inputs?: unknown, options?: CallOptions): Output<typeof workflows.runShow>
     /** Resolves as soon as the run is stored. */
     start(name: string, inputs?: unknown, options?: CallOptions): Output<typeof workflows.workflowRun>
@@ -70,7 +84,13 @@ export type Cluster = {
   readonly runs: {
     readonly list: Method<typeof workflows.runList>
     readonly show: KeyedMethod<typeof workflows.runShow>
-    /** Resolves when the run has ended, also if it has failed. Giving up the wait leaves the run going. */
+    /**
+     * Resolves when the run has ended, also if it has failed. Giving up the wait leaves the run going.
+     *
+     * @example
+     * const { id } = await cluster.workflows.start('report', { city: 'Oslo' })
+     * const { status } = await cluster.runs.wait(id, { timeoutMs: 60_000 })
+     */
     wait(id: string, options?: WaitOptions): Output<typeof workflows.runShow>
     /** One step or item, such as `each[2].save`, with its whole result. */
     step(id: string, step: string, options?: CallOptions): Output<typeof workflows.runStep>
@@ -112,11 +132,24 @@ export type State = {
   get<Value = unknown>(key: string, options?: CallOptions): Promise<Value | undefined>
   /** Also returns the revision, for a conditional write. */
   entry<Value = unknown>(key: string, options?: CallOptions): Promise<StateEntry<Value> | undefined>
+  /**
+   * Stores a JSON value. With `ifRevision`, it rejects if somebody else has changed the key since.
+   *
+   * @example
+   * const counter = await cluster.state.entry<number>('visits')
+   * await cluster.state.set('visits', (counter?.value ?? 0) + 1, { ifRevision: counter?.revision ?? 0 })
+   */
   set(key: string, value: unknown, options?: WriteOptions): Promise<{ readonly revision: number }>
   /** Resolves to whether the key existed. */
   delete(key: string, options?: WriteOptions): Promise<boolean>
   list<Value = unknown>(prefix?: string, options?: CallOptions): Promise<StateEntry<Value>[]>
-  /** Once this resolves, the listener receives each change in order. `*` matches any characters. */
+  /**
+   * Once this resolves, the listener receives each change in order. `*` matches any characters.
+   *
+   * @example
+   * const unsubscribe = await cluster.state.subscribe('jobs:*', ({ key, newValue }) => console.log(key, newValue))
+   * unsubscribe()
+   */
   subscribe<Value = unknown>(
     pattern: string,
     listener: (change: StateChange<Value>) => unknown,
@@ -149,9 +182,8 @@ export type ConnectOptions = {
 
 type Declared = { readonly input: z.ZodType; readonly output: z.ZodType }
 type Output<Op extends Declared> = Promise<Result<Op['output']>>
-type Parameters<Input> = object extends Input
-  ? [input?: Input, options?: CallOptions]
-  : [input: Input, options?: CallOptions]
+type Parameters<Input> =
+  Record<never, never> extends Input ? [input?: Input, options?: CallOptions] : [input: Input, options?: CallOptions]
 
 export type Method<Op extends Declared> = (...parameters: Parameters<z.input<Op['input']>>) => Output<Op>
 

@@ -64,7 +64,13 @@ export type QuorateNode<Data = JsonObject> = Cluster &
     readonly peerAddress: string
     /** The sessions that were opened through this node. */
     readonly sessions: readonly Session<Data>[]
-    /** Serves a server under `name` and follows its changes. Resolves when it can take calls. */
+    /**
+     * Serves a server under `name` and follows its changes. Resolves when it can take calls.
+     *
+     * @example
+     * await node.mount('math', server) // its tools become math__NAME on every node
+     * await node.mount('git', { command: 'uvx', args: ['mcp-server-git'] })
+     */
     mount(name: string, server: Mountable, options?: MountOptions<Data>): Promise<void>
     /** Mounts each server of the block under its own name, or none of them if one fails. */
     mount(block: ServerBlock): Promise<void>

@@ -14,6 +14,11 @@ import type { ProxiedServers } from './types.ts'
 /**
  * A server that stands for the one at a URL or behind a command, or for several. It connects when it is mounted or
  * started, and disconnects when nothing uses it any more.
+ *
+ * @example
+ * // Offers a command over HTTP, without one of its tools.
+ * const git = proxy({ command: 'uvx', args: ['mcp-server-git'], deny: { tools: ['git_reset'] } })
+ * await git.start({ transportType: 'httpStream', httpStream: { port: 8080 } })
  */
 export function proxy<Data extends object = JsonObject>(
   entry: ServerEntry | ProxiedServers,

@@ -75,15 +75,48 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   /** The MCP URL while the server runs over HTTP. */
   readonly url: string | undefined
   readonly serverState: 'running' | 'stopped' | 'error'
-  /** With `outputSchema`, a result that cannot match it is a type error. */
+  /**
+   * Adds a tool. With `outputSchema`, a result that cannot match it is a type error.
+   *
+   * @example
+   * server.addTool({
+   *   name: 'length',
+   *   parameters: z.object({ text: z.string() }),
+   *   outputSchema: z.object({ length: z.number() }),
+   *   annotations: { readOnlyHint: true },
+   *   execute: ({ text }) => ({ length: text.length }),
+   * })
+   */
   addTool<Args = JsonObject, Wanted = unknown, Given extends Awaitable<ToolOutput> = Awaitable<ToolOutput>>(
     tool: Omit<Tool<Args, Data>, 'outputSchema' | 'execute'> & {
       readonly outputSchema?: OutputSchema<Wanted>
       execute(args: Args, context: Context<Data>): Given
     } & CheckedOutput<Given, Wanted>,
   ): void
+  /**
+   * Adds a resource with a fixed URI.
+   *
+   * @example
+   * server.addResource({ uri: 'math://pi', mimeType: 'text/plain', load: () => '3.14159' })
+   */
   addResource(resource: NameOptional<Resource<Data>>): void
+  /**
+   * Adds resources whose URIs have variables. `load` gets their values as text.
+   *
+   * @example
+   * server.addResourceTemplate({ uriTemplate: 'math://square/{base}', load: ({ base }) => String(Number(base) ** 2) })
+   */
   addResourceTemplate<const Uri extends string>(template: NameOptional<ResourceTemplate<Uri, Data>>): void
+  /**
+   * Adds a prompt. A text that `load` returns becomes one message of the user.
+   *
+   * @example
+   * server.addPrompt({
+   *   name: 'explain',
+   *   arguments: [{ name: 'topic', required: true }],
+   *   load: ({ topic }) => `Explain ${topic} to a child.`,
+   * })
+   */
   addPrompt<const Args extends readonly Argument<Data>[]>(prompt: Prompt<Args, Data>): void
   removeTool(name: string): void
   removeResource(nameOrUri: string): void
@@ -104,6 +137,12 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   /**
    * Wraps every tool call, resource read and prompt, also those of mounted servers. The first one added is the
    * outermost.
+   *
+   * @example
+   * server.use(async (call, next) => {
+   *   console.error(call.method, call.name)
+   *   return next()
+   * })
    */
   use(middleware: Middleware<Data>): void
   /** Serves MCP at whichever path an application gives it, as in `app.all('/mcp', server.handler)`. */
