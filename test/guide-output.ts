@@ -7,16 +7,27 @@ export type GuideStep = { readonly commands: string; readonly shown: string | un
 
 /** The steps of a page, or of the section that has this heading. Blocks may be indented, as in a numbered list. */
 export function guideSteps(page: string, heading?: string): GuideStep[] {
-  const text = readFileSync(page, 'utf8')
-  const found = (heading === undefined ? text : section(text, heading)).matchAll(/^( *)```(\w+)\n(.*?)^\1```/gms)
-  const blocks = [...found].map(([, indent, language, body]) => ({
-    language,
-    body: body.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
-  }))
+  const blocks = blocksOf(page, heading)
   return blocks.flatMap(({ language, body }, index) => {
     const next = blocks.at(index + 1)
     return language === 'sh' ? [{ commands: body, shown: next?.language === 'text' ? next.body : undefined }] : []
   })
+}
+
+/** The first block of a section in this language, such as a file that the reader saves. */
+export function guideExample(page: string, heading: string, language: string): string {
+  const block = blocksOf(page, heading).find((each) => each.language === language)
+  if (!block) throw new Error(`the section "${heading}" has no ${language} block`)
+  return block.body
+}
+
+function blocksOf(page: string, heading?: string): { language: string; body: string }[] {
+  const text = readFileSync(page, 'utf8')
+  const found = (heading === undefined ? text : section(text, heading)).matchAll(/^( *)```(\w+)\n(.*?)^\1```/gms)
+  return [...found].map(([, indent, language, body]) => ({
+    language,
+    body: body.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
+  }))
 }
 
 function section(text: string, heading: string): string {

@@ -1,10 +1,10 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { readDeclarations } from '../../src/cli/apply/declarations.ts'
 import { Findings } from '../../src/cli/apply/findings.ts'
-import { captures } from '../markdown.ts'
+import { expectShown, guideExample, guideSteps } from '../guide-output.ts'
 import { FakeNode, runAgainst } from './fake-node.ts'
 
 const inRepository = (file) => path.resolve(import.meta.dirname, '../..', file)
@@ -44,10 +44,14 @@ describe('workflow test', () => {
   })
 
   it('passes the tests in the manual', async () => {
-    const example = (page) =>
-      captures(readFileSync(inRepository(`docs/workflows/${page}.md`), 'utf8'), /```yaml\n(.*?)```/gs)[0]
-    const folder = folderWith({ 'report.yaml': example('write'), 'report.test.yaml': example('test') })
+    const [write, test] = ['write', 'test'].map((page) => inRepository(`docs/workflows/${page}.md`))
+    const folder = folderWith({
+      'report.yaml': guideExample(write, 'Write and run your first workflow', 'yaml'),
+      'report.test.yaml': guideExample(test, 'Write a test', 'yaml'),
+    })
     expect(JSON.parse((await offline('test', folder, '--json')).stdout)).toMatchObject({ ok: true, passed: 2 })
+    const { stdout, stderr } = await offline('test', folder)
+    expectShown(stdout + stderr, guideSteps(test, 'Write a test')[0].shown, [/\S*report\.test\.yaml/])
   })
 
   it.each([
