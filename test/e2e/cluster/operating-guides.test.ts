@@ -2,7 +2,7 @@
  * Follows the guides for the most common operating tasks on one cluster, and checks the output that they show. The
  * nodes run in the foreground, so this file does what systemd would. test/deploy/hosts has real services.
  */
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { expectShown, guideSteps, type GuideStep } from '../../guide-output.ts'
 import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
@@ -37,8 +37,7 @@ async function follow({ commands, shown = '' }: GuideStep, machine = 'a'): Promi
     expectShown(output.replaceAll(cluster.at(machine, 'data'), '/var/lib/quorate'), shown, [/\d+ seconds?/])
   }
   // A reader repeats only this command, while the cluster notices a change.
-  if (commands === 'quorate status\n') await expect.poll(attempt, { timeout: 60_000, interval: 500 }).toBeUndefined()
-  else await attempt()
+  await (commands === 'quorate status\n' ? vi.waitFor(attempt, { timeout: 60_000, interval: 500 }) : attempt())
 }
 
 beforeAll(async () => {
