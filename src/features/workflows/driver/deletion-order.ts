@@ -8,6 +8,8 @@ import { retentionClasses } from '../state/runs.ts'
 /** Keys of the table `finished`, oldest first. */
 type Group = { readonly name: string; readonly successes: Set<string>; readonly others: Set<string> }
 
+/** One command deletes little enough not to stall the nodes. */
+export const batch = { runs: 200, tasks: 10_000 }
 /** This part of a workflow's runs goes only by age, so that old failures do not displace each new success at once. */
 const newestSuccessesPart = 0.1
 
@@ -84,4 +86,11 @@ function* keysOf(group: Group): Generator<string, undefined> {
   }
   if (other !== undefined) yield other
   yield* others
+}
+
+export function countTasks(tables: WorkflowTables, id: string): number {
+  const range = { prefix: `${id}/` }
+  return tables.children
+    .values(range)
+    .reduce((sum, child) => sum + countTasks(tables, child), tables.tasks.keys(range).length)
 }

@@ -13,10 +13,10 @@ import { pollTag, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { AttemptOutcome, AttemptReport } from '../core/ports.ts'
 import { Workspaces } from '../files/workspaces.ts'
 import { CallReports } from './call-reports.ts'
-import { ItemPacer, unpaced, type PacedTarget, type Slot } from './item-pacer.ts'
+import { ItemPacer, unpaced, type Slot } from './item-pacer.ts'
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import { takeModelTurn } from './model-turns.ts'
-import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
+import type { PacedTarget, Reservation, RuntimeOptions, ToolCall } from './options.ts'
 import {
   callEndOf,
   failure,

@@ -17,20 +17,7 @@ import { pause } from '../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { spareAttempts } from '../core/item-queues.ts'
 import type { Pace } from '../core/ports.ts'
-
-export type PacedTarget = {
-  /** Calls with the same key share a lane. */
-  readonly key: string
-  readonly timeoutMs: number
-  /** The window that the lane starts with, and never falls below. */
-  readonly windowMin: number
-  /** Further calls would wait in the node's admission queue. */
-  readonly callsMax: number
-  /** Null: the server cannot be pinged. */
-  readonly ping: ((cancelled: Signal) => Promise<CallEnd>) | null
-}
-
-export type CallEnd = 'answered' | 'unanswered' | 'put-off'
+import type { CallEnd, PacedTarget } from './options.ts'
 
 export type Slot = {
   /** False: the call is far from its turn, and goes back to the run's owner. */

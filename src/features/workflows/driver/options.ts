@@ -16,7 +16,6 @@ import type { AttemptOutcome, EnginePorts, MaskingPorts, StepCall } from '../cor
 import type { StepDirectories } from '../files/directory.ts'
 import type { WorkflowState } from '../state/module.ts'
 import type { Incarnation, RunSpec, RunUpdate, ToolTask } from '../state/records.ts'
-import type { PacedTarget } from './item-pacer.ts'
 import type { AttemptRequest, ToolProgress } from './messages.ts'
 import type { RunAffinity } from './run-affinity.ts'
 import type { TurnMarks } from './turn-marks.ts'
@@ -106,6 +105,21 @@ export type CallObserver = {
   /** Whether the run still wants the task's result, although this attempt has been stopped. */
   isFollowedElsewhere(task: ToolTask): boolean
 }
+
+/** A tool whose calls of `forEach` items must be paced, so that they do not pile up at its server. */
+export type PacedTarget = {
+  /** Calls with the same key share a lane. */
+  readonly key: string
+  readonly timeoutMs: number
+  /** The window that the lane starts with, and never falls below. */
+  readonly windowMin: number
+  /** Further calls would wait in the node's admission queue. */
+  readonly callsMax: number
+  /** Null: the server cannot be pinged. */
+  readonly ping: ((cancelled: Signal) => Promise<CallEnd>) | null
+}
+
+export type CallEnd = 'answered' | 'unanswered' | 'put-off'
 
 /** Tools by their public names. */
 export type Tools = Pick<EnginePorts, 'isIdempotent'> & {

@@ -11,7 +11,7 @@ import type { AttemptOutcome, FailureFacts, NotSent, Timing } from '../core/port
 import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
-import type { CallEnd } from './item-pacer.ts'
+import type { CallEnd } from './options.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
 import {
   maskedFromKey,

@@ -1,11 +1,8 @@
 /** On the leader: deletes finished runs that are too old or too many. */
-import type { WorkflowTables } from '../state/records.ts'
 import { retentionClasses } from '../state/runs.ts'
 import type { RuntimeOptions } from './options.ts'
-import type { DeletionOrder } from './deletion-order.ts'
+import { batch, countTasks, type DeletionOrder } from './deletion-order.ts'
 
-/** One command deletes little enough not to stall the nodes. */
-export const batch = { runs: 200, tasks: 10_000 }
 /** Whoever waits for a run gets this long to read it. */
 const keepAtLeastMs = 2000
 
@@ -70,11 +67,4 @@ function dueRuns(
       if (!wantsMore()) break
     }
   return { ids: [...due], delayMs }
-}
-
-export function countTasks(tables: WorkflowTables, id: string): number {
-  const range = { prefix: `${id}/` }
-  return tables.children
-    .values(range)
-    .reduce((sum, child) => sum + countTasks(tables, child), tables.tasks.keys(range).length)
 }

@@ -16,8 +16,7 @@ import { limits } from '../limits.ts'
 import { isOneOff, type RunSpec } from '../state/records.ts'
 import { retentionClasses } from '../state/runs.ts'
 import type { RuntimeOptions } from './options.ts'
-import { batch, countTasks } from './retention.ts'
-import { DeletionOrder } from './deletion-order.ts'
+import { batch, countTasks, DeletionOrder } from './deletion-order.ts'
 
 type Charge = { readonly holder: string; readonly bytes: number; readonly unfinished: 0 | 1 }
 

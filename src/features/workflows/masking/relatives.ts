@@ -1,7 +1,7 @@
 /** The parent and child runs in which a run looks for the server of a masked item (item-sources.ts). */
 import { maskingIn, type MaskedRun } from './sources.ts'
 import { tasksOf, type Task, type WorkflowTables } from '../state/records.ts'
-import type { RunServices } from '../driver/owned-run.ts'
+import type { Definitions } from '../driver/definitions.ts'
 
 /** Whether the value can hold the placeholders of several servers. */
 export const isMixed = (record: Pick<Task, 'maskedBy'> | undefined): boolean => (record?.maskedBy?.length ?? 0) > 1
@@ -18,7 +18,10 @@ export function withMaskedRelatives(tables: WorkflowTables, id: string): Set<str
   return runs
 }
 
-export function maskedRunOf({ tables, definitions }: RunServices, id: string): MaskedRun | undefined {
+export function maskedRunOf(
+  { tables, definitions }: { readonly tables: WorkflowTables; readonly definitions: Definitions },
+  id: string,
+): MaskedRun | undefined {
   const spec = tables.specs.get(id)
   const run = tables.runs.get(id)
   const tasks = tasksOf(tables, id)

@@ -4,14 +4,17 @@ import { Mask } from './secret-mask.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import { usesSignalUrl } from '../definition/compile.ts'
 import { hasSecretInputs, splitSecrets } from '../definition/secret-inputs.ts'
-import type { RunSpec } from '../state/records.ts'
-import type { RunServices } from '../driver/owned-run.ts'
+import type { RunSpec, WorkflowTables } from '../state/records.ts'
+import type { RunBlobs } from '../blobs/run-blobs.ts'
+import type { Definitions } from '../driver/definitions.ts'
 import { signalTokens } from '../driver/signal-url.ts'
 
-export class RunMasks {
-  readonly #services: Pick<RunServices, 'tables' | 'blobs' | 'definitions'>
+type Services = { readonly tables: WorkflowTables; readonly blobs: RunBlobs; readonly definitions: Definitions }
 
-  constructor(services: Pick<RunServices, 'tables' | 'blobs' | 'definitions'>) {
+export class RunMasks {
+  readonly #services: Services
+
+  constructor(services: Services) {
     this.#services = services
   }
 
