@@ -109,7 +109,7 @@ const featureImports: Record<string, readonly string[]> = {
   settings: ['security/access', 'security/policies', 'servers/registry', 'clients/groups'],
   'user-data': ['servers', 'security'],
   // The list of calls reads successes from the audit log.
-  observability: ['cluster', 'clients', 'security/audit', 'servers', 'workflows/record', 'workflows/state'],
+  observability: ['cluster', 'clients', 'security/audit', 'servers', 'workflows/views/record', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
   'holding-sources.ts': ['cluster', 'clients', 'servers', 'security', 'settings', 'workflows'],
   'state-modules.ts': [
@@ -155,7 +155,7 @@ const importPattern =
  * with the CLI.
  */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|shown-states|server\/(?:server-defaults|upload)|cluster\/verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/state\/verification|features\/servers\/tool-history\/text|std\/text\/(?:decode-text|duration)))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|shown-states|server\/(?:server-defaults|upload)|cluster\/verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/base\/verification|features\/servers\/tool-history\/text|std\/text\/(?:decode-text|duration)))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -7,7 +7,7 @@
  * each round.
  */
 import { parseArgs } from 'node:util'
-import type { ReportView } from '../../src/features/workflows/schemas.ts'
+import type { ReportView } from '../../src/features/workflows/api/schemas.ts'
 import { waitFor } from '../../test/wait.ts'
 import { memoryOf } from '../lib/node-memory.ts'
 import { builtCli } from '../lib/node-process.ts'

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { request } from 'undici'
 import { waitFor } from '../../test/wait.ts'
-import type { RunView } from '../../src/features/workflows/schemas.ts'
+import type { RunView } from '../../src/features/workflows/api/schemas.ts'
 import type { Effect } from './effects-server.ts'
 
 type Node = { readonly url: string }

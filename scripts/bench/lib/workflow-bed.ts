@@ -1,5 +1,5 @@
 /** A three-node cluster for the workflow benchmark, and the loads that it runs. */
-import type { RunView } from '../../../src/features/workflows/schemas.ts'
+import type { RunView } from '../../../src/features/workflows/api/schemas.ts'
 import { forkScript, scriptCommand } from '../../lib/child-script.ts'
 import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from './kv-load.ts'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../lib/local-cluster.ts'

@@ -16,8 +16,8 @@ import { operationContext, type OperationRegistry } from '../../operations/regis
 import { quoted } from '../../operations/validation.ts'
 import { keyMember } from '../../features/clients/idempotency/key.ts'
 import { toolCall } from '../../features/clients/tools/operations.ts'
-import { workflowRun } from '../../features/workflows/operations.ts'
-import { runExecute } from '../../features/workflows/planning/operations.ts'
+import { workflowRun } from '../../features/workflows/api/operations.ts'
+import { runExecute } from '../../features/workflows/service/planning/operations.ts'
 import type { ClientRequests } from '../../features/clients/sessions/client-requests.ts'
 import {
   operationInput,

@@ -4,7 +4,12 @@ import { managedClaim, managedList, managedRelease } from '../../features/manage
 import { policyList } from '../../features/security/policies/operations.ts'
 import { serverApply, serverList, serverRemove, serverUpdate } from '../../features/servers/management/operations.ts'
 import { settingsUpdate } from '../../features/settings/operations.ts'
-import { workflowApply, workflowDelete, workflowPause, workflowResume } from '../../features/workflows/operations.ts'
+import {
+  workflowApply,
+  workflowDelete,
+  workflowPause,
+  workflowResume,
+} from '../../features/workflows/api/operations.ts'
 import { managedKey, type ManagedObject } from '../../model/cluster/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Declaration } from './declarations.ts'

@@ -2,7 +2,7 @@
 import type { ApiClient } from '../../api/client/client.ts'
 import { groupList } from '../../features/clients/groups/operations.ts'
 import { managedList, objectsPerRequestMax } from '../../features/managed/operations.ts'
-import { workflowList } from '../../features/workflows/operations.ts'
+import { workflowList } from '../../features/workflows/api/operations.ts'
 import type { Result } from '../../operations/operation.ts'
 import { allPages } from '../pages.ts'
 

@@ -2,7 +2,7 @@
 import { groupList } from '../../features/clients/groups/operations.ts'
 import { serverList } from '../../features/servers/management/operations.ts'
 import { settingsShow } from '../../features/settings/operations.ts'
-import { workflowList } from '../../features/workflows/operations.ts'
+import { workflowList } from '../../features/workflows/api/operations.ts'
 import { managedKey, objectOfSetting, type ManagedObject } from '../../model/cluster/managed.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { allGroups, allWorkflows, type Client } from './requests.ts'

@@ -1,7 +1,7 @@
 /** Decides what a declared workflow changes: its definition, the principal of its triggers, or only a pause. */
 import { scheduleOf, splitPause } from '../../features/workflows/definition/schedule.ts'
 import type { Definition } from '../../features/workflows/definition/schema.ts'
-import type { workflowShow } from '../../features/workflows/operations.ts'
+import type { workflowShow } from '../../features/workflows/api/operations.ts'
 import type { Result } from '../../operations/operation.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { keysBetween, type KeyChange } from './change.ts'

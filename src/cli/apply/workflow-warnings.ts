@@ -11,7 +11,7 @@ import { lostSecretWarning } from '../../features/workflows/webhooks/secrets.ts'
 import { workflowServerName } from '../../model/server/builtin-server.ts'
 import type { Declaration } from './declarations.ts'
 import type { Move } from './steps.ts'
-import { isOrphanWarning } from '../../features/workflows/memory/core/orphans.ts'
+import { isOrphanWarning } from '../../features/workflows/core/memory/orphans.ts'
 import { changedKeyWarning } from '../../features/workflows/warnings/webhook-key.ts'
 
 type Run = { readonly moves: readonly Move[]; readonly roles: readonly string[] }

@@ -7,7 +7,7 @@ import { nodeList } from '../../features/cluster/membership/operations.ts'
 import { keyList } from '../../features/security/access/operations.ts'
 import { credentialList } from '../../features/security/credentials/named/operations.ts'
 import { serverList } from '../../features/servers/management/operations.ts'
-import { runList, workflowList } from '../../features/workflows/operations.ts'
+import { runList, workflowList } from '../../features/workflows/api/operations.ts'
 import { makeClient } from '../client.ts'
 import type { Terminal } from '../printers/terminal.ts'
 

@@ -1,7 +1,7 @@
 /** The commands that would move a run on. */
 import type { ApiClient } from '../../api/client/client.ts'
-import { runShow } from '../../features/workflows/operations.ts'
-import type { RunView, TaskView } from '../../features/workflows/schemas.ts'
+import { runShow } from '../../features/workflows/api/operations.ts'
+import type { RunView, TaskView } from '../../features/workflows/api/schemas.ts'
 import { shellWord } from './terminal.ts'
 import { maskedValueAdvice } from '../../model/failure-phrases.ts'
 

@@ -1,5 +1,5 @@
 /** Prints runs and their reports. */
-import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/schemas.ts'
+import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/api/schemas.ts'
 import { stringifyExact } from '../../std/json/exact-json.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
 import { say, type Terminal } from './terminal.ts'

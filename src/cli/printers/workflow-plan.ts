@@ -1,5 +1,5 @@
 /** Prints the plan of a workflow as a table or as a Mermaid diagram. */
-import type { PlanView } from '../../features/workflows/schemas.ts'
+import type { PlanView } from '../../features/workflows/api/schemas.ts'
 import { printRows } from './printers.ts'
 import { durationText } from './run-printers.ts'
 import { say, type Terminal } from './terminal.ts'

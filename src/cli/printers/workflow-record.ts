@@ -1,7 +1,7 @@
 /** Describes the record of a workflow. */
-import type { RecordView } from '../../features/workflows/record/schema.ts'
+import type { RecordView } from '../../features/workflows/api/record-schema.ts'
 import { timeText } from './printers.ts'
-import type { WorkflowView } from '../../features/workflows/schemas.ts'
+import type { WorkflowView } from '../../features/workflows/api/schemas.ts'
 
 export function recordLines({ lastSuccess, lastFailure, undone, problems }: RecordView): string[] {
   return [

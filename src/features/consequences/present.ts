@@ -10,7 +10,7 @@ import { workflowState } from '../workflows/state/module.ts'
 import type { Situation, Stored } from './core/situation.ts'
 import { whyUnreachable } from './core/stored.ts'
 import type { ConsequencePorts } from './ports.ts'
-import { storedMemoryOf } from '../workflows/memory/core/orphans.ts'
+import { storedMemoryOf } from '../workflows/core/memory/orphans.ts'
 
 /** Monitors poll the status, so what is costly to derive is kept with the immutable record that it comes from. */
 export class PresentState {

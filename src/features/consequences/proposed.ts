@@ -23,7 +23,7 @@ import type { ConsequencePorts } from './ports.ts'
 import { toolOutlinesOf } from '../../model/server/http-api.ts'
 import { webhookAfterApply } from '../workflows/state/triggers.ts'
 import type { Definition } from '../workflows/definition/schema.ts'
-import { memoryUseOf } from '../workflows/memory/core/orphans.ts'
+import { memoryUseOf } from '../workflows/core/memory/orphans.ts'
 
 export async function proposedSituation(
   ports: ConsequencePorts,

@@ -3,11 +3,11 @@ import type { MetricRow, Metrics } from '../../std/metrics.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
 import { publicStatus } from './core/values.ts'
-import { Job } from './driver/job.ts'
-import type { RuntimeOptions } from './driver/options.ts'
+import { Job } from './runtime/job.ts'
+import type { RuntimeOptions } from './runtime/options.ts'
 import type { WorkflowState } from './state/module.ts'
 import { isOneOff, oneOffPrefix, type WorkflowTables } from './state/records.ts'
-import { registerRecordMetrics } from './record/metrics.ts'
+import { registerRecordMetrics } from './views/record/metrics.ts'
 
 /** Counters grow on the owner of a run, so their sum over the nodes counts each run once. */
 export function workflowMetrics(metrics: Metrics, tables: WorkflowTables, clock: Clock): RuntimeOptions['committed'] {

@@ -8,12 +8,12 @@ import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as servers from '../../features/servers/management/operations.ts'
 import type { serverHistory } from '../../features/servers/rollout/operations.ts'
-import type { workflowHistory, workflowRollback } from '../../features/workflows/authoring/operations.ts'
-import type * as workflows from '../../features/workflows/operations.ts'
+import type { workflowHistory, workflowRollback } from '../../features/workflows/service/authoring/operations.ts'
+import type * as workflows from '../../features/workflows/api/operations.ts'
 import type { definitionSchema } from '../../features/workflows/definition/schema.ts'
 import type { ServerEntry } from '../config.ts'
 import type { JsonObject, ToolResult } from '../content.ts'
-import type { workflowForget, workflowMemory } from '../../features/workflows/memory/operations.ts'
+import type { workflowForget, workflowMemory } from '../../features/workflows/service/memory/operations.ts'
 
 /** Failures reject with a `QuorateError`. */
 export type Cluster = {

@@ -1,5 +1,5 @@
 /** `runs.wait`. It polls, so it needs only the right to show the run, and survives the loss of a node. */
-import { runShow } from '../../features/workflows/operations.ts'
+import { runShow } from '../../features/workflows/api/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import { pause } from '../../std/pause.ts'

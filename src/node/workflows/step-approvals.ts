@@ -4,8 +4,8 @@
  * A step that has ended stays in the inbox for as long as its run keeps the task.
  */
 import type { InboxEntry, StepApprovals } from '../../features/security/approvals/inbox.ts'
-import { runApprove, runReject, runShow } from '../../features/workflows/operations.ts'
-import { isRestrictedRun, isRunOf } from '../../features/workflows/run-owner.ts'
+import { runApprove, runReject, runShow } from '../../features/workflows/api/operations.ts'
+import { isRestrictedRun, isRunOf } from '../../features/workflows/state/run-owner.ts'
 import { whyNotApprover } from '../../features/workflows/service/approvers.ts'
 import type { WorkflowServices } from '../../features/workflows/service/index.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'

@@ -1,8 +1,8 @@
 /** Wires the webhooks of workflows. An unverified request does not load the engine. */
 import type { WorkflowServices } from '../../features/workflows/service/index.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
-import { handleWebhooks } from '../../features/workflows/webhooks/handlers.ts'
-import { RecentDeliveries } from '../../features/workflows/webhooks/recent-deliveries.ts'
+import { handleWebhooks } from '../../features/workflows/service/webhooks/handlers.ts'
+import { RecentDeliveries } from '../../features/workflows/service/webhooks/recent-deliveries.ts'
 import { LightSignal } from '../../std/signal.ts'
 import { memberIds } from '../observability/history.ts'
 import type { Parts } from '../parts.ts'

@@ -1,8 +1,8 @@
 /** Lets `model` steps use the model of queries, with the rights that the run's principal has now. */
 import { queryRun } from '../../features/clients/query/operations.ts'
 import { denial } from '../../features/security/access/enforcement.ts'
-import type { RuntimeOptions } from '../../features/workflows/driver/options.ts'
-import { unknownTool } from '../../features/workflows/driver/unknown-tool.ts'
+import type { RuntimeOptions } from '../../features/workflows/runtime/options.ts'
+import { unknownTool } from '../../features/workflows/executor/unknown-tool.ts'
 import type { ListingEntry } from '../../mcp/routing/listing.ts'
 import { findTool } from '../../mcp/routing/name-lookup.ts'
 import { builtinServerName } from '../../model/server/builtin-server.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
-import { parseTaskKey } from '../../../src/features/workflows/state/task-key.ts'
+import { parseTaskKey } from '../../../src/features/workflows/base/task-key.ts'
 import { bySuite } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { injectLosses, runningMachines } from '../world/cluster.ts'

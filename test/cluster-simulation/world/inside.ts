@@ -15,7 +15,7 @@ export { approvalsState } from '../../../src/features/security/approvals/state.t
 export { peopleState } from '../../../src/features/security/people/state.ts'
 export { volumesState } from '../../../src/features/servers/volumes/state.ts'
 export { userVolumesState } from '../../../src/features/servers/volumes/users/state.ts'
-export { limits, quota } from '../../../src/features/workflows/limits.ts'
+export { limits, quota } from '../../../src/features/workflows/base/limits.ts'
 export { workflowState } from '../../../src/features/workflows/state/module.ts'
 export { OperatingError } from '../../../src/model/operating-error.ts'
 export { parseExact, stringifyExact } from '../../../src/std/json/exact-json.ts'

@@ -9,7 +9,7 @@ export const clusterMutants: readonly Mutant[] = [
   {
     name: 'power-cut-quarantines-a-run',
     what: 'a run is blamed when all nodes die during its turn',
-    file: 'src/features/workflows/driver/blame.ts',
+    file: 'src/features/workflows/owner/blame.ts',
     search: "    if (witnesses === null) return 'innocent'\n",
     replace: "    return turnMarks.get(inTurn(run)) === undefined ? 'innocent' : 'guilty'\n",
     within: inSoak('sagas,cascade'),

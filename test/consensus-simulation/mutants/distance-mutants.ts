@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const lease = 'src/features/workflows/driver/state-lease.ts'
+const lease = 'src/features/workflows/executor/state-lease.ts'
 const leaseTest = 'test/features/workflows/state-lease.test.ts'
 
 /** Each breaks one rule that keeps it safe to save a round trip. */

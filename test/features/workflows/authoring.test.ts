@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { parseTree } from '../../../src/config/document/parse.ts'
-import { planHistory } from '../../../src/features/workflows/authoring/history.ts'
+import { planHistory } from '../../../src/features/workflows/service/authoring/history.ts'
 import { compileWorkflow } from '../../../src/features/workflows/definition/compile.ts'
 import { printDefinition } from '../../../src/features/workflows/definition/print.ts'
 import { checkTests, parseTests } from '../../../src/features/workflows/testing/parse.ts'

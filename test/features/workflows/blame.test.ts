@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { Blame } from '../../../src/features/workflows/driver/blame.ts'
+import { Blame } from '../../../src/features/workflows/owner/blame.ts'
 
 /** A process of n1 whose disk takes only so many more changes. The other nodes are in the given generation. */
 function processOn(marks, { generation, changesLeft = Infinity }) {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { Committer } from '../../../src/features/workflows/driver/committer.ts'
+import { Committer } from '../../../src/features/workflows/owner/committer.ts'
 import { LightSignal } from '../../../src/std/signal.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { parseWorkflow } from '../../../src/features/workflows/definition/parse.ts'
 import { printDefinition } from '../../../src/features/workflows/definition/print.ts'
-import { draftWorkflow } from '../../../src/features/workflows/planning/core/draft-workflow.ts'
+import { draftWorkflow } from '../../../src/features/workflows/service/planning/core/draft-workflow.ts'
 import { planOf } from '../../../src/features/workflows/views/plan.ts'
 
 const object = (types = {}) => ({

@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { runExecute } from '../../../src/features/workflows/planning/operations.ts'
+import { runExecute } from '../../../src/features/workflows/service/planning/operations.ts'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
 import { quota } from '../../cluster-simulation/world/cluster.ts'
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { parseWorkflow } from '../../../src/features/workflows/definition/parse.ts'
-import { makeTools } from '../../../src/features/workflows/driver/tools.ts'
+import { makeTools } from '../../../src/features/workflows/executor/tools.ts'
 
 /** The server `ml` has the tool `train`, which requires `required`. `listed` maps public names to `SERVER/TOOL`. */
 function requiresOf(required, listed: Record<string, string>) {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { RunAffinity } from '../../../src/features/workflows/driver/run-affinity.ts'
+import { RunAffinity } from '../../../src/features/workflows/runtime/run-affinity.ts'
 
 it("finds a run's replicas in its tasks and its parent's after a change of owner", () => {
   const parent = { id: 'parent' }

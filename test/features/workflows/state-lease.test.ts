@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { StateLease } from '../../../src/features/workflows/driver/state-lease.ts'
+import { StateLease } from '../../../src/features/workflows/executor/state-lease.ts'
 
 /** A node whose barriers take the given times, and then two round trips each. */
 function leaseAt(distanceMs: number | undefined, barrierMs: number[] = []) {

@@ -2,8 +2,8 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
-import { fileLimits } from '../../../src/features/workflows/files/core/names.ts'
-import { StepDirectories } from '../../../src/features/workflows/files/directory.ts'
+import { fileLimits } from '../../../src/features/workflows/base/file-names.ts'
+import { StepDirectories } from '../../../src/features/workflows/runtime/files/directory.ts'
 import { realFiles } from '../../../src/std/os/files.ts'
 
 let dataDir, outside, directory

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { toAttemptOutcome } from '../../../src/features/workflows/driver/outcomes.ts'
-import { makeTools } from '../../../src/features/workflows/driver/tools.ts'
+import { toAttemptOutcome } from '../../../src/features/workflows/runtime/outcomes.ts'
+import { makeTools } from '../../../src/features/workflows/executor/tools.ts'
 import { Admission } from '../../../src/mcp/calls/admission.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
 import { headroomOf } from '../../../src/mcp/routing/headroom.ts'

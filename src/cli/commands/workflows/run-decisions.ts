@@ -1,7 +1,7 @@
 /** `quorate run approve` and `run resolve`. On a terminal, they ask before they decide more than the person has seen. */
-import { runApprove, runResolve, runShow } from '../../../features/workflows/operations.ts'
-import type { RunView, StepView, TaskView } from '../../../features/workflows/schemas.ts'
-import { isAddressedBy } from '../../../features/workflows/state/task-key.ts'
+import { runApprove, runResolve, runShow } from '../../../features/workflows/api/operations.ts'
+import type { RunView, StepView, TaskView } from '../../../features/workflows/api/schemas.ts'
+import { isAddressedBy } from '../../../features/workflows/base/task-key.ts'
 import { bulkResolutionWarning } from '../../../features/workflows/views/bulk-resolution.ts'
 import type { NodeOptions } from '../../command.ts'
 import type { Invocation } from '../../node-command.ts'

@@ -1,6 +1,6 @@
 /** `quorate run download`. */
-import { fileNameProblem } from '../../../features/workflows/files/core/names.ts'
-import { runDownload } from '../../../features/workflows/files/operations.ts'
+import { fileNameProblem } from '../../../features/workflows/base/file-names.ts'
+import { runDownload } from '../../../features/workflows/service/files/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { NodeOptions } from '../../command.ts'
 import type { Invocation, Verb } from '../../node-command.ts'

@@ -1,6 +1,6 @@
 /** Lets the `run` commands take the beginning of an id. */
 import type { ApiClient } from '../../../api/client/client.ts'
-import { runList } from '../../../features/workflows/operations.ts'
+import { runList } from '../../../features/workflows/api/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
 const shownMax = 5

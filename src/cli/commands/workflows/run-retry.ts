@@ -1,5 +1,5 @@
 /** `quorate run retry`. On a terminal, it asks before it repeats a write or continues on a blank process. */
-import { runRetry } from '../../../features/workflows/operations.ts'
+import { runRetry } from '../../../features/workflows/api/operations.ts'
 import type { NodeOptions } from '../../command.ts'
 import type { Invocation } from '../../node-command.ts'
 import { leftUndoneLines, printRuns } from '../../printers/run-printers.ts'

@@ -1,8 +1,8 @@
 /** `quorate run rerun`, and what it shares with `quorate workflow run`. */
 import type { Command } from 'commander'
 import type { ApiClient } from '../../../api/client/client.ts'
-import { runShow, workflowRun } from '../../../features/workflows/operations.ts'
-import { withheld, type RunSummary, type RunView } from '../../../features/workflows/schemas.ts'
+import { runShow, workflowRun } from '../../../features/workflows/api/operations.ts'
+import { withheld, type RunSummary, type RunView } from '../../../features/workflows/api/schemas.ts'
 import { isOneOff } from '../../../features/workflows/state/records.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'

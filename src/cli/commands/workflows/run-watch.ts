@@ -3,8 +3,8 @@
  */
 import { createColors } from 'picocolors'
 import type { ApiClient } from '../../../api/client/client.ts'
-import { runShow } from '../../../features/workflows/operations.ts'
-import type { RunView, StepView } from '../../../features/workflows/schemas.ts'
+import { runShow } from '../../../features/workflows/api/operations.ts'
+import type { RunView, StepView } from '../../../features/workflows/api/schemas.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import { onward, type NodeOptions } from '../../command.ts'

@@ -1,8 +1,8 @@
 /** `quorate run`: inspect and control the runs of workflows. */
 import { Option, type Command } from 'commander'
-import { runEval } from '../../../features/workflows/authoring/operations.ts'
-import * as operations from '../../../features/workflows/operations.ts'
-import type { RunView } from '../../../features/workflows/schemas.ts'
+import { runEval } from '../../../features/workflows/service/authoring/operations.ts'
+import * as operations from '../../../features/workflows/api/operations.ts'
+import type { RunView } from '../../../features/workflows/api/schemas.ts'
 import { runStatuses, type RunStatus } from '../../../features/workflows/state/records.ts'
 import { argumentText, onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import type { ExitCode } from '../../exit-codes.ts'

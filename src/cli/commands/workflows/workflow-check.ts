@@ -1,6 +1,6 @@
 /** `quorate workflow lint` and `validate`. Both take what `apply` takes, and check the workflows in it. */
 import { stepsOf } from '../../../features/workflows/definition/uses.ts'
-import { workflowValidate } from '../../../features/workflows/operations.ts'
+import { workflowValidate } from '../../../features/workflows/api/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isConfiguration, workflowProblemText } from '../../apply/declarations.ts'
 import { isWorkflowTest } from '../../apply/documents.ts'

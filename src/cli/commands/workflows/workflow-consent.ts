@@ -5,7 +5,7 @@ import { lostSecretWarning, lostWebhookWarning } from '../../../features/workflo
 import { OperatingError } from '../../../model/operating-error.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 import { askYesOrNo, canAsk } from '../../question.ts'
-import { isOrphanWarning } from '../../../features/workflows/memory/core/orphans.ts'
+import { isOrphanWarning } from '../../../features/workflows/core/memory/orphans.ts'
 
 export type Consent = { readonly yes?: boolean }
 

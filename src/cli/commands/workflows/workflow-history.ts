@@ -1,5 +1,5 @@
 /** `quorate workflow history` and `rollback`. */
-import { workflowHistory, workflowRollback } from '../../../features/workflows/authoring/operations.ts'
+import { workflowHistory, workflowRollback } from '../../../features/workflows/service/authoring/operations.ts'
 import { rotateAdvice } from '../../../features/workflows/webhooks/secrets.ts'
 import { wholeNumberOption, type NodeOptions } from '../../command.ts'
 import type { Invocation, Verb } from '../../node-command.ts'

@@ -1,6 +1,6 @@
 /** Reads the inputs of a run from `--inputs` and `--input`. */
 import type { ApiClient } from '../../../api/client/client.ts'
-import { workflowShow } from '../../../features/workflows/operations.ts'
+import { workflowShow } from '../../../features/workflows/api/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { isJson } from '../../../std/json/json-syntax.ts'

@@ -1,6 +1,6 @@
 /** `quorate workflow memory`. */
 import { Option } from 'commander'
-import { workflowForget, workflowMemory } from '../../../features/workflows/memory/operations.ts'
+import { workflowForget, workflowMemory } from '../../../features/workflows/service/memory/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { onward, type NodeOptions } from '../../command.ts'

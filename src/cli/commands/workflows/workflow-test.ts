@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { parseTree } from '../../../config/document/parse.ts'
-import { runRecord } from '../../../features/workflows/authoring/operations.ts'
+import { runRecord } from '../../../features/workflows/service/authoring/operations.ts'
 import { printDefinition } from '../../../features/workflows/definition/print.ts'
 import { checkTests, lineIn, parseTests } from '../../../features/workflows/testing/parse.ts'
 import { runTest, type TestVerdict } from '../../../features/workflows/testing/run-test.ts'

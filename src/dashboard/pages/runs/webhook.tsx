@@ -1,7 +1,7 @@
 /** The webhook of a workflow: its address, its secret and its recent deliveries. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { senderChoosesSecret } from '../../../features/workflows/state/verification.ts'
+import { senderChoosesSecret } from '../../../features/workflows/base/verification.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { ActionButton, Field } from '../../components/forms.tsx'

@@ -1,5 +1,5 @@
 /** Asks the same questions of two situations. The difference is what the change between them strands. */
-import { orphanWarnings } from '../../workflows/memory/core/orphans.ts'
+import { orphanWarnings } from '../../workflows/core/memory/orphans.ts'
 import type { Consequence } from '../operations.ts'
 import { brokenRules, brokenWork } from './references.ts'
 import type { Fault, Situation, Stored } from './situation.ts'

@@ -5,7 +5,7 @@ import type { Policy } from '../../security/access/core/policy.ts'
 import type { Uses } from '../../security/trust/core/reach.ts'
 import type { Consequence } from '../operations.ts'
 import type { WebhookState } from '../../workflows/state/records.ts'
-import type { MemoryUse } from '../../workflows/memory/core/orphans.ts'
+import type { MemoryUse } from '../../workflows/core/memory/orphans.ts'
 import type { GroupDefinition } from '../../../model/server/group.ts'
 import type { ToolOutline } from '../../../model/server/http-api.ts'
 

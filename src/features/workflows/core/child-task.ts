@@ -2,11 +2,11 @@
 import { lostStatePhrase } from '../../../model/failure-phrases.ts'
 import type { ChildWorkflowAction } from '../definition/step.ts'
 import type { Failure, NewRun } from '../state/records.ts'
-import { taskKey } from '../state/task-key.ts'
+import { taskKey } from '../base/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import type { ChildOutcome } from './ports.ts'
 import { delay, retryOrFail } from './tool-task.ts'
-import { withInheritedMasking } from '../masking/masked-data.ts'
+import { withInheritedMasking } from './masking/masked-data.ts'
 
 export function advanceChild(draft: Draft, ref: TaskRef<ChildWorkflowAction>): void {
   const { key } = ref

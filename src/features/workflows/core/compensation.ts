@@ -1,6 +1,6 @@
 /** Decides what a rollback must undo, including steps that did not succeed but may have taken effect. */
 import type { Failure, Progress, Task } from '../state/records.ts'
-import { localNameOf, pathIn, taskKey } from '../state/task-key.ts'
+import { localNameOf, pathIn, taskKey } from '../base/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { effectOf, hasResult, mayBeInPlace } from '../state/effect.ts'
 

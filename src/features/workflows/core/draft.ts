@@ -2,15 +2,15 @@
 import { assert } from '../../../std/assert.ts'
 import type { Action, Step } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
-import { filesWeight } from '../files/core/values.ts'
-import { limits } from '../limits.ts'
+import { filesWeight } from './files/values.ts'
+import { limits } from '../base/limits.ts'
 import type { ChildAction, Failure, Payload, Progress, Run, RunSpec, RunStatus, Task } from '../state/records.ts'
-import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { parseTaskKey, stepNameOf } from '../base/task-key.ts'
 import { ItemQueues } from './item-queues.ts'
 import type { Effect, EnginePorts } from './ports.ts'
-import { noteMasking } from '../masking/sources.ts'
+import { noteMasking } from './masking/sources.ts'
 import { ServerWaits } from './server-waits.ts'
-import type { KeyChange, OnceKey } from '../memory/state/tables.ts'
+import type { KeyChange, OnceKey } from '../state/memory/tables.ts'
 
 /** A task's place in the definition. */
 export type TaskRef<Kind extends Action = Action> = {

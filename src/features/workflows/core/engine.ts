@@ -3,9 +3,9 @@
  * to perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
  */
 import { ValueError } from '../../../expressions/budget.ts'
-import { limits } from '../limits.ts'
-import { freeableKeys } from '../memory/state/freeable-keys.ts'
-import { evaluateRemembered } from '../memory/core/remember.ts'
+import { limits } from '../base/limits.ts'
+import { freeableKeys } from '../state/memory/freeable-keys.ts'
+import { evaluateRemembered } from './memory/remember.ts'
 import { awaitsAdmission } from '../state/concurrency.ts'
 import type { Control, Progress, Run, RunStatus, RunUpdate, Signal, Task } from '../state/records.ts'
 import { recordChildOutcome } from './child-task.ts'

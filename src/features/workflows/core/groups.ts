@@ -4,7 +4,7 @@
  */
 import { InvariantError, unreachable } from '../../../std/assert.ts'
 import { reverseEdges, type Edges } from '../definition/graph.ts'
-import { localNameOf, pathIn, taskKey } from '../state/task-key.ts'
+import { localNameOf, pathIn, taskKey } from '../base/task-key.ts'
 import { isTolerable, type Draft, type TaskRef } from './draft.ts'
 import { evaluate } from './evaluate.ts'
 import { converse } from './model-task.ts'
@@ -12,7 +12,7 @@ import { readPages } from './pages-task.ts'
 import type { Parts } from './parts.ts'
 import type { Verdict } from './task.ts'
 import { withParts } from '../definition/step.ts'
-import { renewKeysOfItem } from '../memory/core/once.ts'
+import { renewKeysOfItem } from './memory/once.ts'
 
 export type Opener = (key: string) => void
 

@@ -8,7 +8,7 @@ import { hasSameEffect } from '../definition/key-effects.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import type { Step } from '../definition/step.ts'
 import { sourceOf, stepsOf } from '../definition/uses.ts'
-import { enclosingOf, lineageOf, parseTaskKey, pathIn, stepNameOf } from '../state/task-key.ts'
+import { enclosingOf, lineageOf, parseTaskKey, pathIn, stepNameOf } from '../base/task-key.ts'
 import type { RetrySetup } from './retry-plan.ts'
 
 export type KeptSteps = {

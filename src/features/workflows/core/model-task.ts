@@ -7,7 +7,7 @@ import { callAsText, callAsTextAdvice } from '../../../model/language-model/answ
 import type { TurnReply } from '../../../model/language-model/model-turn.ts'
 import type { ModelAction } from '../definition/step.ts'
 import type { Task } from '../state/records.ts'
-import { partKey } from '../state/task-key.ts'
+import { partKey } from '../base/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { answerIn, unconfirmed } from './model-answer.ts'
 import { endWith, runPart, type Parts } from './parts.ts'

@@ -1,6 +1,6 @@
 /** Child runs and runs that a step's tool starts count against one nesting limit. */
 import { OperatingError } from '../../../model/operating-error.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import type { RunSpec } from '../state/records.ts'
 
 type RunOrigin = Pick<RunSpec, 'parent' | 'context'>

@@ -16,11 +16,11 @@ import type {
   Task,
   ToolTask,
 } from '../state/records.ts'
-import type { Memory, OnceKey, RememberedValues } from '../memory/state/tables.ts'
+import type { Memory, OnceKey, RememberedValues } from '../state/memory/tables.ts'
 import type { CallEffect } from '../../../model/call-effect.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
-import type { MaskedRun } from '../masking/sources.ts'
-import type { KeyFacts } from '../memory/state/freeable-keys.ts'
+import type { MaskedRun } from './masking/sources.ts'
+import type { KeyFacts } from '../state/memory/freeable-keys.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {

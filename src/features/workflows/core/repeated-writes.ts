@@ -8,7 +8,7 @@ import { toolsOf, type ToolAction } from '../definition/step.ts'
 import { sourceOf } from '../definition/uses.ts'
 import { isGroup, type Task } from '../state/records.ts'
 import { resetCompensation, resetSteps } from '../state/reset.ts'
-import { enclosingOf, lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { enclosingOf, lineageOf, parseTaskKey, stepNameOf } from '../base/task-key.ts'
 import { effectOf, mayBeInPlace } from '../state/effect.ts'
 import type { PlannedRetry, RetrySetup } from './retry-plan.ts'
 

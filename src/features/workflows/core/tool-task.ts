@@ -1,9 +1,9 @@
 /** Tasks that call a tool: attempts, retries, polls and unknown outcomes. */
 import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
 import type { RetryPolicy, ToolAction } from '../definition/step.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { sizeOf, type Failure, type Payload, type Task } from '../state/records.ts'
-import { lineageOf, taskKey } from '../state/task-key.ts'
+import { lineageOf, taskKey } from '../base/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
 import { losesEarlierWork, lostWorkAdvice } from './lost-work.ts'

@@ -4,7 +4,7 @@ import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Step } from '../definition/step.ts'
 import type { Payload, Task, TaskStatus } from '../state/records.ts'
-import { partKey, taskKey } from '../state/task-key.ts'
+import { partKey, taskKey } from '../base/task-key.ts'
 import type { StoredValues } from './ports.ts'
 import { ValueReader } from './value-reader.ts'
 

@@ -1,7 +1,7 @@
 /** Durations in a workflow: milliseconds, or text such as `90s`, `2h` or `1h30m`. */
 import { z } from 'zod'
 import { parseDuration } from '../../../std/text/duration.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 
 export const durationHint = 'milliseconds, or a duration such as 90s, 2h or 7d'
 

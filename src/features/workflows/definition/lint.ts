@@ -4,7 +4,7 @@
  */
 import { schemaSize, schemaSizeMax } from '../../../expressions/json-schema.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { DefinitionError, type Path, type Problem } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'
 import { expressionSources, isInterpolated } from '../../../expressions/template-syntax.ts'

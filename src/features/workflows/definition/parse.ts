@@ -3,7 +3,7 @@ import { parseDocument, type ParsedDocument } from '../../../config/document/par
 import { keyText } from '../../../config/document/tree.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from './compile.ts'
 import { requirementsAmong } from './graph.ts'
 import { checkSize, lint } from './lint.ts'

@@ -1,9 +1,9 @@
 /** The workflow file format. The published JSON Schema is generated from it. */
 import { z } from 'zod'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { duration, durationHint } from './duration.ts'
 import { accessNamePattern } from '../../../model/identity/principal.ts'
-import { schemeNames } from '../state/verification.ts'
+import { schemeNames } from '../base/verification.ts'
 import { parseDuration } from '../../../std/text/duration.ts'
 
 export const workflowName = z

@@ -1,7 +1,7 @@
 /** Finds the signal step that a name such as `paid`, `paid[2]` or `each[2].paid` addresses. */
 import { ValueError } from '../../../expressions/budget.ts'
-import { limits } from '../limits.ts'
-import { lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { limits } from '../base/limits.ts'
+import { lineageOf, parseTaskKey, stepNameOf } from '../base/task-key.ts'
 import type { InputAction } from './step.ts'
 import type { CompiledWorkflow } from './compile.ts'
 import type { StepDefinition } from './schema.ts'

@@ -1,7 +1,7 @@
 /** A step as the engine runs it. */
 import type { SchemaCheck } from '../../../expressions/json-schema.ts'
 import { unreachable } from '../../../std/assert.ts'
-import type { FileTemplates } from '../files/core/compile.ts'
+import type { FileTemplates } from './compile-files.ts'
 import type { Template } from './template.ts'
 import type { KeyTemplates } from './key.ts'
 

@@ -2,7 +2,7 @@
 import { CostBudget } from '../../../expressions/budget.ts'
 import type { Variables } from '../../../expressions/expression.ts'
 import { compileValue } from '../../../expressions/template.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { parseExpression, type Expression } from './expression.ts'
 import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Path } from './problems.ts'

@@ -2,7 +2,7 @@
 import { ValueError } from '../../../expressions/budget.ts'
 import { isInterpolated } from '../../../expressions/template-syntax.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { schemeLevels } from '../state/verification.ts'
+import { schemeLevels } from '../base/verification.ts'
 import { compileKey, type KeyTemplates } from './key.ts'
 import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Report } from './problems.ts'

@@ -6,7 +6,7 @@
  * character if its beginning were hidden too.
  */
 import { tasksOf, type Failure, type RunSpec, type RunUpdate, type Task } from '../state/records.ts'
-import type { RuntimeOptions } from '../driver/options.ts'
+import type { RuntimeOptions } from '../runtime/options.ts'
 
 type Ports = Pick<RuntimeOptions, 'state' | 'serverSecrets'>
 

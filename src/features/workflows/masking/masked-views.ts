@@ -2,7 +2,7 @@
 import type { Mask } from './secret-mask.ts'
 import type { Definition } from '../definition/schema.ts'
 import { splitSecrets } from '../definition/secret-inputs.ts'
-import type { RunView, TaskView } from '../schemas.ts'
+import type { RunView, TaskView } from '../api/schemas.ts'
 
 export type ViewMask = Pick<Mask, 'value' | 'text' | 'message' | 'failure'>
 

@@ -1,7 +1,7 @@
 /** The parent and child runs in which a run looks for the server of a masked item (item-sources.ts). */
-import { maskingIn, type MaskedRun } from './sources.ts'
+import { maskingIn, type MaskedRun } from '../core/masking/sources.ts'
 import { tasksOf, type Task, type WorkflowTables } from '../state/records.ts'
-import type { Definitions } from '../driver/definitions.ts'
+import type { Definitions } from '../runtime/definitions.ts'
 
 /** Whether the value can hold the placeholders of several servers. */
 export const isMixed = (record: Pick<Task, 'maskedBy'> | undefined): boolean => (record?.maskedBy?.length ?? 0) > 1

@@ -5,9 +5,9 @@ import { ValueReader } from '../core/value-reader.ts'
 import { usesSignalUrl } from '../definition/compile.ts'
 import { hasSecretInputs, splitSecrets } from '../definition/secret-inputs.ts'
 import type { RunSpec, WorkflowTables } from '../state/records.ts'
-import type { RunBlobs } from '../blobs/run-blobs.ts'
-import type { Definitions } from '../driver/definitions.ts'
-import { signalTokens } from '../driver/signal-url.ts'
+import type { RunBlobs } from '../runtime/run-blobs.ts'
+import type { Definitions } from '../runtime/definitions.ts'
+import { signalTokens } from '../runtime/signal-url.ts'
 
 type Services = { readonly tables: WorkflowTables; readonly blobs: RunBlobs; readonly definitions: Definitions }
 

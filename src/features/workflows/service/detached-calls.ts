@@ -6,7 +6,7 @@ import { resultToolMark, resultToolOf } from '../../../model/server/result-tool.
 import type { OperationContext } from '../../../operations/operation.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { isRunOf, runNotFound } from '../run-owner.ts'
+import { isRunOf, runNotFound } from '../state/run-owner.ts'
 import type { WorkflowServices } from './index.ts'
 
 export function resultToolListing(workflow: string): object {

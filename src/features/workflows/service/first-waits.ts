@@ -8,7 +8,7 @@ import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Definition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'
 import type { RunSpec, WorkflowTables } from '../state/records.ts'
-import { stepNameOf } from '../state/task-key.ts'
+import { stepNameOf } from '../base/task-key.ts'
 import { isHeldByPolicy } from './runs.ts'
 
 /** `at` is in monotonic time. */

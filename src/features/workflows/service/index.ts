@@ -1,7 +1,7 @@
 /** The runtime with the services on top of it. A node loads this module when it first meets a workflow. */
-import type { RuntimeOptions } from '../driver/options.ts'
-import { WorkflowRuntime } from '../driver/runtime.ts'
-import { Planner } from '../planning/planner.ts'
+import type { RuntimeOptions } from '../runtime/options.ts'
+import { WorkflowRuntime } from './runtime.ts'
+import { Planner } from './planning/planner.ts'
 import { RunControls } from './controls.ts'
 import { RunService, type RunAccess } from './runs.ts'
 import { RunSignals } from './signals.ts'

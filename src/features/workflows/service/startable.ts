@@ -7,7 +7,7 @@ import { isObject } from '../../../std/is-object.ts'
 import type { Definition } from '../definition/schema.ts'
 import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import { usesOf } from '../definition/uses.ts'
-import { workflowRun, type workflowStartable } from '../operations.ts'
+import { workflowRun, type workflowStartable } from '../api/operations.ts'
 import type { WorkflowServices } from './index.ts'
 
 export type StartRules = {

@@ -2,7 +2,7 @@
  * `concurrency`: a run holds a place in its group from its first step to its end, also while it waits or is paused.
  * Only runs of a level 3 definition have a group.
  */
-import { withRecalledValues } from '../memory/state/values.ts'
+import { withRecalledValues } from './memory/values.ts'
 import { isFinished, type Context, type Run, type RunSpec } from './records.ts'
 
 /** Returns the run as it must be saved. A rollback never waits, but keeps further runs out. */

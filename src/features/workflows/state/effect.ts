@@ -4,7 +4,7 @@
  */
 import type { CallEffect } from '../../../model/call-effect.ts'
 import type { Task } from './records.ts'
-import { parseTaskKey, taskKey } from './task-key.ts'
+import { parseTaskKey, taskKey } from '../base/task-key.ts'
 
 /** `undone`: its compensation has finished. */
 export type TaskEffect = CallEffect | 'undone'

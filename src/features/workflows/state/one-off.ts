@@ -1,5 +1,5 @@
 /** Starts a run together with its definition, within the quota of its principal. */
-import { quota } from '../limits.ts'
+import { quota } from '../base/limits.ts'
 import { expireRuns } from './expire.ts'
 import type { Context, NewRun } from './records.ts'
 import { startRun, type StartResult } from './runs.ts'

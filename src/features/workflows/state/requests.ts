@@ -1,10 +1,10 @@
 /** Requests to a run. An unfinished run queues them for its owner; a finished run is reopened here, in one step. */
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { isFinished, isGroup, tasksOf } from './records.ts'
 import type { Context, Control, Progress, RetryPlan, Run, RunRequest, RunSpec, Task } from './records.ts'
 import { countDefinitionUse, finishedKey, retainBlob, saveRun } from './runs.ts'
 import { resetCompensation, resetSteps } from './reset.ts'
-import { parseTaskKey } from './task-key.ts'
+import { parseTaskKey } from '../base/task-key.ts'
 
 export type RequestResult =
   | 'accepted'

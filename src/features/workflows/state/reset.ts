@@ -1,6 +1,6 @@
 /** What a retry makes of the tasks of a finished run. The state machine applies it, so released rules are frozen. */
 import type { RetryPlan, Task } from './records.ts'
-import { enclosingOf, lineageOf, lineageWithSteps, parseTaskKey, stepNameOf, taskKey } from './task-key.ts'
+import { enclosingOf, lineageOf, lineageWithSteps, parseTaskKey, stepNameOf, taskKey } from '../base/task-key.ts'
 import { ownEffectOf } from './effect.ts'
 
 export type ResetPlan = Pick<RetryPlan, 'stale' | 'settled' | 'removed' | 'reopened' | 'continued' | 'done'>

@@ -1,7 +1,7 @@
 /** Creates, saves and deletes runs, and keeps the slots and indexes consistent with them. */
-import { limits } from '../limits.ts'
-import { settleKeys } from '../memory/state/keys.ts'
-import { storeValues } from '../memory/state/values.ts'
+import { limits } from '../base/limits.ts'
+import { settleKeys } from './memory/keys.ts'
+import { storeValues } from './memory/values.ts'
 import { admitToGroup, awaitsAdmission, updateGroup } from './concurrency.ts'
 import {
   blobKey,
@@ -14,8 +14,8 @@ import {
   type RunSpec,
   type Task,
 } from './records.ts'
-import { recordEnding } from '../record/state/endings.ts'
-import { settleLoss } from '../record/state/triggers.ts'
+import { recordEnding } from './record/endings.ts'
+import { settleLoss } from './record/triggers.ts'
 
 export type StartResult =
   | { readonly id: string }

@@ -1,8 +1,8 @@
 /** Accepts at most one signal per step. The owner gets it as a control request, so it survives a change of owner. */
-import { limits } from '../limits.ts'
+import { limits } from '../base/limits.ts'
 import { isFinished, type Context, type Payload, type Run, type Task, type WorkflowTables } from './records.ts'
 import { retainBlob } from './runs.ts'
-import { lineageOf, parseTaskKey } from './task-key.ts'
+import { lineageOf, parseTaskKey } from '../base/task-key.ts'
 
 export type SignalCommand = {
   readonly run: string

@@ -3,8 +3,8 @@
  */
 import { isFinished, tasksOf, type Context, type Run, type Task } from './records.ts'
 import { finishedKey, saveRun } from './runs.ts'
-import { freeableKeys, recordedKeyFacts } from '../memory/state/freeable-keys.ts'
-import { changeKey } from '../memory/state/keys.ts'
+import { freeableKeys, recordedKeyFacts } from './memory/freeable-keys.ts'
+import { changeKey } from './memory/keys.ts'
 
 export type TerminateResult = 'accepted' | 'not-found' | 'wrong-run-status'
 

@@ -1,6 +1,6 @@
 /** The failures that a run has continued after. */
 import { isGroup, type Task, type WorkflowTables } from './records.ts'
-import { lineageWithSteps, parseTaskKey } from './task-key.ts'
+import { lineageWithSteps, parseTaskKey } from '../base/task-key.ts'
 
 /** `isOfItem`: the task is an item of a `forEach`, or a part of one. */
 export type ToleratedFailure = { readonly step: string; readonly code: string | undefined; readonly isOfItem: boolean }

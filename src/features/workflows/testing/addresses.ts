@@ -1,7 +1,7 @@
 /** How a test names tasks: by step, as in `each.save`, or with some or all of their items, as in `each[2].save`. */
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import type { Action } from '../definition/step.ts'
-import { enclosingOf, localNameOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { enclosingOf, localNameOf, parseTaskKey, stepNameOf } from '../base/task-key.ts'
 
 /** Undefined if the workflow has no such step, or the step no compensation. */
 export function actionOf({ steps }: CompiledWorkflow, key: string): Action | undefined {

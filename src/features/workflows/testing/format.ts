@@ -1,7 +1,7 @@
 /** The format of a file of workflow tests. */
 import { z } from 'zod'
 import { duration } from '../definition/duration.ts'
-import { runStatus, taskDetail } from '../schemas.ts'
+import { runStatus, taskDetail } from '../api/schemas.ts'
 
 const map = z.record(z.string(), z.unknown())
 const time = z

@@ -1,7 +1,7 @@
 /** Keeps the values of a test run in memory, under the size limit of one value of a real run. */
 import { withinBudget } from '../../../expressions/value.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
-import { toPayload } from '../blobs/run-blobs.ts'
+import { toPayload } from '../runtime/run-blobs.ts'
 import type { EnginePorts } from '../core/ports.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import { outputOf } from '../core/values.ts'

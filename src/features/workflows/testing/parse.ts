@@ -7,7 +7,7 @@ import { isJson } from '../../../std/json/json-syntax.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { schemaProblems, suggest, type Path, type Problem } from '../definition/problems.ts'
 import type { Action } from '../definition/step.ts'
-import { lineageOf, parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { lineageOf, parseTaskKey, stepNameOf } from '../base/task-key.ts'
 import { actionOf, addressOf } from './addresses.ts'
 import { testFileSchema, testKeys, type GivenResult, type TestFile, type WorkflowTest } from './format.ts'
 

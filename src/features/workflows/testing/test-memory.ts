@@ -4,7 +4,7 @@ import type { MemoryPorts } from '../core/ports.ts'
 import { keyText } from '../definition/key.ts'
 import type { WorkflowTables } from '../state/records.ts'
 import type { WorkflowTest } from './format.ts'
-import { usualKeepMs } from '../memory/core/keep-time.ts'
+import { usualKeepMs } from '../core/memory/keep-time.ts'
 
 export function testMemory({ memory = {}, once = {} }: WorkflowTest, tables: WorkflowTables): MemoryPorts {
   const keyId = (step: string, text: string): string => `test/${step}/${text}`

@@ -1,8 +1,8 @@
 /** What a run has left to an operator: the rest of a terminated run, and a model's calls, which no rollback undoes. */
 import { effectOf, hasResult, mayBeInPlace } from '../state/effect.ts'
-import type { RunView } from '../schemas.ts'
+import type { RunView } from '../api/schemas.ts'
 import type { Task } from '../state/records.ts'
-import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { parseTaskKey, stepNameOf } from '../base/task-key.ts'
 import type { RunSnapshot } from './run.ts'
 
 type Entry = NonNullable<RunView['leftUndone']>[number]

@@ -4,9 +4,9 @@ import type { Action, Step } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { criticalPath, stagesOf } from '../definition/graph.ts'
 import { sourceOf } from '../definition/uses.ts'
-import type { PlanView, StepOutline } from '../schemas.ts'
+import type { PlanView, StepOutline } from '../api/schemas.ts'
 import type { Task } from '../state/records.ts'
-import { enclosingOf, localNameOf, pathIn } from '../state/task-key.ts'
+import { enclosingOf, localNameOf, pathIn } from '../base/task-key.ts'
 import { extended } from '../../../std/extended.ts'
 
 export type Observations = {

@@ -3,7 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { EndedSession } from '../core/lost-work.ts'
 import { repeatedWrites, type RepeatedWrite, type WritePorts } from '../core/repeated-writes.ts'
 import { planRetry, type RetrySetup } from '../core/retry-plan.ts'
-import type { Repeat } from '../schemas.ts'
+import type { Repeat } from '../api/schemas.ts'
 
 const tasksShown = 10
 /** Each costs a plan of its own. */

@@ -1,8 +1,8 @@
 /** What a run cost, and how close it came to the duration that its dependencies allow. */
 import { criticalPath, reverseEdges } from '../definition/graph.ts'
-import type { ReportView } from '../schemas.ts'
+import type { ReportView } from '../api/schemas.ts'
 import { sizeOf, type Task } from '../state/records.ts'
-import { parseTaskKey, stepNameOf, taskKey } from '../state/task-key.ts'
+import { parseTaskKey, stepNameOf, taskKey } from '../base/task-key.ts'
 import { summaryOf, type RunSnapshot } from './run.ts'
 import type { Amounts } from '../../../model/server/routing-policy.ts'
 

@@ -3,7 +3,7 @@ import { nameOf } from '../../../model/identity/caller.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'
 import { tasksOf, type Run, type RunSpec, type Task, type WorkflowTables } from '../state/records.ts'
-import { parseTaskKey, stepNameOf } from '../state/task-key.ts'
+import { parseTaskKey, stepNameOf } from '../base/task-key.ts'
 
 type Terms = Omit<NonNullable<StepDefinition['approval']>, 'message' | 'data'>
 

@@ -3,8 +3,8 @@ import type { CompiledWorkflow } from '../definition/compile.ts'
 import type { Problem } from '../definition/problems.ts'
 import { withParts, type Step } from '../definition/step.ts'
 import { sourceOf, stepsOf } from '../definition/uses.ts'
-import { enclosingOf, lineageOf, localNameOf, pathIn } from '../state/task-key.ts'
-import { safeKeepMs } from '../memory/core/keep-time.ts'
+import { enclosingOf, lineageOf, localNameOf, pathIn } from '../base/task-key.ts'
+import { safeKeepMs } from '../core/memory/keep-time.ts'
 import { Writes, type WriteSurroundings } from './writes.ts'
 
 export function* checkMemory(workflow: CompiledWorkflow, surroundings: WriteSurroundings): Generator<Problem> {

@@ -4,7 +4,7 @@ import { splitTemplate } from '../../../expressions/template-syntax.ts'
 import type { Problem } from '../definition/problems.ts'
 import type { Definition } from '../definition/schema.ts'
 import { schemeOf } from '../webhooks/schemes.ts'
-import { expressionOf } from '../memory/core/orphans.ts'
+import { expressionOf } from '../core/memory/orphans.ts'
 
 export function* checkWebhookKey({ webhook }: Definition): Generator<Problem> {
   if (webhook?.key === undefined) return

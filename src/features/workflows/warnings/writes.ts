@@ -4,7 +4,7 @@ import type { Edges } from '../definition/graph.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { withParts, type Step } from '../definition/step.ts'
 import { sourceOf, stepsOf } from '../definition/uses.ts'
-import { enclosingOf, lineageOf, localNameOf, pathIn } from '../state/task-key.ts'
+import { enclosingOf, lineageOf, localNameOf, pathIn } from '../base/task-key.ts'
 
 export type WriteSurroundings = {
   readonly isReadOnly?: ((tool: string) => boolean) | undefined

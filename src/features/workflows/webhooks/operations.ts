@@ -3,8 +3,8 @@ import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { rawRequest } from '../../../operations/raw-request.ts'
-import { limits } from '../limits.ts'
-import { webhookSummary } from '../schemas.ts'
+import { limits } from '../base/limits.ts'
+import { webhookSummary } from '../api/schemas.ts'
 
 const name = z.string().max(256).describe('The name of the workflow.')
 

@@ -3,7 +3,7 @@ import { createHash, createHmac, hash, timingSafeEqual } from 'node:crypto'
 import { unescape } from 'node:querystring'
 import { setImmediate as afterIo } from 'node:timers/promises'
 import type { RawRequest } from '../../../operations/raw-request.ts'
-import type { BodySignature, TokenPlace } from '../state/verification.ts'
+import type { BodySignature, TokenPlace } from '../base/verification.ts'
 
 /** Returns why the request is refused, or null. The reason never quotes the request, because anybody can send one. */
 export type Check = (request: RawRequest, secret: string, now: number) => Promise<string | null>

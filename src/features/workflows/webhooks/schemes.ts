@@ -3,7 +3,7 @@ import { hashOf } from '../../../blobs/keys.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
 import { isJson } from '../../../std/json/json-syntax.ts'
 import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
-import type { BodySignature, SchemeName, TokenPlace, Verification } from '../state/verification.ts'
+import type { BodySignature, SchemeName, TokenPlace, Verification } from '../base/verification.ts'
 import type { AnswerForm } from './operations.ts'
 import {
   bodyHash,

@@ -4,10 +4,10 @@ import type { Origin } from '../../../model/identity/holding.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
-import type { RuntimeOptions } from '../driver/options.ts'
-import type { webhookSummary } from '../schemas.ts'
+import type { RuntimeOptions } from '../runtime/options.ts'
+import type { webhookSummary } from '../api/schemas.ts'
 import type { WebhookState } from '../state/records.ts'
-import { nameOfVerification, senderChoosesSecret } from '../state/verification.ts'
+import { nameOfVerification, senderChoosesSecret } from '../base/verification.ts'
 
 type SecretPorts = Pick<RuntimeOptions, 'sealer' | 'bounds'>
 

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest'
-import { timingOf } from '../../../../src/features/workflows/driver/outcomes.ts'
+import { timingOf } from '../../../../src/features/workflows/runtime/outcomes.ts'
 import { modernCodes } from '../../../../src/mcp/protocol/modern.ts'
 import { modernRevision } from '../../../../src/mcp/protocol/revisions.ts'
 import { answerResult, listen, readMessage, sendEvent } from '../raw-http-server.ts'

@@ -1,8 +1,8 @@
 /** The alert rules that read the records of workflows. */
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
-import { problemsOf } from '../../../workflows/record/problems.ts'
-import { recordsFromRuns } from '../../../workflows/record/state/endings.ts'
-import type { WorkflowRecord } from '../../../workflows/record/state/record.ts'
+import { problemsOf } from '../../../workflows/views/record/problems.ts'
+import { recordsFromRuns } from '../../../workflows/state/record/endings.ts'
+import type { WorkflowRecord } from '../../../workflows/state/record/record.ts'
 import type { WorkflowTables } from '../../../workflows/state/records.ts'
 import { alertKey, type Condition } from './tracker.ts'
 

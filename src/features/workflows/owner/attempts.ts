@@ -1,0 +1,155 @@
+/** The owner's side of attempts: sends each one once, then asks for its outcome until it has one. */
+import { silentPeerError } from '../../../mcp/calls/doubts.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import type { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
+import { ChurningMap } from '../../../std/churning-map.ts'
+import { pause } from '../../../std/pause.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { blobOf, type RunBlobs } from '../runtime/run-blobs.ts'
+import { depthOf } from '../core/nesting.ts'
+import type { AttemptOutcome, AttemptReport, Effect, StepCall } from '../core/ports.ts'
+import type { RunSpec } from '../state/records.ts'
+import { lostAfterMs, type Liveness } from '../runtime/liveness.ts'
+import { executeAttempt } from '../runtime/messages.ts'
+import type { RuntimeOptions } from '../runtime/options.ts'
+import { lost, notSent } from '../runtime/outcomes.ts'
+import { holdsCallsBack, withdrawn } from '../runtime/withdrawal.ts'
+import { extended } from '../../../std/extended.ts'
+
+export type FollowedAttempt = {
+  readonly spec: RunSpec
+  readonly effect: Extract<Effect, { kind: 'attempt' }>
+  readonly stopped: Pick<Signal, 'aborted'>
+  /** Called twice if the node is given up on and then answers after all. Other reports precede the outcome. */
+  readonly report: (outcome: AttemptReport) => void
+}
+
+const requestTimeoutMs = 60_000
+/** The errors with which RPC promises that the handler did not run. */
+const undeliveredCodes = new Set(['server-unavailable', 'overloaded', 'too-large'])
+
+export class Attempts {
+  readonly #options: RuntimeOptions
+  readonly #blobs: RunBlobs
+  readonly #liveness: Liveness
+  readonly #unreported = new ChurningMap<number, FollowedAttempt>()
+  #lastHandle = 0
+  /** The attempts that wait unsent for a node that is quiet or not responding, by `RUN/TASK/ATTEMPT`. */
+  readonly #delayed = new Set<string>()
+
+  constructor(options: RuntimeOptions, blobs: RunBlobs, liveness: Liveness) {
+    this.#options = options
+    this.#blobs = blobs
+    this.#liveness = liveness
+  }
+
+  get isIdle(): boolean {
+    return this.#unreported.size === 0 && this.#delayed.size === 0
+  }
+
+  async follow(followed: FollowedAttempt): Promise<void> {
+    const { attempt, call } = followed.effect
+    const asked = call && this.#options.doubts.ask(attempt.node)
+    if (call !== null && asked !== null) {
+      const key = `${followed.spec.id}/${followed.effect.task}/${attempt.id}`
+      this.#delayed.add(key)
+      const unsent = await this.#delay(followed, call, asked)
+      const isWithdrawn = !this.#delayed.delete(key)
+      if (isWithdrawn) return
+      if (unsent !== null) return followed.report(unsent)
+    }
+    const end = call && this.#options.tools.track(attempt.node, call)
+    const handle = ++this.#lastHandle
+    this.#unreported.set(handle, followed)
+    const outcome = await this.#outcomeOf(followed)
+    this.#unreported.delete(handle)
+    end?.(outcome)
+    if (outcome !== null) followed.report(outcome)
+  }
+
+  /** Null unless the attempt is still unsent. It is then never sent, and has no further report. */
+  withdraw(run: string, task: string, attempt: string): AttemptOutcome | null {
+    return this.#delayed.delete(`${run}/${task}/${attempt}`) ? withdrawn() : null
+  }
+
+  tick(): void {
+    const isLost = new Map<NodeId, boolean>()
+    for (const [handle, { effect, report }] of this.#unreported.entries()) {
+      const { node } = effect.attempt
+      if (!isLost.has(node)) isLost.set(node, this.#liveness.unreachableMs(node) >= lostAfterMs)
+      if (isLost.get(node) !== true) continue
+      this.#unreported.delete(handle)
+      report(lost(`node ${node} became unreachable during the call`))
+    }
+  }
+
+  /**
+   * Waits for a quiet node to answer. Null: the attempt may be sent, if this node still owns the run. The executing
+   * node then checks its lease and the run's rights, as it does for every attempt.
+   */
+  async #delay(
+    { spec, effect: { task, attempt } }: FollowedAttempt,
+    call: StepCall,
+    asked: Promise<boolean>,
+  ): Promise<AttemptOutcome | null> {
+    const { doubts, tools, state } = this.#options
+    await asked
+    if (doubts.isDoubted(attempt.node)) {
+      if (tools.canAvoidDoubt({ ...call, context: this.#contextOf(spec, task) }, spec.id)) return withdrawn()
+      const end = await doubts.wait(attempt.node, { limitMs: call.timeoutMs ?? Infinity, reconnectMs: lostAfterMs })
+      if (end !== 'answered') return notSent(silentPeerError(attempt.node))
+    }
+    return holdsCallsBack(state.tables, spec.id, task) ? withdrawn() : null
+  }
+
+  #contextOf(spec: RunSpec, task: string): RequestContext {
+    const refusedRounds = this.#options.state.tables.tasks.get(`${spec.id}/${task}`)?.refusedRounds
+    const workflow = {
+      run: spec.id,
+      step: task,
+      depth: depthOf(spec),
+      ...(spec.hasOwnSession && { hasOwnSession: spec.hasOwnSession }),
+      ...(refusedRounds !== undefined && { refusedRounds }),
+    }
+    return extended(this.#options.contextOf?.(spec, task) ?? spec.context, { workflow })
+  }
+
+  /** Null: the outcome is no longer wanted. */
+  async #outcomeOf({ spec, effect, stopped, report }: FollowedAttempt): Promise<AttemptOutcome | null> {
+    const { state, rpc, clock } = this.#options
+    const { id: run } = spec
+    const { task } = effect
+    const context = this.#contextOf(spec, task)
+    const { id, node, generation } = effect.attempt
+    const key = `${run}/${task}`
+    let wantsTask = (state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(key)?.toolTask) || undefined
+    for (let tries = 0; !stopped.aborted && state.tables.tasks.get(key)?.attempt?.id === id; tries++) {
+      const call = tries === 0 && effect.call !== null ? { context, isSealed: spec.isSealed, ...effect.call } : null
+      const request = { run, task, id, generation, index: state.appliedIndex, call, wantsTask }
+      const sentAt = clock.monotonic()
+      const outcome = await rpc.request(node, executeAttempt, request, { timeoutMs: requestTimeoutMs }).then(
+        async (answer) =>
+          answer.kind === 'task' || answer.kind === 'pace' ? answer : this.#withResult(run, node, answer),
+        (error: OperatingError) => (call !== null && undeliveredCodes.has(error.code) ? notSent(error) : null),
+      )
+      if (outcome?.kind === 'task') {
+        wantsTask = undefined
+        report(outcome)
+      } else if (outcome?.kind === 'pace') report(outcome)
+      else if (outcome !== null) return outcome
+      await pause(Math.max(0, sentAt + Math.min(1000, 100 * tries) - clock.monotonic()), { clock })
+    }
+    return null
+  }
+
+  /** Fetches a large result. Null: try again. */
+  #withResult(run: string, node: NodeId, outcome: AttemptOutcome): AttemptOutcome | Promise<AttemptOutcome | null> {
+    if (!('result' in outcome) || typeof outcome.result !== 'object') return outcome
+    return this.#blobs.store.fetch(blobOf(run, outcome.result), node).then(
+      () => outcome,
+      (error: OperatingError) => (error.code === 'not-found' ? lost(error.message) : null),
+    )
+  }
+}

@@ -1,0 +1,427 @@
+/** Drives the engine of one run for one epoch: take a turn, commit its update, perform its effects. */
+import { holderOf } from '../../../model/identity/caller.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { ValueError } from '../../../expressions/budget.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { redacted } from '../../../model/secrets.ts'
+import type { Timer } from '../../../std/clock.ts'
+import { LightSignal } from '../../../std/signal.ts'
+import { atWallTime } from '../../../std/wall-timer.ts'
+import type { RunBlobs } from '../runtime/run-blobs.ts'
+import { isRunInDoubt } from '../core/compensation.ts'
+import { RunEngine, type Turn } from '../core/engine.ts'
+import type { Mask } from '../masking/secret-mask.ts'
+import { checkNesting, depthOf } from '../core/nesting.ts'
+import type { AttemptReport, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
+import { maskingOfOutputs } from '../core/masking/masked-data.ts'
+import { hasSecretInputs } from '../definition/secret-inputs.ts'
+import { signalTarget } from '../definition/signal-target.ts'
+import { isUnderParentKey, runMemory } from './run-memory.ts'
+import { isPrivate } from '../masking/private-values.ts'
+import { isQuarantined } from '../state/probation.ts'
+import {
+  canRetry,
+  isFinished,
+  tasksOf,
+  wasRejected,
+  type NewRun,
+  type Payload,
+  type Run,
+  type RunRequest,
+  type RunSpec,
+  type RunUpdate,
+  type WorkflowTables,
+} from '../state/records.ts'
+import { signalRound } from '../state/signals.ts'
+import type { Attempts } from './attempts.ts'
+import type { Committer } from './committer.ts'
+import type { Definitions } from '../runtime/definitions.ts'
+import type { Liveness } from '../runtime/liveness.ts'
+import type { RuntimeOptions } from '../runtime/options.ts'
+import { RunAffinity } from '../runtime/run-affinity.ts'
+import type { Probation } from './probation.ts'
+import { RunClock } from './run-clock.ts'
+import { endedSessionOf, prepareRetry, toleratesLostState } from './retries.ts'
+import { isMixed, maskedRunOf, withMaskedRelatives } from '../masking/relatives.ts'
+import { ErrorMask } from '../masking/error-mask.ts'
+import type { RunMasks } from '../masking/run-masks.ts'
+import { quotaExceeded } from './run-quota.ts'
+import { RunValues } from './run-values.ts'
+import type { RunRoom } from './run-room.ts'
+import type { RunWatchers } from './run-watchers.ts'
+import { signalTokens, signalUrl } from '../runtime/signal-url.ts'
+import type { TurnPacer } from './turn-pacer.ts'
+import type { ValueCache } from '../runtime/value-cache.ts'
+
+export type RunServices = {
+  readonly options: RuntimeOptions
+  readonly tables: WorkflowTables
+  readonly blobs: RunBlobs
+  readonly values: ValueCache<unknown>
+  readonly definitions: Definitions
+  readonly committer: Committer
+  readonly room: RunRoom
+  readonly probation: Probation
+  readonly pacer: TurnPacer
+  readonly attempts: Attempts
+  readonly liveness: Liveness
+  readonly watchers: RunWatchers
+  readonly masks: RunMasks
+}
+
+/**
+ * Probation ends when a step finishes, or after this many turns. After a quarantine it always lasts for all of them.
+ */
+const probationTurns = 20
+/** A change of status or a short step. */
+const smallGrowthBytes = 2048
+
+export class OwnedRun {
+  readonly epoch: number
+  readonly #spec: RunSpec
+  readonly #services: RunServices
+  readonly #values: RunValues
+  readonly #clock: RunClock
+  /** What the run held when this owner got it. */
+  readonly #adoptedBytes: number
+  #turnTime = 0
+  readonly #stopped = new LightSignal()
+  readonly #timers = new Map<string, Timer>()
+  #engine: RunEngine | undefined
+  #wake: (() => void) | undefined
+  #probationTurns: number
+  #wasQuarantined = false
+  #hasReadClock = false
+  /** Whether errors must not show values. It is found once per turn, at the first error. */
+  #hidesValues: boolean | undefined
+  #isUnderParentKey: boolean | undefined
+  #firstTurn: Turn | undefined
+  #mask: Mask | null = null
+  /** The mask also hides remembered secrets, which a run gets only when it is admitted. */
+  #maskedRevision: number | undefined | null = null
+
+  constructor(spec: RunSpec, { epoch, isTakenOver }: { epoch: number; isTakenOver: boolean }, services: RunServices) {
+    this.epoch = epoch
+    this.#probationTurns = isTakenOver && services.options.state.supports('probe') ? probationTurns : 0
+    this.#spec = spec
+    this.#services = services
+    this.#adoptedBytes = services.room.bytesOf(spec.id)
+    this.#clock = new RunClock(services.options)
+    this.#values = new RunValues(spec.id, services, { hasQuota: spec.quota !== undefined })
+  }
+
+  /**
+   * Takes the first turn before the run is committed, as if it got a slot, so that one commit accepts it and starts its
+   * first attempts. `drive` then continues from that commit. Returns null, after which this object must be dropped, if
+   * the turn does anything else: before the commit, this node's catalog and log time may be out of date.
+   */
+  takeFirstTurn(): RunUpdate | null {
+    const { options, pacer } = this.#services
+    const now = options.clock.now()
+    const progress = { status: 'running', phase: 'steps' } as const
+    const run = { progress, owner: options.self, epoch: 1, sequence: 0, hasSlot: true, controls: [], updatedAt: now }
+    const turn = pacer.measure(() => (this.#engine = this.#load(run)).turn(now, run))
+    const { update } = turn
+    if (update?.progress.status !== 'running' || update.children.length > 0) return null
+    if (this.#hasReadClock || this.#values.hasUnwritten) return null
+    const isPlain = update.tasks.every(([, task]) => task.status === 'succeeded' || task.attempt !== undefined)
+    this.#firstTurn = turn
+    return isPlain ? update : null
+  }
+
+  /** No update is in flight once this settles, so another driver may then take over within the same epoch. */
+  async drive(): Promise<void> {
+    const { options, committer, probation, pacer, masks, room } = this.#services
+    if (this.#firstTurn !== undefined) this.#afterCommit(this.#firstTurn)
+    this.#firstTurn = undefined
+    await this.#fetchValues(this.#spec.id)
+    if (this.#spec.isSealed) await options.sealer.prepare()
+    const errorMask = new ErrorMask(this.#spec, options)
+    for (let run = this.#current(); run !== undefined; run = this.#current()) {
+      if (this.#needsMask(run)) {
+        this.#maskedRevision = run.recalled?.revision
+        this.#mask = await masks.of(this.#spec)
+        continue
+      }
+      if (isQuarantined(run) || this.#engine?.hasWork(run) === false) {
+        if (run.progress.status !== 'running') this.#values.release()
+        await new Promise<void>((resolve) => (this.#wake = resolve))
+        continue
+      }
+      const obstacle =
+        pacer.resting ?? committer.backlog ?? (this.#hasGrown ? room.makeRoom(holderOf(this.#spec.context)) : undefined)
+      if (obstacle !== undefined) {
+        await obstacle
+        continue
+      }
+      if (run.quarantine !== undefined) [this.#probationTurns, this.#wasQuarantined] = [probationTurns, true]
+      const isOnProbation = this.#probationTurns > 0
+      const turn = isOnProbation
+        ? await probation.guard({ run: this.#spec.id, epoch: this.epoch }, () => this.#turn())
+        : this.#turn()
+      if (turn === undefined) continue
+      const { weight, effects } = turn
+      const update = turn.update && errorMask.apply(this.#mask?.update(turn.update) ?? turn.update)
+      if (isOnProbation) {
+        const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
+        this.#probationTurns = hasFinishedStep && !this.#wasQuarantined ? 0 : this.#probationTurns - 1
+      }
+      const { unreadable } = this.#values
+      if (unreadable !== null)
+        throw new OperatingError('storage-failed', `blob ${unreadable} is missing or damaged here`)
+      if (update !== null) {
+        await this.#values.persist(update)
+        if (!(await committer.commit(update, weight))) return
+      }
+      this.#afterCommit({ update, effects })
+    }
+  }
+
+  async #fetchValues(id: string): Promise<void> {
+    for (const run of withMaskedRelatives(this.#services.tables, id)) await this.#values.fetchAll(run)
+  }
+
+  #afterCommit({ update, effects }: Pick<Turn, 'update' | 'effects'>): void {
+    if (update !== null) {
+      this.#clock.entryApplied()
+      this.#services.options.committed(this.#spec, update)
+    }
+    if (!this.#stopped.aborted) for (const effect of effects) this.#perform(effect)
+  }
+
+  /** The committed record has changed. */
+  wake(): void {
+    this.#wake?.()
+    this.#wake = undefined
+  }
+
+  stop(): void {
+    this.#stopped.abort()
+    for (const timer of this.#timers.values()) timer.cancel()
+    this.#values.release()
+    this.wake()
+  }
+
+  /** A run that only waits is never stopped for memory, and deletes nothing. */
+  get #hasGrown(): boolean {
+    return this.#services.room.bytesOf(this.#spec.id) > this.#adoptedBytes + smallGrowthBytes
+  }
+
+  /** Why the run must stop, or null. */
+  #overQuota(run: Run): string | null {
+    const { tables, room } = this.#services
+    const { id, quota, context } = this.#spec
+    const refusal = this.#hasGrown ? room.refusalOfGrowth(holderOf(context)) : null
+    return refusal?.message ?? (quota === undefined ? null : quotaExceeded(tables, id, run))
+  }
+
+  /** The engine cannot stop a run that cleans up, so a one-off run could put all its data into `finally` steps. */
+  #store(value: unknown): Payload {
+    const { id, quota, context } = this.#spec
+    const { tables, room } = this.#services
+    const isChecked = quota !== undefined && tables.runs.get(id)?.progress.phase === 'finally'
+    const refusal = isChecked ? room.refusalOfGrowth(holderOf(context)) : null
+    if (refusal !== null) throw new ValueError(refusal.message)
+    return this.#values.store(value)
+  }
+
+  #current(): Run | undefined {
+    const run = this.#services.tables.runs.get(this.#spec.id)
+    return this.#stopped.aborted || run?.epoch !== this.epoch || isFinished(run) ? undefined : run
+  }
+
+  #needsMask({ recalled }: Run): boolean {
+    return this.#spec.isSealed === true && this.#maskedRevision !== recalled?.revision
+  }
+
+  #turn(): Turn | undefined {
+    const run = this.#current()
+    if (run === undefined || this.#needsMask(run)) return undefined
+    const { pacer, options } = this.#services
+    this.#turnTime = this.#clock.now()
+    this.#hidesValues = undefined
+    return pacer.measure(() => (this.#engine ??= this.#load(run)).turn(options.clock.now(), run))
+  }
+
+  #load(run: Run): RunEngine {
+    const { options, tables, definitions, liveness } = this.#services
+    const spec = this.#spec
+    const affinity = new RunAffinity(spec, tables)
+    // An idle node owns whatever it receives. If all those runs called its replicas, one client would load one node.
+    const isAtHome = liveness.ownerFor(spec.id)?.node === options.self.node
+    const ports: EnginePorts = {
+      host: {
+        now: () => this.#now(),
+        signalUrl: (step) => this.#signalUrl(step),
+        reveal: (excerpt) => this.#reveal(excerpt),
+      },
+      supports: (feature) => options.state.featureLevel >= levelOf[feature],
+      memory: runMemory(this.#services, spec, () => this.#mask),
+      masking: {
+        ...options.tools.maskedValues,
+        relative: (id) => maskedRunOf(this.#services, id),
+        read: (id, payload) => (id === spec.id ? this.#values.read(payload) : this.#values.readOf(id, payload)),
+      },
+      store: (value) => this.#store(value),
+      read: (payload) => this.#values.read(payload),
+      output: (result) => this.#values.output(result),
+      takeWork: () => this.#values.takeWork(),
+      cached: (key, build) => this.#values.cached(key, build),
+      route: (action, preferred, mayStay) => options.tools.route(action, preferred, mayStay && isAtHome, affinity),
+      awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
+      withdraw: (task, attempt) => this.#services.attempts.withdraw(spec.id, task, attempt),
+      isUnderParentKey: () => (this.#isUnderParentKey ??= isUnderParentKey(tables, spec)),
+      marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
+      queuesItems: () => options.state.featureLevel >= levelOf.itemQueues,
+      isIdempotent: (tool) => options.tools.isIdempotent(tool),
+      textBodiesOf: (tool) => options.tools.textBodiesOf(tool, spec.context),
+      isReadOnly: (tool) => options.tools.isReadOnly(tool, spec.context),
+      serverOf: (tool) => options.tools.serverOf(tool),
+      toleratesLostState: (task) => toleratesLostState(this.#services, task),
+      endedSessionOf: (child) => endedSessionOf(this.#services, spec, child),
+      quotaExceeded: (record) => this.#overQuota(record),
+      prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
+      reopenChild: (child, kind) => this.#reopenChild(child, kind),
+      needsRollback(child) {
+        const progress = tables.runs.get(child)?.progress
+        const hasEffects = progress?.stop === undefined || progress.status === 'compensation-failed'
+        return hasEffects && tables.specs.get(child)?.isReversible === true
+      },
+    }
+    const tasks = tasksOf(tables, spec.id)
+    return new RunEngine({ spec, run, tasks, workflow: definitions.compiled(spec), ports, now: options.clock.now() })
+  }
+
+  #now(): number {
+    this.#hasReadClock = true
+    return this.#turnTime
+  }
+
+  /** Errors are stored as plain text, and reach lists and alerts. */
+  #reveal(excerpt: string): string | null {
+    const { options, definitions } = this.#services
+    const spec = this.#spec
+    // Below that level, the child of a run with secret inputs is not marked.
+    const mayHaveSecrets =
+      spec.isSealed === true ||
+      options.state.featureLevel < levelOf.secretInputs ||
+      hasSecretInputs(definitions.compiled(spec).definition)
+    this.#hidesValues ??= mayHaveSecrets || isPrivate(options, spec)
+    return this.#hidesValues ? null : excerpt.replaceAll(signalTokens, redacted)
+  }
+
+  #signalUrl(step: string): string {
+    const { options, definitions, tables } = this.#services
+    const { id } = this.#spec
+    signalTarget(definitions.compiled(this.#spec), step)
+    if (!options.sealer.hasKey)
+      throw new ValueError('the signing key is gone; apply the workflow again with "quorate workflow apply"')
+    return signalUrl(options, { id, step, round: signalRound(tables, id, step) })
+  }
+
+  #prepareChild(workflow: string, given: unknown): NewRun {
+    const { definitions, liveness, room, options } = this.#services
+    const { id } = this.#spec
+    const context = options.contextOf?.(this.#spec) ?? this.#spec.context
+    const parent = { run: id, depth: depthOf(this.#spec) + 1 }
+    const refusal = room.refusalOfStart(holderOf(context), 0, 'growingRuns')
+    if (refusal !== null) throw new ValueError(refusal.message)
+    try {
+      checkNesting(workflow, { parent, context })
+      const { spec, inputs } = definitions.prepareRun(workflow, given, context)
+      options.admitStart?.(workflow, given, context)
+      this.#checkRoomFor(spec)
+      const isSealed = this.#spec.isSealed ?? (options.sealer.hasKey ? spec.isSealed : undefined)
+      return {
+        spec: { ...spec, context, parent, isSealed, inputs: this.#values.store(inputs, spec.id, isSealed) },
+        owner: liveness.ownerFor(spec.id),
+      }
+    } catch (error) {
+      throw error instanceof OperatingError ? new ValueError(error.message) : error
+    }
+  }
+
+  /** A child would wait for good if its own ancestors held every place in its concurrency group. */
+  #checkRoomFor({ workflow, concurrency }: Pick<RunSpec, 'workflow' | 'concurrency'>): void {
+    if (concurrency === undefined) return
+    const { specs } = this.#services.tables
+    let held = 0
+    for (let spec: RunSpec | undefined = this.#spec; spec !== undefined; spec = specs.get(spec.parent?.run ?? ''))
+      if (spec.concurrency?.group === concurrency.group) held++
+    if (held >= concurrency.max)
+      throw new ValueError(
+        `workflow "${workflow}" would wait for its own parent; give the child another concurrency key`,
+      )
+  }
+
+  #reopenChild(id: string, kind: 'retry' | 'rollback'): RunRequest {
+    const { tables, options } = this.#services
+    const spec = tables.specs.get(id)
+    const run = tables.runs.get(id)
+    if (spec === undefined || run === undefined || !options.state.supports('retry')) return { kind }
+    const followsLatest = tables.runs.get(this.#spec.id)?.followsLatest === true
+    const isMended = followsLatest && run.progress.status === 'compensation-failed'
+    if (kind === 'rollback' ? !isMended : !canRetry(run)) return { kind }
+    try {
+      const latest = followsLatest ? { inputs: this.#values.readOf(id, spec.inputs) } : null
+      const retry = prepareRetry(this.#services, { spec, run }, { keep: [], latest })
+      return {
+        kind: 'retry',
+        plan: retry.plan(retry.inputs === undefined ? undefined : this.#values.store(retry.inputs, id)),
+      }
+    } catch (error) {
+      throw error instanceof OperatingError ? new ValueError(error.message) : error
+    }
+  }
+
+  #push(event: RunEvent): void {
+    this.#engine?.push(event)
+    this.wake()
+  }
+
+  #perform(effect: Effect): void {
+    const { attempts, options } = this.#services
+    const { task } = effect
+    if (effect.kind === 'attempt') {
+      const report = (outcome: AttemptReport): void =>
+        this.#push({ kind: 'attempt', task, id: effect.attempt.id, outcome })
+      void attempts.follow({ spec: this.#spec, effect, stopped: this.#stopped, report })
+    } else if (effect.kind === 'child') {
+      // After an error the run is loaded afresh.
+      this.#childOutcome(effect.run).then(
+        (outcome) => this.#push({ kind: 'child', task, outcome }),
+        () => this.stop(),
+      )
+    } else {
+      this.#timers.get(task)?.cancel()
+      this.#timers.set(
+        task,
+        atWallTime(options.clock, effect.at, () => this.#push({ kind: 'timer', task })),
+      )
+    }
+  }
+
+  async #childOutcome(id: string): Promise<ChildOutcome> {
+    const { watchers, tables, blobs, definitions } = this.#services
+    await watchers.until(id, isFinished, this.#stopped)
+    const child = tables.runs.get(id)
+    if (child === undefined) return null
+    const { status, outputs = 'null', error } = child.progress
+    const tasks = tasksOf(tables, id)
+    const isInDoubt = isRunInDoubt(child.progress, tasks)
+    const hasUnrepeatableTask = [...tasks.values()].some((task) => task.isUnrepeatable)
+    const isRejected = wasRejected(child.progress) && status !== 'compensation-failed'
+    const spec = tables.specs.get(id)
+    const masking = spec && maskingOfOutputs({ spec, run: child }, tasks, () => definitions.compiled(spec))
+    if (isMixed(masking)) await this.#fetchValues(id)
+    return {
+      status,
+      error,
+      hasUnrepeatableTask,
+      isInDoubt,
+      isRejected,
+      ...masking,
+      outputs: await blobs.text(id, outputs),
+    }
+  }
+}

@@ -1,0 +1,81 @@
+/** Commits this node's lost deliveries in batches. They wait in memory while the cluster has no leader. */
+import { pause } from '../../../../std/pause.ts'
+import type { Signal } from '../../../../std/signal.ts'
+import type { RuntimeOptions } from '../../runtime/options.ts'
+import { lossOf, lostKeysMax, type Losses } from '../../state/record/triggers.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
+
+type Ports = Pick<RuntimeOptions, 'state' | 'clock' | 'random' | 'traffic'> & { readonly stopped: Signal }
+
+const commitEveryMs = 1000
+const workflowsPerCommit = 100
+
+export class LostDeliveries {
+  readonly #ports: Ports
+  readonly #pending = new Map<string, Losses>()
+  #isCommitting = false
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+  }
+
+  add(workflow: string, key: string | undefined, code: string, alias?: string): void {
+    if (!this.#ports.state.supports('recordLosses')) return
+    const losses = { ...this.#pendingOf(workflow), code }
+    if (key !== undefined && losses.keys.includes(key)) return
+    if (key === undefined || losses.keys.length === lostKeysMax) this.#queue({ ...losses, others: losses.others + 1 })
+    else {
+      const hasAlias = alias !== undefined && alias !== key && this.#ports.state.featureLevel >= levelOf.lossAliases
+      const aliases = hasAlias && { aliases: { ...losses.aliases, [key]: alias } }
+      this.#queue({ ...losses, keys: [...losses.keys, key], ...aliases })
+    }
+  }
+
+  hasLosses(workflow: string): boolean {
+    return this.#pending.has(workflow) || (this.#ports.state.tables.records.get(workflow)?.lostKeys?.length ?? 0) > 0
+  }
+
+  /** The start of a run settles its own key. This covers a repeat that `when` ignores, or that `webhook.key` renames. */
+  accepted(workflow: string, key: string): void {
+    const losses = this.#pendingOf(workflow)
+    const wasLost =
+      [...losses.keys, ...Object.values(losses.aliases ?? {})].includes(key) ||
+      lossOf(this.#ports.state.tables.records.get(workflow), key) !== undefined
+    if (wasLost && !losses.accepted.includes(key)) this.#queue({ ...losses, accepted: [...losses.accepted, key] })
+  }
+
+  #pendingOf(workflow: string): Losses {
+    return this.#pending.get(workflow) ?? { workflow, keys: [], others: 0, accepted: [], code: '' }
+  }
+
+  #queue(losses: Losses): void {
+    this.#pending.set(losses.workflow, losses)
+    if (!this.#isCommitting) void this.#commitAll()
+  }
+
+  async #commitAll(): Promise<void> {
+    const { state, clock, random, traffic, stopped } = this.#ports
+    const rest = (): Promise<unknown> => pause(commitEveryMs, { clock, signal: stopped })
+    this.#isCommitting = true
+    // A node that is stopping waits for its batches, unless they cannot be committed.
+    traffic.begin()
+    while (this.#pending.size > 0 && !stopped.aborted) {
+      const batch = [...this.#pending.values()].slice(0, workflowsPerCommit)
+      for (const { workflow } of batch) this.#pending.delete(workflow)
+      const idempotencyKey = random.uuid()
+      const commit = (): Promise<boolean> =>
+        state.propose('recordLosses', batch, { idempotencyKey }).then(
+          () => true,
+          () => false,
+        )
+      if (!(await commit())) {
+        traffic.end()
+        while (!stopped.aborted && !(await commit())) await rest()
+        traffic.begin()
+      }
+      await rest()
+    }
+    traffic.end()
+    this.#isCommitting = false
+  }
+}
