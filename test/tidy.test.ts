@@ -143,6 +143,26 @@ const serverFolders = [
   '.',
 ]
 
+// The same for features/workflows/, whose folders are layers. docs/internals/workflows.md describes them.
+const workflowFolders = [
+  'base',
+  'definition',
+  'state',
+  'core',
+  'api',
+  'runtime',
+  'masking',
+  'webhooks',
+  'views',
+  'warnings',
+  'testing',
+  'executor',
+  'owner',
+  'leader',
+  'service',
+  '.',
+]
+
 const root = path.resolve(import.meta.dirname, '..')
 const src = path.join(root, 'src')
 /** Replicated state and feature cores are pure wherever they live. */
@@ -237,9 +257,12 @@ describe('source layout', () => {
     expect(violations).toEqual([])
   })
 
-  it('has the folders of features/servers/ import one way', () => {
-    const rankOf = (file) => serverFolders.indexOf(file.includes('/') ? file.split('/')[0] : '.')
-    const imports = importsWithin('features/servers')
+  it.each([
+    ['features/servers', serverFolders],
+    ['features/workflows', workflowFolders],
+  ])('has the folders of %s/ import one way', (top, order) => {
+    const rankOf = (file) => order.indexOf(file.includes('/') ? file.split('/')[0] : '.')
+    const imports = importsWithin(top)
     expect(imports.filter(({ from, to }) => rankOf(to) === -1 || rankOf(to) > rankOf(from))).toEqual([])
   })
 
