@@ -51,7 +51,7 @@ export const start: Benchmark = {
 export const firstCall: Benchmark = {
   figures: [
     { key: 'firstCallMs', label: 'First call after a restart with 20 servers, ms' },
-    { key: 'allMs', label: '  Until all of them run, ms' },
+    { key: 'allMs', label: '  Until all have answered a call, ms' },
   ],
   rounds: 5,
   async prepare(cli, settings) {

@@ -83,13 +83,13 @@ export const calls: Benchmark = {
 
 /** A URL server with the default placement. Its name must not look like loopback, so the nodes resolve it themselves. */
 export const remote: Benchmark = {
-  figures: [...rateFigures('remote', 'Calls a second to a URL on another host, 64 clients'), loneFigure('call')],
+  figures: [...rateFigures('remote', 'Calls a second to a URL on another host, 16 clients'), loneFigure('call')],
   rounds,
   async prepare(cli, settings) {
     const http = { url: (await startRawServer(settings)).replace('127.0.0.1', 'upstream.test') }
     const nodeArgs = ['--import', `data:text/javascript,${encodeURIComponent(resolveUpstream)}`]
     const cluster = await startCluster(cli, settings, { servers: { http }, nodeArgs })
-    const load = await callsThrough(cluster, 'n1', settings)
+    const load = await callsThrough(cluster, 'n1', settings, 16)
     const lone = load.clients[0] as Client
     return { loads: { remote: load }, lone: () => lone().then(() => 1) }
   },
@@ -115,8 +115,8 @@ export const audited: Benchmark = {
   },
 }
 
-async function callsThrough(cluster: LocalCluster, node: string, settings: Settings): Promise<Load> {
-  const clients = await callers(cluster.node(node), { tool: 'http__echo', sessions: 64 }, settings)
+async function callsThrough(cluster: LocalCluster, node: string, settings: Settings, sessions = 64): Promise<Load> {
+  const clients = await callers(cluster.node(node), { tool: 'http__echo', sessions }, settings)
   return { clients, pids: pidsOf(cluster), warmUp: 15_000, turn: 1500 }
 }
 
