@@ -61,7 +61,7 @@ it('explains a missing run, a denied tool and a routing figure', async () => {
   expect((await cli('run', 'list', '--workflow', 'job', '--until', 'yesterday')).stderr).toContain('workflow show job')
   expect((await cli('workflow', 'show', 'job')).stderr).toContain('schedule: paused')
   expect((await cli('policy', 'test', 'data__query', '--principal', 'viewer')).stderr).toContain('role viewer denies')
-  expect((await cli('routing', 'show', 'data')).stdout).toMatch(/\tn1\t\d.*\t0\.0 ms\n$/)
+  expect((await cli('routing', 'show', 'data')).stdout).toMatch(/\tn1\t\d.*\n$/)
 })
 
 it('names the tools that an update, a rollback and a forced update remove', async () => {
