@@ -44,7 +44,7 @@ const table: Record<string, Folder> = {
   'cluster/storage': { imports: [...base, 'cluster/raft'], packages: ['level'] },
   'cluster/consensus': { imports: [...base, ...net, 'cluster/raft', 'cluster/storage'], packages: ['zod'] },
   state: { imports: [...base, 'cluster/raft', 'cluster/storage'], packages: ['msgpackr', 'zod'] },
-  blobs: { imports: [...base, 'net/peers', 'cluster/storage', 'state'], packages: ['p-limit'] },
+  blobs: { imports: [...base, 'net/flow', 'net/peers', 'cluster/storage', 'state'], packages: ['p-limit'] },
   'mcp/protocol': { imports: base },
   'mcp/routing': { imports: [...base, 'mcp/protocol'], pure: true },
   'mcp/calls': { imports: [...base, 'net/flow', 'mcp/protocol', 'mcp/routing'] },

@@ -1,12 +1,13 @@
 /**
  * Pulls blobs from other nodes in parts. A download continues after the bytes that an earlier one has left on disk.
  *
- * All downloads from one peer share a window of requests, and a part is timed from its turn. The window shrinks on a
- * slow link, because forwarded calls use the same connection and wait behind the parts.
+ * All downloads from one peer share a window of requests, and a part is timed from its turn. The window is wide on a
+ * far link. It is narrow on a slow one, because forwarded calls use the same connection and wait behind the parts.
  */
 import pLimit, { type LimitFunction } from 'p-limit'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
+import { DelayWindow } from '../net/flow/delay-window.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
 import type { Clock } from '../std/clock.ts'
 import { partBytes, type BlobFiles } from './files.ts'
@@ -22,12 +23,11 @@ type Ports = {
   readonly clock: Clock
   readonly files: Pick<BlobFiles, 'add' | 'resume' | 'receivedBytes'>
 }
-type Link = { readonly window: LimitFunction; lastPartMs: number }
+/** `requests` admits as many as the window has parts. */
+type Link = { readonly window: DelayWindow; readonly requests: LimitFunction; downloads: number; lastPartMs: number }
 
-const partsAhead = 4
-const windowMax = 32
-/** A part that takes longer halves the window, and a quicker one widens it. */
-const promptMs = 500
+/** A download holds this many parts in memory, or its share of the window if that is more. */
+const partsAheadMin = 4
 const partTimeoutMs = { min: 15_000, max: 240_000 }
 
 export class Downloads {
@@ -72,17 +72,18 @@ export class Downloads {
     start: number,
     failed: () => void,
   ): AsyncGenerator<Uint8Array> {
-    const link = this.#links.get(peer) ?? { window: pLimit(2), lastPartMs: 0 }
-    this.#links.set(peer, link)
+    const link = this.#linkTo(peer)
+    const partsAhead = (): number => Math.max(partsAheadMin, Math.floor(link.window.parts / link.downloads))
+    link.downloads += 1
     let isWanted = true
     const request = (offset: number): Promise<Uint8Array | null> => {
       const range = { key, offset, length: Math.min(partBytes, bytes - offset) }
-      return link.window(() => (isWanted ? this.#read(peer, link, range) : null))
+      return link.requests(() => (isWanted ? this.#read(peer, link, range) : null))
     }
     const requested: Promise<Uint8Array | null>[] = []
     try {
       for (let offset = start; offset < bytes || requested.length > 0;) {
-        for (; offset < bytes && requested.length < partsAhead; offset += partBytes) requested.push(request(offset))
+        for (; offset < bytes && requested.length < partsAhead(); offset += partBytes) requested.push(request(offset))
         const part = await requested.shift()
         if (!part) return failed()
         if (part.length === 0) return
@@ -90,21 +91,32 @@ export class Downloads {
       }
     } finally {
       isWanted = false
+      link.downloads -= 1
     }
+  }
+
+  #linkTo(peer: NodeId): Link {
+    const window = this.#links.get(peer)?.window ?? new DelayWindow(this.#ports.clock)
+    const link = this.#links.get(peer) ?? { window, requests: pLimit(window.parts), downloads: 0, lastPartMs: 0 }
+    link.requests.concurrency = window.parts
+    this.#links.set(peer, link)
+    return link
   }
 
   async #read(peer: NodeId, link: Link, range: Range): Promise<Uint8Array | null> {
     const { rpc, clock } = this.#ports
-    const startedAt = clock.monotonic()
+    const { window } = link
+    const sent = window.sent(range.length)
     const timeoutMs = Math.ceil(Math.min(Math.max(partTimeoutMs.min, 4 * link.lastPartMs), partTimeoutMs.max))
     const part = await rpc.request(peer, readBlob, range, { timeoutMs }).catch(() => null)
-    const tookMs = clock.monotonic() - startedAt
+    const tookMs = clock.monotonic() - sent.atMs
     // A small part or an early failure says nothing about the link's rate.
-    if (part?.length !== partBytes && tookMs < partTimeoutMs.min / 2) return part
-    link.lastPartMs = tookMs
-    const { concurrency } = link.window
-    link.window.concurrency =
-      link.lastPartMs > promptMs ? Math.ceil(concurrency / 2) : Math.min(concurrency + 1, windowMax)
+    const [isWhole, isOverdue] = [part?.length === partBytes, tookMs >= partTimeoutMs.min / 2]
+    if (isWhole) window.acknowledged(sent)
+    else window.ended(sent)
+    if (isOverdue) window.reset()
+    if (isWhole || isOverdue) link.lastPartMs = tookMs
+    link.requests.concurrency = window.parts
     return part
   }
 }

@@ -2,12 +2,13 @@
 import { createHash, randomUUID, type Hash } from 'node:crypto'
 import path from 'node:path'
 import { OperatingError } from '../model/operating-error.ts'
+import { windowPartBytes } from '../net/flow/delay-window.ts'
 import { readRange, syncFolder, withFile, type Files, type OpenFile } from '../std/os/files.ts'
 import { answersGroup, groupOf, hashOf, isBlobKey, prefixOf } from './keys.ts'
 import type { BlobKey, Parts, StoredBlob } from './keys.ts'
 
 /** The most that one step of a stream or a transfer holds in memory. */
-export const partBytes = 256 * 1024
+export const partBytes = windowPartBytes
 
 const durableFoldersMax = 4096
 /** Follows the key in the name of an unfinished download. */

@@ -2,6 +2,8 @@
  * Limits of the consensus loop. An append request that exceeds one is treated as lost, and a proposal is refused. Input
  * between two turns of the loop is bounded by the socket buffers and the thread port's limits.
  */
+import { windowPartBytes } from '../../net/flow/delay-window.ts'
+
 const MiB = 1024 * 1024
 
 /** Per append request. A larger entry is sent alone. */
@@ -34,7 +36,7 @@ export const pendingReadsMax = 4096
 export const trailingEntriesMax = 5000
 
 /** Snapshot transfers: the chunk size, and the rate limit across all peers. */
-export const snapshotChunkBytes = 256 * 1024
+export const snapshotChunkBytes = windowPartBytes
 export const snapshotBytesPerSecond = 64 * MiB
 /** In election timeouts: when to repeat an unanswered offer, and when a stalled transfer fails. */
 export const snapshotOfferTimeouts = 2

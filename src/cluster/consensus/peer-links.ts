@@ -94,6 +94,11 @@ export class PeerLinks implements TransportEvents {
     if ((this.#peers.get(to)?.level ?? 1) >= levelOf.clockReadings) this.#send(to, 'ctl', encodeClockReading(systemNow))
   }
 
+  /** Whether the peer keeps the chunks of a snapshot that arrive before it has requested them. */
+  queuesChunks(peer: NodeId): boolean {
+    return (this.#peers.get(peer)?.level ?? 1) >= levelOf.snapshotWindows
+  }
+
   sendSnapshot(to: NodeId, message: SnapshotMessage): void {
     this.#send(to, 'bulk', encodeSnapshotMessage(message))
   }

@@ -66,6 +66,7 @@ export class RaftDriver {
       send: (to, message) => {
         if (!isEnding()) links.sendSnapshot(to, message)
       },
+      queuesChunks: (peer) => links.queuesChunks(peer),
       step: (event) => this.step(event),
       suspected: () => this.#scrub.suspectSnapshot(),
       failed,

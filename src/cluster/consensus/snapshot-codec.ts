@@ -8,9 +8,10 @@ import { snapshotBytesMax, snapshotChunkBytesMax } from '../../net/wire/limits.t
 import { copyBytes, cutText, isIndex, isText, pack, unpack } from '../../net/wire/pack.ts'
 
 /**
- * The snapshot transfer protocol on the `bulk` lane. The receiver pulls: each `snapshot-resume` requests one chunk, so
- * at most one is in flight, and a broken transfer resumes from what the receiver has stored. The sender assigns a new
- * `transfer` id to each offer, so that responses to earlier offers can be ignored.
+ * The snapshot transfer protocol on the `bulk` lane. The receiver answers the offer, and each chunk, with the offset
+ * that it has stored, so a broken transfer resumes there. A receiver below feature level 10 drops a chunk that it has
+ * not yet requested in this way. The sender assigns a new `transfer` id to each offer, so that responses to earlier
+ * offers can be ignored.
  */
 export type SnapshotMessage =
   | {
@@ -22,7 +23,7 @@ export type SnapshotMessage =
       /** Size of the stored snapshot, in bytes. */
       readonly size: number
     }
-  /** Requests the chunk at this offset. */
+  /** Acknowledges what lies before this offset, and requests what follows. */
   | { readonly kind: 'snapshot-resume'; readonly transfer: number; readonly offset: number }
   | {
       readonly kind: 'snapshot-chunk'

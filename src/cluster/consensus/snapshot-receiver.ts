@@ -2,13 +2,14 @@ import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Index, Term } from '../raft/entry.ts'
 import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { windowBytesMax } from '../../net/flow/delay-window.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
 import type { ConsensusEvents } from './consensus.ts'
 import type { MutableCounters } from './status-report.ts'
 
 /**
- * Receives a leader's snapshot. It requests one chunk at a time, resuming from what is on disk, and notifies Raft once
- * the whole snapshot is durable. A new offer replaces the transfer in progress, and discards a different partial
+ * Receives a leader's snapshot. It writes and acknowledges one chunk at a time, resuming from what is on disk, and
+ * keeps at most a window of further chunks in memory. It notifies Raft once the whole snapshot is durable. A new offer replaces the transfer in progress, and discards a different partial
  * snapshot.
  */
 export class SnapshotReceiver {
@@ -35,10 +36,26 @@ export class SnapshotReceiver {
 
   chunk(from: NodeId, { transfer, offset, bytes }: SnapshotMessage & { kind: 'snapshot-chunk' }): void {
     const inbound = this.#inbound
-    const isAwaited = inbound?.from === from && inbound.offer.transfer === transfer && inbound.offset === offset
-    if (!isAwaited || this.#busy !== undefined) return
+    if (inbound?.from !== from || inbound.offer.transfer !== transfer || inbound.nextOffset !== offset) return
+    if (offset - inbound.offset >= windowBytesMax) return
+    inbound.nextOffset += bytes.length
+    inbound.queued.push(bytes)
+    if (this.#busy === undefined) this.#writeNext()
+  }
+
+  async end(): Promise<void> {
+    this.#next = null
+    this.#inbound = null
+    await this.#busy
+  }
+
+  #writeNext(): void {
+    const inbound = this.#inbound
+    const bytes = inbound?.queued.shift()
+    if (inbound === null || bytes === undefined) return
     const { store, send, counters, log } = this.#options
-    const { snapshot, size } = inbound.offer
+    const { from, offset } = inbound
+    const { transfer, snapshot, size } = inbound.offer
     this.#work(async () => {
       const answer = await store.receive(snapshot, { offset, size, bytes })
       if (answer === 'more') return this.#requestChunk(inbound, offset + bytes.length)
@@ -53,13 +70,8 @@ export class SnapshotReceiver {
     })
   }
 
-  async end(): Promise<void> {
-    this.#next = null
-    await this.#busy
-  }
-
   #begin(from: NodeId, offer: Offer): void {
-    const inbound: Inbound = { from, offer, offset: -1 }
+    const inbound: Inbound = { from, offer, offset: -1, nextOffset: -1, queued: [] }
     this.#inbound = inbound
     if (offer.snapshot.index <= this.#options.commitIndex()) return this.#complete(inbound)
     this.#work(async () => {
@@ -77,6 +89,7 @@ export class SnapshotReceiver {
   #requestChunk(inbound: Inbound, offset: number): void {
     const { from, offer } = inbound
     inbound.offset = offset
+    inbound.nextOffset = Math.max(inbound.nextOffset, offset)
     this.#options.send(from, { kind: 'snapshot-resume', transfer: offer.transfer, offset })
   }
 
@@ -97,6 +110,7 @@ export class SnapshotReceiver {
         const next = this.#next
         this.#next = null
         if (next !== null) this.offered(next.from, next.offer)
+        if (this.#busy === undefined) this.#writeNext()
       },
       (error: unknown) => this.#options.failed(error),
     )
@@ -118,5 +132,14 @@ export type SnapshotReceiverOptions = {
 
 type Offer = SnapshotMessage & { readonly kind: 'snapshot-offer' }
 
-/** `offset` is that of the requested chunk, or -1 before the first request. */
-type Inbound = { readonly from: NodeId; readonly offer: Offer; offset: number }
+/** Both offsets are -1 before the first request. */
+type Inbound = {
+  readonly from: NodeId
+  readonly offer: Offer
+  /** What lies before it is on disk. */
+  offset: number
+  /** What lies before it has arrived. */
+  nextOffset: number
+  /** The chunks that wait for the disk, in order. */
+  readonly queued: Uint8Array[]
+}

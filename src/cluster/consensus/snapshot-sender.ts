@@ -3,15 +3,16 @@ import type { MemberProgress, SnapshotMeta } from '../raft/effects.ts'
 import type { Term } from '../raft/entry.ts'
 import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { DelayWindow, type SentPart } from '../../net/flow/delay-window.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
 import type { ConsensusEvents } from './consensus.ts'
 import type { MutableCounters } from './status-report.ts'
 import { snapshotBytesPerSecond, snapshotChunkBytes, snapshotFailTimeouts, snapshotOfferTimeouts } from './limits.ts'
 
 /**
- * Sends snapshots, at most one per peer. The receiver requests each chunk, and all transfers share one rate limit.
- * After a lost response or a broken connection the offer is repeated, and the receiver replies with its offset. A
- * transfer that stalls for too long is reported to Raft as failed.
+ * Sends snapshots, at most one per peer. The receiver acknowledges each chunk, and a window of them may be in
+ * flight. All transfers share one rate limit. After a lost message or a broken connection the offer is repeated, and
+ * the receiver replies with its offset. A transfer that stalls for too long is reported to Raft as failed.
  */
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions
@@ -41,7 +42,7 @@ export class SnapshotSender {
       state: 'offered',
       progressAtTick: this.#ticks,
       messageAtTick: this.#ticks,
-      timer: null,
+      flow: null,
     }
     this.#outbound.set(peer, outbound)
     void this.#reading(outbound, async () => {
@@ -59,8 +60,9 @@ export class SnapshotSender {
       case 'snapshot-resume':
         if (outbound.state !== 'offered' || message.offset >= outbound.size) return undefined
         outbound.progressAtTick = this.#ticks
-        return this.#sendChunk(outbound, message.offset)
+        return this.#resume(outbound, message.offset)
       case 'snapshot-end':
+        this.#endFlow(outbound)
         outbound.state = 'delivered'
         outbound.progressAtTick = this.#ticks
         this.#options.counters.snapshotsSent += 1
@@ -83,6 +85,7 @@ export class SnapshotSender {
     const { electionTicks, progressOf, failed } = this.#options
     for (const outbound of this.#outbound.values()) {
       const { peer, snapshot, state } = outbound
+      const silentTicks = this.#ticks - outbound.messageAtTick
       if (progressOf(peer)?.state !== 'snapshot') this.#drop(peer)
       else if (state === 'failed' && this.#ticks - outbound.progressAtTick > electionTicks) {
         this.#drop(peer)
@@ -92,13 +95,17 @@ export class SnapshotSender {
           outbound,
           `the transfer of snapshot ${snapshot.index} stalled for ${snapshotFailTimeouts} election timeouts`,
         )
-      else if (state === 'offered' && this.#ticks - outbound.messageAtTick > snapshotOfferTimeouts * electionTicks)
+      else if (this.#awaitsReceiver(outbound) && silentTicks > snapshotOfferTimeouts * electionTicks)
         this.#offerAgain(outbound)
     }
   }
 
   end(): void {
     for (const peer of this.#outbound.keys()) this.#drop(peer)
+  }
+
+  #awaitsReceiver({ state, flow }: Outbound): boolean {
+    return state === 'offered' && (flow?.reading ?? null) === null
   }
 
   /** Does nothing until the snapshot's size has been read. */
@@ -108,28 +115,51 @@ export class SnapshotSender {
 
   #offer(outbound: Outbound): void {
     const { peer, term, snapshot, size } = outbound
+    this.#endFlow(outbound)
     outbound.transfer = this.#transfers += 1
     outbound.messageAtTick = this.#ticks
     this.#options.send(peer, { kind: 'snapshot-offer', transfer: outbound.transfer, term, snapshot, size })
   }
 
-  #sendChunk(outbound: Outbound, offset: number): void {
-    const { store, clock, send } = this.#options
+  #resume(outbound: Outbound, offset: number): void {
+    const { clock } = this.#options
+    const flow = (outbound.flow ??= {
+      window: new DelayWindow(clock),
+      inFlight: [],
+      firstOffset: offset,
+      nextOffset: offset,
+      reading: null,
+    })
+    for (let first = flow.inFlight[0]; first !== undefined && first.end <= offset; first = flow.inFlight[0]) {
+      flow.inFlight.shift()
+      flow.window.acknowledged(first.part)
+    }
+    this.#sendChunk(outbound, flow)
+  }
+
+  /** Sends the next chunk if there is room for it, and then goes on. */
+  #sendChunk(outbound: Outbound, flow: Flow): void {
+    const { store, clock, send, queuesChunks } = this.#options
     const { peer, snapshot, size, transfer } = outbound
-    outbound.state = 'reading'
+    const { window, inFlight, nextOffset: offset } = flow
+    const hasRoom = inFlight.length === 0 || (queuesChunks(peer) && window.isOpen)
+    if (!hasRoom || flow.reading !== null || offset >= size) return
     const now = clock.monotonic()
     const waitMs = Math.max(0, this.#freeAtMs - now)
     const bytesToCome = Math.min(snapshotChunkBytes, size - offset)
     this.#freeAtMs = Math.max(now, this.#freeAtMs) + (bytesToCome * 1000) / snapshotBytesPerSecond
-    outbound.timer = clock.after(waitMs, () => {
-      outbound.timer = null
+    flow.reading = clock.after(waitMs, () => {
       void this.#reading(outbound, async () => {
         const { bytes } = await store.readChunk(snapshot, offset, snapshotChunkBytes)
-        if (!this.#isCurrent(outbound)) return
+        if (outbound.flow !== flow) return
+        flow.reading = null
+        flow.nextOffset = offset + bytes.length
+        inFlight.push({ end: flow.nextOffset, part: window.sent(bytes.length) })
         // If the chunk is lost, the receiver's response to the next offer restores the offset.
-        outbound.state = 'offered'
         outbound.messageAtTick = this.#ticks
         send(peer, { kind: 'snapshot-chunk', transfer, offset, bytes })
+        // The first chunk goes alone. On a very slow link, two would look like a stall.
+        if (offset > flow.firstOffset) this.#sendChunk(outbound, flow)
       })
     })
   }
@@ -145,10 +175,15 @@ export class SnapshotSender {
   /** Raft is notified after a delay, because it may retry immediately. */
   #fail(outbound: Outbound, why: unknown): void {
     const { peer, snapshot } = outbound
-    outbound.timer?.cancel()
+    this.#endFlow(outbound)
     outbound.state = 'failed'
     outbound.progressAtTick = this.#ticks
     this.#options.log('warn', 'snapshot-not-sent', { peer, index: snapshot.index, why })
+  }
+
+  #endFlow(outbound: Outbound): void {
+    outbound.flow?.reading?.cancel()
+    outbound.flow = null
   }
 
   #isCurrent(outbound: Outbound): boolean {
@@ -156,7 +191,8 @@ export class SnapshotSender {
   }
 
   #drop(peer: NodeId): void {
-    this.#outbound.get(peer)?.timer?.cancel()
+    const outbound = this.#outbound.get(peer)
+    if (outbound !== undefined) this.#endFlow(outbound)
     this.#outbound.delete(peer)
   }
 }
@@ -166,6 +202,8 @@ export type SnapshotSenderOptions = {
   readonly clock: Clock
   readonly electionTicks: number
   readonly send: (to: NodeId, message: SnapshotMessage) => void
+  /** Whether the peer keeps chunks that arrive before it has requested them. */
+  readonly queuesChunks: (peer: NodeId) => boolean
   /** The leader's replication progress for the member. */
   readonly progressOf: (peer: NodeId) => MemberProgress | undefined
   readonly failed: (peer: NodeId) => void
@@ -182,9 +220,20 @@ type Outbound = {
   /** The id of the latest offer. */
   transfer: number
   /** `offered` awaits the receiver, and `delivered` awaits Raft. `failed` is about to be reported to Raft. */
-  state: 'offered' | 'reading' | 'delivered' | 'failed'
+  state: 'offered' | 'delivered' | 'failed'
   /** Ticks of the last progress, and of the last message in either direction. */
   progressAtTick: number
   messageAtTick: number
-  timer: Timer | null
+  /** Set once the receiver has answered the latest offer. */
+  flow: Flow | null
+}
+
+type Flow = {
+  readonly window: DelayWindow
+  /** Oldest first, each with the offset that acknowledges it. */
+  readonly inFlight: { readonly end: number; readonly part: SentPart }[]
+  readonly firstOffset: number
+  nextOffset: number
+  /** Set while a chunk waits for the rate limit or the disk. */
+  reading: Timer | null
 }

@@ -5,15 +5,14 @@
  */
 import type { CallId } from '../../model/ids.ts'
 import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
+import { DelayWindow, windowPartBytes as partBytes, type SentPart } from '../../net/flow/delay-window.ts'
 import type { Charge, Transit } from '../../net/flow/transit.ts'
+import type { Clock } from '../../std/clock.ts'
 import { frameBytes, type CallFrame } from './call-codec.ts'
 import { encodePartMessage, type Head, type PartMessage } from './part-codec.ts'
 
 /** A larger frame goes in parts. */
 export const wholeBytesMax = 64 * 1024
-const partBytes = 256 * 1024
-/** The receiver acknowledges every part's worth of bytes, so this must be at least two parts. */
-const windowBytes = 8 * partBytes
 /** Frames of several parts that are under way at once. This bounds what the receiver holds. */
 const transfersMax = 4
 /** Above any message that a server may send, even if each of its bytes was replaced with U+FFFD. */
@@ -39,6 +38,7 @@ type Waiting = {
 
 export type PartSenderOptions = {
   readonly transit: Transit
+  readonly clock: Pick<Clock, 'monotonic'>
   /** Counts the calls that have frames waiting, so that a drain waits for them. */
   readonly traffic: { begin(): void; end(): void }
 }
@@ -50,14 +50,17 @@ export class PartSender {
   readonly #calls = new Map<CallId, Waiting[]>()
   /** In order of their turns. A caller has two, so that its frames of one part pass its longer ones. */
   readonly #queues = new Map<string, Set<Waiting>>()
+  readonly #window: DelayWindow
+  /** Oldest first. */
+  readonly #unacknowledged: SentPart[] = []
   #unchargedBytes = 0
-  #unacknowledged = 0
   #underWay = 0
   #transfers = 0
 
   constructor(send: (frame: EncodedFrame) => void, options: PartSenderOptions) {
     this.#send = send
     this.#options = options
+    this.#window = new DelayWindow(options.clock)
   }
 
   /** The waiting bytes that have no substitute. Their senders must bound them. */
@@ -84,8 +87,15 @@ export class PartSender {
     waiting.charge?.resize(frameBytes(frame))
   }
 
+  /** The receiver answers after each part's worth of bytes. So of several short parts, only the last was not kept waiting. */
   acknowledged(bytes: number): void {
-    this.#unacknowledged -= bytes
+    for (let left = bytes; left > 0;) {
+      const part = this.#unacknowledged.shift()
+      if (part === undefined) break
+      left -= part.bytes
+      if (left > 0) this.#window.ended(part)
+      else this.#window.acknowledged(part)
+    }
     this.#pump()
   }
 
@@ -106,7 +116,7 @@ export class PartSender {
       hasSent = false
       // A queue that has had its turn moves to the end, where this loop meets it again.
       for (const [key, queue] of this.#queues) {
-        if (this.#unacknowledged >= windowBytes) return
+        if (!this.#window.isOpen) return
         const [first] = queue
         if (first === undefined || !this.#mayGo(first)) continue
         hasSent = true
@@ -138,7 +148,7 @@ export class PartSender {
     }
     const { number, rest } = waiting.transfer
     const bytes = takePart(rest)
-    this.#unacknowledged += bytes.length
+    this.#unacknowledged.push(this.#window.sent(bytes.length))
     this.#send(encodePartMessage({ kind: 'call-part', transfer: number, bytes, head }))
     if (rest.length === 0) this.#underWay -= 1
     return rest.length === 0

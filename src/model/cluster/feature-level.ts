@@ -244,6 +244,8 @@ export const levelOf = {
   sessionDistances: 10,
   /** A node asks another to start a server first, because a call waits for it. */
   awaitedStarts: 10,
+  /** A node keeps the chunks of a snapshot that arrive before it has requested them. */
+  snapshotWindows: 10,
   /** A node answers whether its file has changed a server's entry since the last reload. */
   changedEntries: 10,
   /** A stored OAuth login records the granted scope, and that the server refuses its tokens. */

@@ -19,12 +19,12 @@ export const snapshotBytesMax = 1024 * MiB
 /**
  * - `ctl` carries latency-sensitive messages: votes, heartbeats, acknowledgements, reads and bootstrap.
  * - `log` carries append requests and proposals. A frame holds up to 1 MiB of entries plus one entry of up to 2 MiB.
- * - `bulk` carries snapshots, one chunk per frame. Its send buffer is small, because all lanes share one network path.
+ * - `bulk` carries snapshots, one chunk per frame. Its send buffer fits the widest window (`flow/delay-window.ts`).
  */
 export const raftLanes = {
   ctl: { frameBytesMax: 4 * MiB, sendBufferBytesMax: 4 * MiB },
   log: { frameBytesMax: 4 * MiB, sendBufferBytesMax: 4 * MiB, livenessLane: 'ctl' },
-  bulk: { frameBytesMax: snapshotChunkBytesMax + 64 * 1024, sendBufferBytesMax: 1 * MiB, livenessLane: 'ctl' },
+  bulk: { frameBytesMax: snapshotChunkBytesMax + 64 * 1024, sendBufferBytesMax: 8 * MiB, livenessLane: 'ctl' },
 } as const satisfies Record<string, LaneLimits>
 
 /**

@@ -177,3 +177,60 @@ describe('a forwarded call', () => {
     ),
   )
 })
+
+describe('10 MB', () => {
+  const bytes = 10_000_000
+  const gigabit = 125_000
+
+  it('of a result take six round trips on a new link, and three on a warm one', () =>
+    acrossRegions(async ({ cluster, roundTrips, call }) => {
+      cluster.network.bytesPerMs = gigabit
+      await call()
+      expect(await roundTrips(() => call({ bytes }))).toBeLessThan(6)
+      expect(await roundTrips(() => call({ bytes }))).toBeLessThan(3)
+    }))
+
+  it('of a blob take six round trips on a new link, and three on a warm one', () =>
+    acrossRegions(async ({ cluster, front, host, roundTrips }) => {
+      cluster.network.bytesPerMs = gigabit
+      for (const most of [6, 3]) {
+        const blob = await host.parts.blobs.write('answers/', String(most).repeat(bytes))
+        expect(await roundTrips(() => front.parts.blobs.fetch(blob, host.id))).toBeLessThan(most)
+      }
+    }))
+
+  it.each(['result', 'blob'])('of a %s delay a small call by less than 0.8 s at 10 Mbit/s', (kind) =>
+    acrossRegions(
+      async ({ cluster, time, front, host, roundTrips, call }) => {
+        cluster.network.bytesPerMs = 1250
+        for (const letter of 'ab') {
+          const blob = kind === 'blob' && (await host.parts.blobs.write('answers/', letter.repeat(bytes)))
+          const large = roundTrips(() => (blob ? front.parts.blobs.fetch(blob, host.id) : call({ bytes })))
+          const small = []
+          for (const end = time.elapsed + 8000; time.elapsed < end; await time.sleep(100)) small.push(roundTrips(call))
+          expect(Math.max(...(await Promise.all(small))) * 40).toBeLessThan(800)
+          expect((await large) * 40, 'the link stays full').toBeLessThan((1.1 * bytes) / 1250)
+        }
+      },
+      { roundTripMs: 40 },
+    ),
+  )
+
+  it('of a snapshot take nine round trips to find and send, of a join that takes 25', () =>
+    acrossRegions(
+      async ({ cluster, time, leader, write }) => {
+        await Promise.all(Array.from({ length: 200 }, () => write(leader, 'v'.repeat(bytes / 200))))
+        await Promise.all(Array.from({ length: 300 }, () => write(leader)))
+        await time.sleep(5000)
+        cluster.network.bytesPerMs = gigabit
+        cluster.network.regions.set('n4', 'd')
+        const joiner = await cluster.join()
+        await cluster.waitFor('n4 to be ready', () => cluster.isReady(joiner))
+        const last = (event) => cluster.lines.findLast((line) => line.node === joiner.id && line.event === event)
+        expect(last('snapshot-received').fields.bytes).toBeGreaterThan(bytes)
+        expect((last('snapshot-received').at - last('raft-role').at) / 200).toBeLessThan(9)
+        expect((time.elapsed - last('joining').at) / 200).toBeLessThan(26)
+      },
+      { config: { consensus: { snapshotEntries: 100 } } },
+    ))
+})

@@ -6,6 +6,7 @@ import { newCounters } from '../../../src/cluster/consensus/status-report.ts'
 import { StateFeed } from '../../../src/cluster/consensus/state-feed.ts'
 import type { MemberProgress, SnapshotMeta } from '../../../src/cluster/raft/effects.ts'
 import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
+import { windowBytesMax } from '../../../src/net/flow/delay-window.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
@@ -18,7 +19,7 @@ const electionTicks = 10
 type Of<Kind extends SnapshotMessage['kind']> = SnapshotMessage & { kind: Kind }
 
 /** A sender with a snapshot of the given size. The test plays its peers. */
-async function sender(bytes: number) {
+async function sender(bytes: number, { queuesChunks = false } = {}) {
   const clock = new ManualClock()
   const store = new MemorySnapshotStore()
   const snapshot = snapshotOf(10, 2)
@@ -33,6 +34,7 @@ async function sender(bytes: number) {
     clock,
     electionTicks,
     send: (to, message) => void sent.push({ to, message }),
+    queuesChunks: () => queuesChunks,
     progressOf: (node) => ({ node, match: 0, state, isActive: true, isRecovering: false, isDiskFull: false }),
     failed: (peer) => void failed.push(peer),
     counters,
@@ -90,6 +92,25 @@ describe('an outgoing snapshot', () => {
     expect(counters).toMatchObject({ snapshotsSent: 1, snapshotBytesSent: size })
     expect(sending.snapshots).toEqual([snapshot])
     expect(sentTo(n3, 'snapshot-offer')).toEqual([])
+  })
+
+  it.each([
+    ['a window of chunks to a peer that keeps them', true, [1, 2, 4, 8]],
+    ['one chunk at a time to an older peer', false, [1, 1, 1, 1]],
+  ])('is sent as %s', async (_, queuesChunks, expected) => {
+    const { sending, snapshot, offer, resume, sentTo, clock } = await sender(20 * snapshotChunkBytes, { queuesChunks })
+    sending.send(n2, 5, snapshot)
+    const { transfer } = await offer(n2)
+    let offsets = [0]
+    for (const count of expected) {
+      const before = sentTo(n2, 'snapshot-chunk').length
+      for (const offset of offsets) resume(n2, transfer, offset)
+      for (let ms = 0; ms < 400; ms += 1) await new Promise((resolve) => setImmediate(resolve, clock.advance(1)))
+      offsets = sentTo(n2, 'snapshot-chunk')
+        .slice(before)
+        .map(({ offset, bytes }) => offset + bytes.length)
+      expect(offsets).toHaveLength(count)
+    }
   })
 
   it('shares one rate limit across all peers', async () => {
@@ -242,6 +263,28 @@ describe('an incoming snapshot', () => {
     receiving.offered(n2, offer(2))
     expect((await answers(3))[2]).toEqual({ kind: 'snapshot-resume', transfer: 2, offset: 3000 })
     expect(sent.filter(({ kind }) => kind !== 'snapshot-resume')).toEqual([])
+  })
+
+  it('keeps the chunks that arrive during a write, and acknowledges each', async () => {
+    const { receiving, offer, chunk, answers, size, store, snapshot } = await receiver()
+    receiving.offered(n2, offer(1))
+    await answers(1)
+    for (const each of [chunk(1, 0, 1000), chunk(1, 1000, 3000), chunk(1, 1000, 3000), chunk(1, 3000, size)])
+      receiving.chunk(n2, each)
+    expect((await answers(4)).slice(1)).toMatchObject([{ offset: 1000 }, { offset: 3000 }, { kind: 'snapshot-end' }])
+    expect(await store.read(snapshot)).toEqual(new Uint8Array(5000).fill(7))
+  })
+
+  it('keeps no more than a window of chunks', async () => {
+    const { receiving, offer, answers } = await receiver()
+    receiving.offered(n2, { ...offer(1), size: 2 * windowBytesMax })
+    await answers(1)
+    const bytes = new Uint8Array(windowBytesMax / 8)
+    for (let at = 0; at < 12; at += 1)
+      receiving.chunk(n2, { kind: 'snapshot-chunk', transfer: 1, offset: at * bytes.length, bytes })
+    await answers(9)
+    receiving.offered(n2, { ...offer(2), size: 2 * windowBytesMax })
+    expect((await answers(10))[9]).toEqual({ kind: 'snapshot-resume', transfer: 2, offset: windowBytesMax })
   })
 
   it('is answered after the current write if it is offered during one', async () => {
