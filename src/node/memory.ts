@@ -3,10 +3,13 @@
  * garbage early, and an idle one gives back what its start or a burst of work has left unused.
  */
 import { setFlagsFromString } from 'node:v8'
+import type { Timer } from '../std/clock.ts'
 import { AllocationMeter } from '../std/heap/allocation-meter.ts'
 import { HeapGrowth, type HeapRoom } from '../std/heap/heap-growth.ts'
 import { IdleRelease } from '../std/heap/idle-release.ts'
+import { onLargeMessage } from '../std/heap/large-messages.ts'
 import { releaseMemory } from '../std/heap/release-memory.ts'
+import { mayPause, msUntilSlot, type VoterView } from './consensus-pause.ts'
 import type { NodeBase } from './parts.ts'
 
 /** Both threads pause briefly. With a shorter election timeout than this, a pause could look like a failure. */
@@ -14,18 +17,31 @@ const electionTimeoutMsMin = 1000
 
 export function releaseMemoryWhenIdle({ config, consensus, traffic, stops, clock, load }: NodeBase): void {
   if (config.consensus.electionTimeoutMs < electionTimeoutMsMin) return
+  let slot: Timer | undefined
+  const viewNow = (): VoterView | null => {
+    const { raft, reached } = consensus.status()
+    return raft && { self: consensus.started.node, leader: raft.leader, configuration: raft.configuration, reached }
+  }
+  const releaseInConsensus = (): void => {
+    const view = viewNow()
+    if (view !== null && traffic.active === 0 && mayPause(view)) consensus.started.consensus.releaseMemory?.()
+  }
   const idle = new IdleRelease({
     clock,
     work: traffic,
     busyMs: () => load.cpuMs(),
     residentBytes: () => load.residentBytes() ?? 0,
     release() {
-      // A node without a leader may be in an election.
-      if ((consensus.status().raft?.leader ?? null) !== null) consensus.started.consensus.releaseMemory?.()
+      const view = viewNow()
+      slot?.cancel()
+      if (view !== null) slot = clock.after(msUntilSlot(view, clock.now()), releaseInConsensus)
       void releaseMemory()
     },
   })
-  stops.add('memory', () => idle.stop())
+  stops.add('memory', () => {
+    idle.stop()
+    slot?.cancel()
+  })
 }
 
 /** Call this after the start: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread. */
@@ -36,7 +52,9 @@ export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops
   setFlagsFromString('--heap-growing-percent=300')
   const meter = new AllocationMeter()
   const growth = new HeapGrowth({ clock, cpuMs: () => load.cpuMs(), takeAllocatedBytes: () => meter.take(), setRoom })
+  const unwatch = onLargeMessage(() => growth.expectLoad())
   stops.add('heap growth', () => {
+    unwatch()
     growth.stop()
     meter.stop()
   })

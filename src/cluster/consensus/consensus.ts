@@ -42,7 +42,7 @@ export type Consensus = {
   setFounders(founders: readonly NodeId[] | null): void
   /** Implemented by the thread, which owns the network transport. */
   setSecrets?(secrets: Secrets<string>): void
-  /** Shrinks the heap of the consensus thread, which pauses it briefly. */
+  /** Shrinks the heap of the consensus thread, which pauses it. On a busy machine, that can take seconds. */
   releaseMemory?(): void
   stop(): Promise<void>
 }

@@ -8,6 +8,7 @@ import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
 import { DelayWindow, windowPartBytes as partBytes, type SentPart } from '../../net/flow/delay-window.ts'
 import type { Charge, Transit } from '../../net/flow/transit.ts'
 import type { Clock } from '../../std/clock.ts'
+import { announceLargeMessage, largeMessageBytes } from '../../std/heap/large-messages.ts'
 import { frameBytes, type CallFrame } from './call-codec.ts'
 import { encodePartMessage, type Head, type PartMessage } from './part-codec.ts'
 
@@ -212,6 +213,7 @@ export class PartReceiver {
     if (head !== null) {
       const total = head.lengths.reduce((sum, length) => sum + length, 0)
       if (total > transferBytesMax || this.#transfers.size > transfersMax) return 'misfit'
+      if (total >= largeMessageBytes) announceLargeMessage()
       this.#transfers.set(number, { head, whole: Buffer.allocUnsafe(total), filled: 0 })
     }
     const transfer = this.#transfers.get(number)

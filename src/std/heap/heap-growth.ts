@@ -7,6 +7,9 @@ import type { Clock, Timer } from '../clock.ts'
  * The old generation gets its room at the first sign of load, and keeps it across pauses. A wrong guess costs little,
  * because the room is taken back. A young generation shrinks only when the process is almost idle, so it may grow only
  * while the load lasts.
+ *
+ * One large message is load too. It is over before a sample could show it, and in a small heap it causes one full
+ * collection after another.
  */
 export class HeapGrowth {
   readonly #options: HeapGrowthOptions
@@ -26,15 +29,25 @@ export class HeapGrowth {
     this.#timer.cancel()
   }
 
+  /** A large message has begun to arrive. */
+  expectLoad(): void {
+    this.#generousUntilMs = Math.max(this.#generousUntilMs, this.#options.clock.monotonic() + sampleMs)
+    this.#change({ ...this.#room, isOldGenerous: true })
+  }
+
   #sample(): void {
-    const { clock, setRoom } = this.#options
+    const { clock } = this.#options
     this.#timer = clock.after(sampleMs, () => this.#sample())
     const isBusy = this.#measureLoad()
     const nowMs = this.#last.atMs
     if (isBusy) this.#generousUntilMs = nowMs + pauseMsMax
-    const before = this.#room
-    this.#room = { isOldGenerous: nowMs < this.#generousUntilMs, isYoungGrowing: isBusy }
-    if (this.#room.isOldGenerous !== before.isOldGenerous || isBusy !== before.isYoungGrowing) setRoom(this.#room)
+    this.#change({ isOldGenerous: nowMs < this.#generousUntilMs, isYoungGrowing: isBusy })
+  }
+
+  #change(room: HeapRoom): void {
+    if (room.isOldGenerous === this.#room.isOldGenerous && room.isYoungGrowing === this.#room.isYoungGrowing) return
+    this.#room = room
+    this.#options.setRoom(room)
   }
 
   /**

@@ -5,6 +5,7 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { ChunkBuffer } from '../chunk-buffer.ts'
+import { announceLargeMessage, largeMessageBytes } from '../heap/large-messages.ts'
 import { JsonScanner, type BulkShape } from './json-scanner.ts'
 import { LargeJson } from './large-json.ts'
 
@@ -25,6 +26,7 @@ export class JsonBuffer {
   }
 
   add(chunk: Buffer): void {
+    if (this.length < largeMessageBytes && this.length + chunk.length >= largeMessageBytes) announceLargeMessage()
     this.#chunks.add(chunk)
     if (this.#scanner !== null) return this.#scanner.push(chunk)
     if (this.#chunks.length < largeBytesMin) return

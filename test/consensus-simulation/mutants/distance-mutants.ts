@@ -30,4 +30,28 @@ export const distanceMutants: readonly Mutant[] = [
       '.confirm(() => this.#options.state.barrier()).then(() => this.#freshness.confirm(() => Promise.resolve()))',
     within: leaseTest,
   },
+  {
+    name: 'snapshot-window-for-every-peer',
+    what: 'an older node gets chunks that it has not requested, and drops them',
+    file: 'src/cluster/consensus/snapshot-sender.ts',
+    search: '(queuesChunks(peer) && window.isOpen)',
+    replace: 'window.isOpen',
+    within: 'test/cluster/consensus/snapshot-parts.test.ts',
+  },
+  {
+    name: 'snapshot-chunk-is-queued-twice',
+    what: 'a repeated chunk is written after the first copy',
+    file: 'src/cluster/consensus/snapshot-receiver.ts',
+    search: ' || inbound.nextOffset !== offset) return',
+    replace: ' || inbound.nextOffset < offset) return',
+    within: 'test/cluster/consensus/snapshot-parts.test.ts',
+  },
+  {
+    name: 'leader-pauses-to-release-memory',
+    what: 'an idle leader collects garbage in its consensus thread, and loses its term on a busy machine',
+    file: 'src/node/consensus-pause.ts',
+    search: 'return leader !== self && ',
+    replace: 'return ',
+    within: 'test/node/consensus-pause.test.ts',
+  },
 ]

@@ -1,5 +1,7 @@
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
 import { HeapGrowth } from '../../../src/std/heap/heap-growth.ts'
+import { largeMessageBytes, onLargeMessage } from '../../../src/std/heap/large-messages.ts'
+import { JsonBuffer } from '../../../src/std/json/json-buffer.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 
 const small = { isOldGenerous: false, isYoungGrowing: false }
@@ -56,4 +58,21 @@ it('keeps the room of the old generation across pauses, until the load ends', ()
   growth.stop()
   work(60, heavy)
   expect(rooms).toEqual([])
+})
+
+it('gives the old generation its room at once for a large message, and takes it back a second later', () => {
+  const { growth, rooms, work } = watched()
+  growth.expectLoad()
+  growth.expectLoad()
+  expect(rooms).toEqual([small, paused])
+  work(1, light)
+  expect(rooms).toEqual([small, paused, small])
+})
+
+it('hears of a message once, when it reaches 2 MiB', () => {
+  const buffer = new JsonBuffer({})
+  const lengths = []
+  onTestFinished(onLargeMessage(() => void lengths.push(buffer.length)))
+  for (let count = 0; count < 8; count += 1) buffer.add(Buffer.alloc(largeMessageBytes / 4, ' '))
+  expect(lengths).toEqual([0.75 * largeMessageBytes])
 })
