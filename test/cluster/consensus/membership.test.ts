@@ -162,14 +162,18 @@ describe('the members of a cluster', () => {
     )
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
-    const writing = setInterval(() => propose(leader, 'again'), 1)
+    // `setInterval` runs in real time, and on a slow machine would add timers faster than virtual time can pass them.
+    let writing = setTimeout(function again() {
+      propose(leader, 'again')
+      writing = setTimeout(again, 1)
+    }, 1)
     try {
       await cluster.start(n4, joins)
       await change(leader, { kind: 'add-learner', node: n4, promote: true }, ({ configuration }) =>
         configuration.voters.includes(n4),
       )
     } finally {
-      clearInterval(writing)
+      clearTimeout(writing)
     }
     expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
   })
