@@ -2,12 +2,13 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 import type { AddressInfo } from 'node:net'
-import { mkdtemp, readFile, readdir, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { encodeConfiguration, makeConfiguration } from '../../src/cluster/raft/configuration.ts'
 import type { Entry } from '../../src/cluster/raft/entry.ts'
+import { clusterCertificateFile } from '../../src/config/cluster-certificate.ts'
 import { encodeCommand } from '../../src/features/cluster-state/command.ts'
 import type { Command } from '../../src/features/cluster-state/command.ts'
 import { asJsonText } from '../../src/std/json/json-text.ts'
@@ -229,6 +230,16 @@ describe('raft recover --force-new-cluster', () => {
     expect(nothing.stderr).toContain('--yes')
     expect((await recover(['--force-new-cluster'], { stdin: typed('n1\n') })).code).toBe(0)
     expect(await isUntouched()).toBe(false)
+  })
+
+  it('tells the other nodes of a cluster from "create" to join with a link, and to keep their directories', async () => {
+    await survivor({ learners: ['n4' as NodeId] })
+    await mkdir(path.dirname(clusterCertificateFile(dir)))
+    await writeFile(clusterCertificateFile(dir), '')
+    node.answers.set('GET /v1/raft', { body: leaderless })
+    const { stderr } = await recover(force)
+    expect(stderr).toMatch(/token create --uses 3\n.*\n +quorate join LINK DIR --replace\n/)
+    expect(stderr).not.toMatch(/add-learner|empty/)
   })
 
   it("creates a one-node cluster from all of the node's entries, and keeps a copy of the old files", async () => {

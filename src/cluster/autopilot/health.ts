@@ -72,7 +72,7 @@ function problemOf(node: NodeId, { raft, gossip, draining }: Observation): strin
   if (node === raft.id) return raft.isRecovering ? recovering : null
   const status = gossip.get(node)
   if (status === undefined) return 'is not known to gossip'
-  if (status === 'left') return 'has left'
+  if (status === 'left') return 'was stopped'
   if (status !== 'alive') return `is ${status} according to gossip`
   const progress = raft.progress.find((member) => member.node === node)
   if (progress?.isActive !== true) return 'is not responding to the Raft leader'

@@ -40,6 +40,28 @@ it('says the same of a file when its node starts', () => {
   })
 })
 
+it('does not advise one replica in the answer to the update that sets one replica', () =>
+  simulate({ scripts }, async (cluster) => {
+    const advice = expect.stringContaining('--replicas 1')
+    await cluster.admin('POST /servers', { name: 'notes', command: 'notes', placement: { replicas: 3 } })
+    expect((await cluster.serverWhen('notes', isEverywhere)).warnings).toContainEqual(advice)
+    const placement = { replicas: 1, where: { node: 'n3' } }
+    for (const request of ['PATCH /servers/notes?dryRun=true', 'PATCH /servers/notes'])
+      expect((await cluster.admin(request, { placement })).warnings, request).not.toContainEqual(advice)
+  }))
+
+it("explains a placement, and what a drain does to a server with users' processes", () =>
+  simulate({ scripts }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 'spread', command: 'notes', state: 'unknown' })
+    await cluster.serverWhen('spread', isEverywhere)
+    const { moves } = await cluster.admin('POST /nodes/n2/drain?dryRun=true', {})
+    expect(moves).toEqual([{ server: 'spread', reason: 'its users get new processes on other nodes' }])
+
+    await cluster.admin('POST /servers', { name: 'single', command: 'notes', placement: { replicas: 1 } })
+    const single = await cluster.serverWhen('single', ({ isServing }) => isServing)
+    expect(JSON.stringify(single)).toMatch(/replicas of other servers on the node: \d/)
+  }))
+
 it('warns of lost data in a drain only for a stateful server that has been written to', () =>
   simulate({ scripts }, async (cluster) => {
     const states = ['stateful', 'stateless', 'unknown']

@@ -67,7 +67,7 @@ async function restore(name: string, host: LocalNode, other: LocalNode) {
 it('fails without a failed call while the replacement does not start, and outlasts its timeout for a slow one', async () => {
   const { host, other, starts } = await add('once')
   const plan = await quorate(other, 'node', 'drain', host.id, '--dry-run')
-  expect(plan.stdout).toMatch(/^once\tmoves\tto n\d.*if it keeps anything in memory/)
+  expect(plan.stdout).toMatch(/^once\tmoves\tto n\d.*keeps only in memory is lost/)
   expect(plan.stdout).not.toContain('loses data')
 
   starts({ only: host.pid })

@@ -81,3 +81,16 @@ it('restores a backup', async () => {
   await follow(after)
   expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
 }, 240_000)
+
+it('rebuilds the cluster from one survivor', async () => {
+  const [, recover] = guideSteps(backup, 'Lost quorum')
+  const [stop, , start, join, after] = guideSteps(backup, 'Restore')
+  await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
+  const commands = `${recover.commands.trim().replace('cluster.yaml', '/etc/quorate/cluster.yaml')} --yes`
+  await follow({ ...recover, commands })
+  await follow(start)
+  await follow(join, 'b')
+  await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
+  await follow(after)
+  expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
+}, 240_000)

@@ -2,7 +2,10 @@
  * `quorate raft recover`: shows what a stopped node has stored after its cluster lost quorum and, on explicit
  * confirmation, bootstraps a new cluster from it. It prints the plan, what will be lost, the result and the next steps.
  */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
 import type { Command } from 'commander'
+import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
 import type { Founded } from '../../../features/cluster/backup/bootstrap-files.ts'
 import type { SurvivorFacts } from '../../../features/cluster/backup/lost-quorum.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -13,6 +16,7 @@ import { plainAddress, probeLeaders } from './leader-probe.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { oneLine, say, shellWord, unlessInterrupted, type Terminal } from '../../printers/terminal.ts'
 import { trustedCa } from '../../cluster-address.ts'
+import { servicePlace } from '../setup/service.ts'
 
 type RecoverOptions = {
   readonly config?: string
@@ -45,11 +49,19 @@ type Place = {
   readonly clusterName: string | null
   readonly join: readonly string[]
   readonly startArguments: string
+  /** The node is from `quorate create` or `quorate join`. */
+  readonly joinsByLink: boolean
 }
 
 function placeOf(terminal: Terminal, { config: file, dataDir }: RecoverOptions): Place {
-  if (file === undefined && dataDir !== undefined)
-    return { dataDir, clusterName: null, join: [], startArguments: `--data-dir ${shellWord(dataDir)}` }
+  const startArguments = [
+    ...(file === undefined ? [] : [`--config ${shellWord(file)}`]),
+    ...(dataDir === undefined ? [] : [`--data-dir ${shellWord(dataDir)}`]),
+  ].join(' ')
+  if (file === undefined && dataDir !== undefined) {
+    const joinsByLink = existsSync(clusterCertificateFile(dataDir))
+    return { dataDir, clusterName: null, join: [], startArguments, joinsByLink }
+  }
   const flags = dataDir === undefined ? [] : [{ key: 'node.dataDir', flag: '--data-dir', value: dataDir }]
   const { config } = loadFor(terminal, { file, flags })
   const own = [config.listen.peer, config.advertise.peer].map(plainAddress)
@@ -57,7 +69,8 @@ function placeOf(terminal: Terminal, { config: file, dataDir }: RecoverOptions):
     dataDir: config.node.dataDir,
     clusterName: config.cluster.name,
     join: config.cluster.join.filter((address) => !own.includes(plainAddress(address))),
-    startArguments: file === undefined ? '' : `--config ${shellWord(file)}`,
+    startArguments,
+    joinsByLink: hasClusterCertificate(config),
   }
 }
 
@@ -70,7 +83,7 @@ async function recover(context: CommandContext, options: RecoverOptions): Promis
     const finished = await finishBootstrap(place.dataDir)
     if (finished !== null) {
       say(terminal, 'completed an interrupted recovery')
-      return report(context, options, { place, founded: finished })
+      return report(context, options, { place, founded: finished, others: null })
     }
   }
   const { Survivor } = await import('../../../features/cluster/backup/lost-quorum.ts')
@@ -81,7 +94,8 @@ async function recover(context: CommandContext, options: RecoverOptions): Promis
     sayPlan(terminal, place, survivor.facts)
     await refuseIfLeaderExists(terminal, { place, options, facts: survivor.facts })
     if (options.yes !== true) await confirm(terminal, place, survivor.facts)
-    return report(context, options, { place, founded: await survivor.found() })
+    const others = otherMembers(survivor.facts).length
+    return await report(context, options, { place, founded: await survivor.found(), others })
   } finally {
     await survivor.close()
   }
@@ -110,7 +124,7 @@ function advise({ terminal }: CommandContext, place: Place, facts: SurvivorFacts
   )
   say(
     terminal,
-    'otherwise stop all nodes, run this on each survivor and recover the one with the highest lastTerm, then the highest lastIndex; prefer a node without doubts',
+    'otherwise stop all nodes, run this on each survivor and recover the one with the highest lastTerm, then the highest lastIndex; avoid a node whose report has a line "doubt", because its data is damaged or incomplete',
   )
   say(terminal, `writes acknowledged without ${nodeId} will be lost; this node cannot tell whether there are any`)
   if (lastIndex > committed) say(terminal, unknownEntries(facts))
@@ -122,18 +136,22 @@ function unknownEntries({ committed, lastIndex }: SurvivorFacts): string {
   return `entries ${committed + 1} to ${lastIndex} are not known to be committed: they are kept because they may include acknowledged writes, but may also include writes reported as unknown or refused`
 }
 
+function otherMembers({ nodeId, voters, learners }: SurvivorFacts): string[] {
+  return [...voters, ...learners].filter((id) => id !== nodeId)
+}
+
 function sayPlan(terminal: Terminal, place: Place, facts: SurvivorFacts): void {
-  const { nodeId, keys, lastIndex, lastTerm, voters, learners, cluster, committed } = facts
-  const names = [...voters, ...learners].filter((id) => id !== nodeId).join(', ') || 'none known'
+  const { nodeId, keys, lastIndex, lastTerm, cluster, committed } = facts
+  const names = otherMembers(facts).join(', ') || 'none known'
   const lines = [
     `THIS ABANDONS CLUSTER ${cluster} and creates a cluster with a new id from the data of node ${nodeId} alone:`,
     `- kept: ${keys} keys, as of entry ${lastIndex} of term ${lastTerm}, and the idempotency cache`,
     ...(lastIndex > committed ? [`- ${unknownEntries(facts)}`] : []),
     `- lost: every write that was acknowledged without ${nodeId}; their number is unknown`,
     ...facts.doubts.map(
-      (sentence) => `- doubt: ${sentence}; acknowledged writes that this node once had may be lost too`,
+      (sentence) => `- uncertain: ${sentence}; acknowledged writes that this node once had may be lost too`,
     ),
-    `- ${nodeId} is the only voter; other nodes (${names}) must rejoin with an empty data directory`,
+    `- ${nodeId} is the only voter; other nodes (${names}) must rejoin, and their data is not used`,
     `- the current contents of ${place.dataDir} are kept in a subdirectory`,
     `first make sure that the other nodes are stopped (${names}): an unreachable majority would continue as the old cluster`,
   ]
@@ -186,11 +204,11 @@ async function lineFrom(input: Terminal['stdin']): Promise<string> {
 
 const lineLengthMax = 1024
 
-function report(
+async function report(
   { terminal }: CommandContext,
   options: RecoverOptions,
-  { place, founded }: { place: Place; founded: Founded },
-): ExitCode {
+  { place, founded, others }: { place: Place; founded: Founded; others: number | null },
+): Promise<ExitCode> {
   const { nodeId, clusterId, index, aside } = founded
   if (options.json === true) printJson(terminal, founded)
   else
@@ -200,14 +218,15 @@ function report(
       ['revisionsAbove', String(index)],
       ['before', `${place.dataDir}/${aside}`],
     ])
-  const next = [
-    `done: ${nodeId} is the only voter of cluster ${clusterId}. Next:`,
-    `1. ${terminal.self} start ${place.startArguments}`,
-    `2. for each other node in turn: back up and empty its data directory, start it, then run here:`,
-    `   ${terminal.self} raft add-learner ID --promote`,
-    `3. ${terminal.self} raft status, until all are voters; then ${terminal.self} snapshot save FILE`,
-    `4. once you have verified the data, delete ${place.dataDir}/${aside}`,
-  ]
-  for (const line of next) say(terminal, line)
+  const { self } = terminal
+  const { joinSteps, saySteps } = await import('./restore-steps.ts')
+  const isService = path.resolve(place.dataDir) === servicePlace.dataDir
+  say(terminal, `done: ${nodeId} is the only voter of cluster ${clusterId}`)
+  saySteps(terminal, [
+    ['start this node:', isService ? 'sudo systemctl start quorate' : `${self} start ${place.startArguments}`],
+    ...joinSteps(terminal, { others, isService, joinsByLink: place.joinsByLink }),
+    ['check the cluster, and save a backup:', `${self} status`, `${self} snapshot save FILE`],
+    [`once you have verified the data, delete ${place.dataDir}/${aside}`],
+  ])
   return exitCodes.done
 }

@@ -1,4 +1,4 @@
-/** The commands that make a whole cluster again, after `snapshot restore --replace` on one node. */
+/** The commands that make a whole cluster again, after `snapshot restore --replace` or `raft recover` on one node. */
 import { X509Certificate } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
@@ -18,7 +18,7 @@ type Outcome = RestoreOptions &
     readonly givenDataDir: string | undefined
   }
 
-type Step = readonly [what: string, ...commands: string[]]
+export type Step = readonly [what: string, ...commands: string[]]
 
 export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
   const { self } = terminal
@@ -30,13 +30,16 @@ export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
   const stop: Step = isService
     ? ['stop the node on each other machine, if it still runs:', 'sudo systemctl stop quorate']
     : ['stop the node on each other machine, if it still runs']
-  const steps: Step[] = [
+  saySteps(terminal, [
     ...(others > 0 ? [stop] : []),
     ['start this node:', start],
     ...certificateSteps(terminal, outcome),
-    ...(others > 0 ? joinSteps(terminal, outcome, others) : []),
+    ...joinSteps(terminal, { others, isService, joinsByLink: outcome.ca !== null }),
     ['check the cluster:', `${self} status`],
-  ]
+  ])
+}
+
+export function saySteps(terminal: Terminal, steps: readonly Step[]): void {
   say(terminal, '\nnext:')
   for (const [at, [what, ...commands]] of steps.entries())
     say(terminal, [`${at + 1}. ${what}`, ...commands].join('\n     '))
@@ -74,8 +77,17 @@ function certificateSteps({ self }: Terminal, { ca, config, dataDir, discardSecr
   ]
 }
 
-function joinSteps({ self }: Terminal, { ca, isService }: Outcome, others: number): Step[] {
-  if (ca === null)
+type Rejoining = {
+  /** How many other members the old cluster had. Null if that is not known. */
+  readonly others: number | null
+  readonly isService: boolean
+  /** The cluster is from `quorate create`, so a node's data directory also holds its secret and its certificate. */
+  readonly joinsByLink: boolean
+}
+
+export function joinSteps({ self }: Terminal, { others, isService, joinsByLink }: Rejoining): Step[] {
+  if (others === 0) return []
+  if (!joinsByLink)
     return [
       [
         'for each other machine in turn, move its data directory aside, start its node, and run here:',
@@ -83,7 +95,10 @@ function joinSteps({ self }: Terminal, { ca, isService }: Outcome, others: numbe
       ],
     ]
   return [
-    ['where an admin is signed in, get a link for the other machines:', `${self} token create --uses ${others}`],
+    [
+      'where an admin is signed in, get a link for the other machines:',
+      `${self} token create --uses ${others ?? 'NUMBER'}`,
+    ],
     isService
       ? ['run on each of them, with that link:', 'sudo quorate join LINK --replace --service']
       : ["run on each of them, with that link and its node's directory:", 'quorate join LINK DIR --replace'],

@@ -115,7 +115,8 @@ function disagreement({ status, role, says, isSilent, isFormed }: Views): string
   if (!isFormed) return null
   const isLive = status === 'alive' || status === 'suspect'
   if (role !== 'none' && !isLive) {
-    const gossip = status === 'unknown' ? 'gossip does not know it' : status === 'left' ? 'it has left' : 'it is dead'
+    const gossip =
+      status === 'unknown' ? 'gossip does not know it' : status === 'left' ? 'it was stopped' : 'it is dead'
     return `Raft counts it as a ${role}, and ${gossip}`
   }
   if (role !== 'none' && isSilent) return `it is ${status} by gossip, and the leader of Raft hears nothing from it`

@@ -164,7 +164,7 @@ export class NodeCommands {
     const status = this.#statusOf(node)
     if (status !== 'dead' && status !== 'left') return
     const way = `it cannot ${what}; to remove it: quorate node remove ${node}`
-    throw refused(`${what} ${node}: gossip reports that it ${status === 'dead' ? 'is dead' : 'has left'}; ${way}`)
+    throw refused(`${what} ${node}: gossip reports that it ${status === 'dead' ? 'is dead' : 'was stopped'}; ${way}`)
   }
 
   #refuseUnknownStatus(node: NodeId, verb: Removal): void {

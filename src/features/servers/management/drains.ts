@@ -44,7 +44,10 @@ export class ServerDrains {
     for (const { server, kind, reason } of effects) {
       if (kind === 'moves') plan.moves.push({ server, reason: reason + this.#caveatOfMove(server, node) })
       if (kind === 'shrinks' && this.#spreadsUsers(server))
-        plan.moves.push({ server, reason: `its users to its other nodes${this.#caveatOfMove(server, node)}` })
+        plan.moves.push({
+          server,
+          reason: `its users get new processes on other nodes${this.#caveatOfMove(server, node)}`,
+        })
       if (kind === 'stops') plan.unavailable.push({ server, reason })
       if (kind === 'blocks') plan.unavailable.push({ server, reason: `${reason}; only a forced drain would finish` })
       const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossOfUsers(server, node))
@@ -95,7 +98,7 @@ export class ServerDrains {
       isPersonal(policy)
         ? "; it starts only with a user's account, so the drain cannot verify that it works there"
         : '',
-      mayKeepState ? '; if it keeps anything in memory, that does not follow it' : '',
+      mayKeepState ? '; any data that it keeps only in memory is lost' : '',
     ].join('')
   }
 
@@ -108,7 +111,7 @@ export class ServerDrains {
       policy?.transport === 'stdio' && policy.isolation === 'principal' && policy.lostState !== 'notify'
     const count = isStateful && !hasUserVolumes(policy) ? this.#parts.usersWithState(server, node) : 0
     if (count === 0) return null
-    return `it keeps state for each user, and that of ${count} ${count === 1 ? 'user' : 'users'} on ${node} does not follow it; if that state is in files, update it with --user-volumes, and if it keeps none, update it with --stateless`
+    return `it keeps state for each user, and the state of ${count} ${count === 1 ? 'user' : 'users'} on ${node} would not move to another node; if that state is in files, update it with --user-volumes, and if it keeps none, update it with --stateless`
   }
 
   #input(): DrainInput {

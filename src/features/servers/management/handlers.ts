@@ -10,6 +10,7 @@ import { historyView } from '../rollout/history.ts'
 import { serverHistory } from '../rollout/operations.ts'
 import { isGuessWarning } from '../../../model/secrets.ts'
 import { besideCode } from './data-warnings.ts'
+import { isReplicasWarning } from './warnings.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
 import { notFound } from '../registry/errors.ts'
@@ -166,10 +167,11 @@ type ChangeParts = {
 const withdrawWaitMs = 2000
 const startWaitMs = 20_000
 
-/** The present version's guessed values are left out, because the change may be about to settle them. */
+/** Leaves out the present version's warnings on guessed values and on replicas, which the change may settle. */
 async function preview(queries: ServerQueries, name: string, warnings: readonly string[]): ReturnType<typeof show> {
   const server = await show(queries, name, warnings)
-  return { ...server, warnings: server.warnings.filter((each) => warnings.includes(each) || !isGuessWarning(each)) }
+  const maySettle = (warning: string): boolean => isGuessWarning(warning) || isReplicasWarning(warning)
+  return { ...server, warnings: server.warnings.filter((each) => warnings.includes(each) || !maySettle(each)) }
 }
 
 async function show(

@@ -73,7 +73,7 @@ function unmetCapabilities({ policy }: RegistryEntry, replicas: readonly Replica
     : `it does not offer what its capabilities declare: ${missing.slice(0, 20).join(', ')}`
 }
 
-/** Judged by this node's files. The server's own node says the same in the server's log. */
+/** Checked against this node's files. The server's own node says the same in the server's log. */
 function singleFile({ policy }: RegistryEntry): string | null {
   const file = policy.sandbox?.write.find((each) => realPath(each).kind === 'file')
   return file === undefined ? null : singleFileWarning(file)
@@ -123,20 +123,24 @@ export function sharedProcess(
 }
 
 const toolsNamedMax = 3
+const writingReplicas = 'replicas have tools that may write'
 
-function disagreeingReplicas(
-  { policy, placement, source }: RegistryEntry,
-  replicas: readonly Replica[],
-): string | null {
+export function isReplicasWarning(warning: string): boolean {
+  return warning.includes(writingReplicas)
+}
+
+function disagreeingReplicas(entry: RegistryEntry, replicas: readonly Replica[]): string | null {
+  // During an update, the entry still has the old placement, which the update may be about to correct.
+  const { policy, placement } = entry.update?.next ?? entry
   const count = Math.min(placement.replicas ?? Infinity, replicas.length)
   if (policy.transport !== 'stdio' || count < 2 || spreadsUsers(policy)) return null
   const tools = writingToolsOf(policy, replicas)
   if (tools.length === 0) return null
   const named = tools.slice(0, toolsNamedMax).join(', ') + (tools.length > toolsNamedMax ? ', ...' : '')
   const remedy =
-    source === 'api' ? `run "quorate server update ${policy.name} --replicas 1"` : 'set placement.replicas: 1'
+    entry.source === 'api' ? `run "quorate server update ${policy.name} --replicas 1"` : 'set placement.replicas: 1'
   const who = whoDisagrees[effectiveAffinity(policy)]
-  return `${count} replicas have tools that may write (${named}), so ${who} may see different data; unless the replicas share their storage, ${remedy}`
+  return `${count} ${writingReplicas} (${named}), so ${who} may see different data; unless the replicas share their storage, ${remedy}`
 }
 
 const whoDisagrees = {

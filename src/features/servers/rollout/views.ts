@@ -93,12 +93,15 @@ export function failureText({ node, reason }: RolloutFailure): string {
 
 const noRollout: RolloutView = { status: 'none', reason: '', id: null, version: null, updated: 0, total: 0 }
 
-function waitText({ steps, isPlaced }: Rollout, entry: RegistryEntry): string {
+function waitText({ steps, targets, isPlaced }: Rollout, entry: RegistryEntry): string {
   if (entry.update?.next.package?.stored === null) return 'waiting for its package to be installed'
   const nodesIn = (state: string): string[] => steps.filter((step) => step.state === state).map(({ node }) => node)
   const text = progressText(nodesIn('starting'), nodesIn('draining'), entry)
   if (steps.length === 0 && entry.update?.next.package) return 'waiting for its nodes to get its package'
-  return text || (isPlaced ? 'waiting for the old replicas to stop' : 'choosing nodes')
+  if (text !== '') return text
+  if (isPlaced) return 'waiting for the old replicas to stop'
+  const isUpdated = (node: string): boolean => steps.some((step) => step.node === node && isVerified(step))
+  return targets.length > 0 && targets.every(isUpdated) ? 'finishing' : 'choosing nodes'
 }
 
 function progressText(starting: readonly string[], draining: readonly string[], { policy }: RegistryEntry): string {

@@ -155,7 +155,7 @@ describe('the view of members', () => {
     [
       'departed and a learner',
       { gossiped: { n2: { status: 'left' } }, learners: ['n2'] },
-      'Raft counts it as a learner, and it has left',
+      'Raft counts it as a learner, and it was stopped',
     ],
     [
       'a voter that gossip never heard of',

@@ -269,7 +269,7 @@ class Draft {
     const facts = [
       cause ?? 'best eligible node',
       ...(spread === null ? [] : [`spread to ${spread}=${node.labels[spread] ?? '(none)'}`]),
-      `other replicas on the node: ${this.#pool.replicasOn(node.id)}`,
+      `replicas of other servers on the node: ${this.#pool.replicasOn(node.id)}`,
     ]
     this.#put({ node: node.id, state: 'active', epoch: 0, leaseMs, reason: facts.join('; ') })
   }
