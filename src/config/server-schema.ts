@@ -156,7 +156,8 @@ export const serverSchema = z.strictObject({
     ...oneOf(configuredIsolations),
   }),
   lostState: optionalText<LostStatePolicy>({
-    about: 'whether the first call after a process was replaced fails, or runs with a notice; fail if omitted',
+    about:
+      'whether the first call after a process was replaced fails, or runs and reports the lost state; fail if omitted',
     ...oneOf(lostStatePolicies),
   }),
   affinity: optionalText<Affinity>({

@@ -55,13 +55,13 @@ export const policies = {
       default: 3,
       unit: 'calls',
       ...count,
-      about: 'trial calls allowed while half-open',
+      about: 'test calls that a half-open breaker lets through',
     }),
     successThreshold: wholeNumber({
       default: 2,
       unit: 'calls',
       ...count,
-      about: 'successful trials that close the breaker',
+      about: 'successful test calls that close the breaker',
     }),
   }),
   retry: z.strictObject({

@@ -33,9 +33,9 @@ import type { serverHeadroom } from '../../features/servers/placement/operations
 import type { serverHistory } from '../../features/servers/rollout/operations.ts'
 import type { routingShow } from '../../features/servers/routing/operations.ts'
 import type { settingsShow } from '../../features/settings/operations.ts'
+import type { runCancel, runList, runPause, runResolve, runResume, runRetry, runShow, runSignal, runStep, runTerminate, workflowApply, workflowDelete, workflowList, workflowPause, workflowPlan, workflowResume, workflowRun, workflowShow, workflowStartable, workflowValidate } from '../../features/workflows/api/operations.ts'
 import type { workflowHistory, workflowRollback } from '../../features/workflows/service/authoring/operations.ts'
 import type { runDownload } from '../../features/workflows/service/files/operations.ts'
-import type { runCancel, runList, runPause, runResolve, runResume, runRetry, runShow, runSignal, runStep, runTerminate, workflowApply, workflowDelete, workflowList, workflowPause, workflowPlan, workflowResume, workflowRun, workflowShow, workflowStartable, workflowValidate } from '../../features/workflows/api/operations.ts'
 import type { webhookRotate, webhookShow } from '../../features/workflows/webhooks/operations.ts'
 import type { Route } from './route.ts'
 

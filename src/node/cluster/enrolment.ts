@@ -25,7 +25,7 @@ export function startAuthority(parts: Parts<'authority' | 'cluster' | 'operation
     if (cluster.module(keyringState).tables.rotation.get('latest')?.completedAt === null)
       throw new OperatingError(
         'conflict',
-        'the old cluster secret is still valid, and its holders could read a new CA key; see: quorate secret status',
+        'the old cluster secret is still valid, and whoever has it could read a new CA key; see: quorate secret status',
       )
     return { ca: await authority.replace(timeoutMs) }
   })

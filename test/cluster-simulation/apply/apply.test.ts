@@ -54,7 +54,7 @@ it('warns of a rule that protects nothing, and of a schedule that a restore has 
     }
     expect((await apply(cluster, [mistyped, nightly])).warnings).toEqual([
       expect.stringContaining('notes__wirte'),
-      expect.stringMatching(/held to readin, but there is no such group/),
+      expect.stringMatching(/restricted to readin, but there is no such group/),
     ])
     expect((await apply(cluster, [team, nightly])).warnings).toEqual([])
 

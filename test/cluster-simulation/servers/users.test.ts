@@ -87,7 +87,7 @@ it('fills every node before it refuses a user, and then says what would help', (
       expect(error.message.match(/node\.processMemory/g)).toHaveLength(1)
       await cluster.time.sleep(5000)
       expect((await cluster.admin('GET /alerts?rule=processes_evicted')).alerts).toMatchObject([
-        { rule: 'processes_evicted', subject: 's', message: expect.stringContaining('has had no room for a user') },
+        { rule: 'processes_evicted', subject: 's', message: expect.stringContaining('has had no capacity for a user') },
       ])
       expect((await cluster.admin('GET /servers/s')).processes).toEqual({
         running: 12,

@@ -316,7 +316,10 @@ describe('query', () => {
     })
     expect((await api('query/check', {}, { role: 'client' })).status).toBe(403)
     expect((await cli('query')).code).toBe(2)
-    expect(await cli('query', 'why?')).toMatchObject({ code: 1, stderr: expect.stringContaining('were withheld: ') })
+    expect(await cli('query', 'why?')).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('were not offered to the model: '),
+    })
   })
 
   it('fails on a truncated reply and without a model', { tags: ['soak'] }, async () => {

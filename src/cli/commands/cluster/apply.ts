@@ -51,7 +51,7 @@ export function addApply(program: Command, context: CommandContext): void {
 async function applyFiles(invocation: Invocation<Options>, files: readonly string[]): Promise<ExitCode> {
   const { check = false, strict = false, dryRun = false } = invocation.options
   if (strict && !check && !dryRun)
-    throw new OperatingError('bad-request', '--strict judges a plan; add --check or --dry-run')
+    throw new OperatingError('bad-request', '--strict applies to a plan; add --check or --dry-run')
   const { changes, unmanaged, kept, warnings } = await apply(invocation, files)
   const hasWarnings = strict && warnings.length > 0
   const hasUndeclared = strict && check && unmanaged.length + kept.length > 0

@@ -20,7 +20,7 @@ async function diff({ terminal, client, options, report, name }: ServerInvocatio
     if (body.unreachable.length > 0) warn(terminal, `no listing from ${body.unreachable.join(', ')}`)
     if (body.changes.length === 0) return say(terminal, `no changes; approved definitions: ${body.pinned}`)
     printChanges(terminal, body.changes)
-    if (body.pinning === 'withhold') say(terminal, 'added and changed tools are withheld from clients')
+    if (body.pinning === 'withhold') say(terminal, 'added and changed tools are blocked until they are approved')
     const ids = body.changes.map(({ id }) => id).join(' ')
     say(terminal, `to approve: ${onward(terminal, options, `server approve ${name} ${ids}`)}`)
   })

@@ -23,7 +23,7 @@ export function Invite({ onDone }: { onDone: (invited: Invited) => void }): VNod
       onDone={onDone}
       input={(values) => ({ ...personOf(values), expiresInMs: Number(values.lifetime) })}
     >
-      You get a link to send. Its holder can exchange it for a key, once.
+      You get a link to send. Whoever has it can exchange it for a key, once.
       <PersonFields />
       <LifetimeField options={['7 days', '1 hour', '1 day', '30 days']} />
     </ActionButton>

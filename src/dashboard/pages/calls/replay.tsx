@@ -52,7 +52,7 @@ function replayOf({ id, target, isRestricted, arguments: given }: CallDetail, to
   if (isRestricted) return { notice: notice('Your role may not see its arguments. Enter them again.') }
   if (given === null)
     return { notice: notice('Its arguments are kept only with calls.payloads: true. Enter them again.') }
-  if (!isObject(value)) return { notice: notice('Its arguments were too long or are withheld. Enter them again.') }
+  if (!isObject(value)) return { notice: notice('Its arguments were too long or are hidden. Enter them again.') }
   const json = JSON.stringify(value, null, 2)
   if (given.isExact) return { json, notice: notice('It runs again, with your rights, when you call the tool.', 'idle') }
   const check = (entered: unknown): void => {

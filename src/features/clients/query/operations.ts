@@ -28,7 +28,9 @@ export const queryRun = defineOperation({
     calls: z.array(tracedCall),
     rounds: z.int(),
     failures: gatherFailures,
-    warnings: z.array(z.string()).describe('What the model did not see: withheld tools, and text cut to fit a limit.'),
+    warnings: z
+      .array(z.string())
+      .describe('What the model did not see: tools that were left out, and text cut to fit a limit.'),
   }),
   permission: 'use',
   // The operator may allow tools that write.

@@ -75,7 +75,7 @@ export function selectionWarnings({ omitted, withheld }: ToolSelection): string[
     ...(omitted > 0 ? [`${omitted} tools were not offered; see query.toolsMax and query.contextCharsMax`] : []),
     ...(withheld.length > 0
       ? [
-          `tools that are not marked read-only were withheld: ${names}; list them in query.allowTools or query.denyTools`,
+          `tools that are not marked read-only were not offered to the model: ${names}; list them in query.allowTools or query.denyTools`,
         ]
       : []),
   ]

@@ -145,7 +145,7 @@ export class SessionShares {
     const limit = this.#options.storedLimits('sessions')
     if (bytes.admits(holder, amount, limit)) return bytes.charge(holder, amount)
     const held = bytes.heldBy(holder)
-    const message = `the limit of ${mebibytes(limit)} for sessions and their subscriptions leaves no room for a caller that has ${mebibytes(held)}; end some sessions, or ${largerHeap}`
+    const message = `the limit of ${mebibytes(limit)} for sessions and their subscriptions allows no more for a caller that already has ${mebibytes(held)}; end some sessions, or ${largerHeap}`
     throw overShare(message, { limit: 'sessionBytes', holder, held }, { retry: 'after', retryAfterMs: 10_000 })
   }
 

@@ -142,7 +142,7 @@ function* heldRoleFaults({ access, groups, servers }: Situation): Generator<Faul
         kind: 'role',
         name,
         target,
-        text: `role "${name}" is held to ${target}, and there is no such group after this change`,
+        text: `role "${name}" is restricted to ${target}, and there is no such group after this change`,
       }
 }
 

@@ -48,7 +48,7 @@ const callSchema = z.object({
 export type CallView = View<typeof callSchema>
 
 const payload = z.object({
-  text: z.string().describe('JSON, unless it is truncated or withheld.'),
+  text: z.string().describe('JSON, unless it is truncated or hidden.'),
   isExact: z.boolean().describe('Nothing was masked or left out.'),
 })
 export type Payload = View<typeof payload>

@@ -49,7 +49,7 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
   metrics.gauge('quorate_process_memory_budget_bytes', "This node's node.processMemory.", () => pool.budgetBytes)
   metrics.counter(
     'quorate_process_evictions_total',
-    "Users' processes that this node ended to make room, by the limit that was reached.",
+    "Users' processes that this node ended to free capacity, by the limit that was reached.",
     ['server', 'limit'],
     () =>
       [...pool.evictions].flatMap(([server, { isolatedMax, processMemory }]): MetricRow[] => [

@@ -160,7 +160,7 @@ export class NodeStatus {
     if (draining.reason !== null) return notReady(draining.reason)
     if (raft.leader === null) return notReady(waitingFor ?? 'no leader is known')
     if (!caughtUp()) {
-      const why = isDiskFull ? '; the disk of this node is full (consensus.reserveBytes): make room there' : ''
+      const why = isDiskFull ? '; the disk of this node is full (consensus.reserveBytes): free some space there' : ''
       return notReady(`the log is not applied up to the leader's commit yet${why}`)
     }
     const connecting = this.#connecting()

@@ -65,7 +65,7 @@ export const authWhoami = defineOperation({
     tools: strings,
     resources: strings,
     prompts: strings,
-    groups: strings.describe('The groups that a role of the caller is held to.'),
+    groups: strings.describe('The groups that a role of the caller is restricted to.'),
     claims: z.record(z.string(), z.unknown()).describe('What policies read as `principal.claims`.'),
     rateLimit: z.object({ requests: z.number(), perMs: z.number() }).nullable(),
     ...namesOutput,

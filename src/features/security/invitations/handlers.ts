@@ -220,7 +220,7 @@ function warningsOf(ports: InvitationPorts, ca: string | null): string[] {
   const internal = internalNameWarning(ports, url)
   if (internal !== null) warnings.push(internal)
   if (ca === null && leaf !== undefined && isFromInit(leaf) && ports.publicUrl === null)
-    warnings.push('the link pins no CA, so its holder needs ca.pem; append ca.pem to tls.certFile on each node')
+    warnings.push('the link pins no CA, so its recipient needs ca.pem; append ca.pem to tls.certFile on each node')
   return warnings
 }
 

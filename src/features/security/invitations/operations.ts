@@ -26,7 +26,7 @@ const invitation = z.object({
 
 export const invitationCreate = defineOperation({
   name: 'invitation.create',
-  summary: 'Create a link that gives its holder an API key, once',
+  summary: 'Create a link that gives its recipient an API key, once',
   description: 'It replaces an earlier invitation for the name.',
   method: 'POST',
   path: '/v1/invitations',

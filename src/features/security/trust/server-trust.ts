@@ -138,7 +138,7 @@ export class ServerTrust implements ChangeAuthority {
     if (entry?.source !== 'api' || entry.policy.pinning !== 'withhold') return
     const guard = this.#exposure.guardOf(name, callerKeys.author(request))
     if (guard !== undefined)
-      throw new OperatingError('denied', describeWidening(name, guard, 'approve the tools that it withholds'))
+      throw new OperatingError('denied', describeWidening(name, guard, 'approve its blocked tools'))
   }
 
   /** An API's callers act with its login or written secret, so the keys that bound their requests protect it too. */

@@ -26,7 +26,11 @@ const replica = z.object({
     .describe(
       '`drained` and `stopped` are the states of its node. On a node that is unreachable otherwise, it counts as failed.',
     ),
-  phase: z.enum([...phases, 'stopped']).describe('Where the replica is in its life. A list of servers shows no trial.'),
+  phase: z
+    .enum([...phases, 'stopped'])
+    .describe(
+      'Where the replica is in its life. The phase `trial`, in which a new version must stay healthy, does not appear in a list of servers.',
+    ),
   cause: z
     .enum([...causes, 'unreachable'])
     .nullable()
@@ -135,7 +139,7 @@ export const serverShow = defineOperation({
       .object({
         running: z.int(),
         memoryBytes: z.int().describe('With their children.'),
-        evictions: z.int().describe("Users' processes that were ended to make room, since their nodes started."),
+        evictions: z.int().describe("Users' processes that were ended to free capacity, since their nodes started."),
       })
       .nullable()
       .describe('Of a command, on all reachable nodes. Null for other servers, and below feature level 5.'),

@@ -315,7 +315,8 @@ export class HttpExchange {
 
   #chargeArrival(bytes: number): void {
     if (this.#hasEnded) return
-    const cut = (): void => this.#breakOff({ kind: 'too-large', reason: 'no room in transit', isCrowdedOut: true })
+    const cut = (): void =>
+      this.#breakOff({ kind: 'too-large', reason: 'no memory left for results in transit', isCrowdedOut: true })
     const arrival = (this.#arrival ??= this.#request.chargeArrival?.(cut) ?? null)
     arrival?.resize(bytes)
     if (this.#awaitsRoom || arrival?.pauses(() => this.#foundRoom()) !== true) return

@@ -88,7 +88,7 @@ describe('a node is ready', () => {
     ["the log is not applied up to the leader's commit yet", { caughtUp: () => false }],
     ['this node is still connecting to n2, n3', { awaitedLinks: () => ['n2', 'n3'] }],
     [
-      "the log is not applied up to the leader's commit yet; the disk of this node is full (consensus.reserveBytes): make room there",
+      "the log is not applied up to the leader's commit yet; the disk of this node is full (consensus.reserveBytes): free some space there",
       { caughtUp: () => false, consensus: consensusWith({ raft: raftOf('n2', 'n1'), isDiskFull: true }) },
     ],
     [

@@ -120,11 +120,14 @@ export function processesEvicted(
   for (const [server, { last, lastAt }] of evictions) {
     const remedy = last === 'isolatedMax' ? 'raise its isolatedMax' : moreMemory
     if (lastAt >= sinceMs)
-      messages.set(server, `node ${node} has ended idle users' processes of server ${server} to make room; ${remedy}`)
+      messages.set(
+        server,
+        `node ${node} has ended idle users' processes of server ${server} to free capacity; ${remedy}`,
+      )
   }
   for (const [server, at] of refusedAt)
     if (at >= sinceMs)
-      messages.set(server, `node ${node} has had no room for a user of server ${server}; ${moreMemory}`)
+      messages.set(server, `node ${node} has had no capacity for a user of server ${server}; ${moreMemory}`)
   return [...messages].map(([subject, message]) => ({ rule: 'processes_evicted', subject, message }))
 }
 

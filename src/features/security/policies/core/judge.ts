@@ -155,7 +155,7 @@ function readingsOf(params: JsonText): unknown[] | string {
     if (!isObject(given) || Object.getPrototypeOf(given) !== Object.prototype) return 'arguments must be a JSON object'
     return hasExactNumbers ? [given, ...numberReadings(given)] : [given]
   } catch (error) {
-    if (error instanceof JsonLimitError) return `the call cannot be judged, because it ${error.message}`
+    if (error instanceof JsonLimitError) return `the call cannot be checked, because it ${error.message}`
     throw error
   }
 }

@@ -54,7 +54,7 @@ function* roleWarnings(subject: Subject): Generator<string> {
     const role = `role "${name}"`
     if (!isEnabled) yield `${role} holds nobody to its groups, because authentication is off${placeOf(subject)}`
     for (const group of groups.filter((each) => !known.includes(each)))
-      yield `${role} is held to ${group}, but there is no such group${placeOf(subject)}${suggestion(group, known)}`
+      yield `${role} is restricted to ${group}, but there is no such group${placeOf(subject)}${suggestion(group, known)}`
     const holders = [
       ...keys.filter((key) => key.roles.includes(name)).map((key) => [`key "${key.name}"`, key.roles] as const),
       ['every token', jwt?.defaultRoles ?? []] as const,
@@ -62,7 +62,7 @@ function* roleWarnings(subject: Subject): Generator<string> {
     for (const [holder, others] of holders) {
       const bypass = others.find((other) => reachesTools(subject, other, groups))
       if (bypass !== undefined)
-        yield `${role} is held to groups, but ${holder} also has the role "${bypass}", which reaches their tools directly`
+        yield `${role} is restricted to groups, but ${holder} also has the role "${bypass}", which reaches their tools directly`
     }
   }
 }
