@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { beforeEach, vi } from 'vitest'
 
-/** Enough turns of the event loop for in-memory disks and links to finish what one timer has started. */
+/** Enough event loop ticks for in-memory disks and links to finish what one timer has started. */
 const turnsPerTimer = 10
 
 /**

@@ -59,7 +59,7 @@ export const shortRunFlags = [
   ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=500000'] : []),
 ]
 
-/** Most objects of a simulated cluster die young, so it gets room for those. */
+/** Most objects of a simulated cluster die young, so it gets more memory for those. */
 export const simulatorFlags = [...shortRunFlags, '--max-semi-space-size=64']
 
 /** The arguments with which Node.js runs the bundle of `main.ts`. */

@@ -118,7 +118,7 @@ class Picture {
     this.#y += 38
   }
 
-  /** Puts each step's label on the first line that has room. Returns where the steps' vertical lines begin. */
+  /** Puts each step's label on the first line that has space. Returns where the steps' vertical lines begin. */
   #steps(): { x: number; y: number }[] {
     const lineEnds: number[] = []
     const marks: { x: number; y: number }[] = []

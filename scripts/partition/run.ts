@@ -1,6 +1,6 @@
 /**
  * One run of a scenario. It starts real nodes behind fault proxies, runs the workload and the steps, heals the cluster,
- * waits for agreement, and stops. It returns a record for the checks and judges nothing itself.
+ * waits for agreement, and stops. It returns a record for the checks, and evaluates nothing itself.
  */
 import { spawn } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'

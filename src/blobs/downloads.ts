@@ -1,8 +1,9 @@
 /**
  * Pulls blobs from other nodes in parts. A download continues after the bytes that an earlier one has left on disk.
  *
- * All downloads from one peer share a window of requests, and a part is timed from its turn. The window is wide on a
- * far link. It is narrow on a slow one, because forwarded calls use the same connection and wait behind the parts.
+ * All downloads from one peer share a window of requests, and a part is timed from when it leaves the queue. The window
+ * is wide on a far link. It is narrow on a slow one, because forwarded calls use the same connection and wait behind
+ * the parts.
  */
 import pLimit, { type LimitFunction } from 'p-limit'
 import type { NodeId } from '../model/ids.ts'

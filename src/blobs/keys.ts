@@ -11,7 +11,9 @@ export type StoredBlob = { readonly key: BlobKey; readonly bytes: number }
 
 export type Parts = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
-/** The large answers of keyed calls. Unlike other groups, it is a folder of the data directory itself. */
+/**
+ * The large answers of calls with an idempotency key. Unlike other groups, it is a folder of the data directory itself.
+ */
 export const answersGroup = 'answers'
 
 export const hashOf = (data: Uint8Array | string): string => createHash('sha256').update(data).digest('hex')

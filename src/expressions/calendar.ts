@@ -10,7 +10,7 @@ export const weekdays = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturda
 
 const year1 = -62_135_596_800_000
 const year10000 = 253_402_300_800_000
-/** Within the range of a Date, with room for a zone's offset. */
+/** Within the range of a Date, with space for a zone's offset. */
 const computedMsMax = 8e15
 const zoneLengthMax = 64
 

@@ -26,7 +26,7 @@ export function metValues(error: unknown, host: Host): string {
 const quotingMessage =
   /^(No such key(?:: index out of bounds)?|bool\(\) conversion error|\w*\s?integer overflow|error parsing regexp: [^:]*)[:,] (.*)$/is
 
-/** The message without a value that the host withholds. What stands in the expression's `source` is no secret. */
+/** The message without a value that the host hides. What stands in the expression's `source` is no secret. */
 export function withoutQuotedValue(error: unknown, message: string, source: string, { reveal }: Host): string {
   if ((reveal?.(message) ?? null) !== null) return message
   if (error instanceof SyntaxError) return 'the text is not valid JSON'

@@ -1,4 +1,4 @@
-/** The refusal of a caller for whom a shared budget has no room. */
+/** The refusal of a caller for whom a shared budget has no capacity. */
 import type { ReadonlyBudget } from '../std/budget.ts'
 import { OperatingError, type OperatingErrorOptions } from './operating-error.ts'
 
@@ -20,8 +20,8 @@ export function overShare(
 }
 
 /**
- * The refusal of one more of this node's slots, if it has none for the holder. `what` is a plural, such as "calls in
- * flight".
+ * The refusal of one more of this node's slots, if it has none for the quota owner. `what` is a plural, such as "calls
+ * in flight".
  */
 export function refusalOfSlot(
   slots: ReadonlyBudget,

@@ -170,7 +170,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     servers.admission.admit,
     // After admission, so that it also stops a call that was queued. The connection checks once more.
     providers.rights.refuseEnded,
-    // Passes on the outcomes of one event loop turn together, which saves CPU.
+    // Passes on the outcomes of one event loop tick together, which saves CPU.
     batchOutcomes(),
     // After admission, so that a queued call does not count as writing. It frees the slot before the checkpoint.
     storeVolumeChanges,

@@ -61,8 +61,8 @@ export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops
 }
 
 function setRoom({ isOldGenerous, isYoungGrowing }: HeapRoom): void {
-  // The percentage of a heap's room to grow at which a full collection starts; 0 means all of it. V8 fixes the room at
-  // each full collection, but reads this flag whenever the heap grows, so a change takes effect at once.
+  // The percentage of a heap's headroom at which a full collection starts; 0 means all of it. V8 fixes the
+  // headroom at each full collection, but reads this flag whenever the heap grows, so a change takes effect at once.
   setFlagsFromString(`--incremental-marking-soft-trigger=${isOldGenerous ? 0 : 8}`)
   // With V8's default of 2, even light work doubles the young generation until it takes 32 MiB.
   setFlagsFromString(`--semi-space-growth-factor=${isYoungGrowing ? 2 : 1}`)

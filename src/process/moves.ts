@@ -1,8 +1,8 @@
 /**
  * Decides every move of an owner from one process to the next. An update, a rollback, a reload, a drain and a new
- * member only change which places are proven, so most changes that overlap need no code of their own. The exception is
- * a drain during an update, which waits for the nodes that the update has yet to prove. `replica/mover.ts` performs the
- * moves.
+ * member only change which places may take owners, so most changes that overlap need no code of their own. The
+ * exception is a drain during an update, which waits for the nodes that the update has yet to test. `replica/mover.ts`
+ * performs the moves.
  *
  * An owner's calls stay on the old process until the next one is ready, and are switched between two calls. Another
  * node is preferred while this one is leaving, so that an owner whom an update and a drain both concern moves once.
@@ -42,7 +42,7 @@ export type Proven = {
   readonly here: Place
   /** Empty unless this node's replica is leaving. */
   readonly others: readonly NodeId[]
-  /** An update is about to prove a further node. */
+  /** An update is about to test its version on a further node. */
   readonly expectsMore: boolean
   /** The node that routing would choose for the key. */
   readonly prefer: (route: string, nodes: readonly NodeId[]) => NodeId | undefined
@@ -60,7 +60,7 @@ export function nextMoves(positions: readonly OwnerPosition[], proven: Proven, n
   const companions = new Map<string, OwnerPosition[]>()
   for (const position of positions)
     if (canLeave(position)) companions.set(position.route, [...(companions.get(position.route) ?? []), position])
-  // Owners who have found no room follow one by one, in the room that the others' old processes leave.
+  // Owners who have found no capacity follow one by one, in the capacity that the others' old processes leave.
   let isRoomChanging = positions.some((position) => changesRoomSoon(position, proven.here))
 
   const moveOf = (position: OwnerPosition): Move | null => {
@@ -122,7 +122,7 @@ function targetOf(group: readonly OwnerPosition[], proven: Proven, isOutdated: b
   const route = group[0]?.route ?? null
   if (route !== null) {
     const willing = proven.others.filter((node) => !group.some(({ refusedBy }) => refusedBy.includes(node)))
-    // An update proves one node after another, which is no reason to give up a start on an earlier one.
+    // An update tests one node after another, which is no reason to give up a start on an earlier one.
     const chosen = group.find(({ next, isSession }) => !isSession && next && willing.includes(next.place.node))
     const node = chosen?.next?.place.node ?? proven.prefer(route, willing)
     if (node !== undefined) return { node, version: null }

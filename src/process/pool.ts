@@ -1,10 +1,11 @@
 /**
  * The one pool of a node. Every process and connection that belongs to a single owner is in it (`pooled-process.ts`),
- * and gets room here before it starts. The pool keeps two limits: each server's `isolatedMax`, and the node's memory
- * budget.
+ * and gets capacity here before it starts. The pool keeps two limits: each server's `isolatedMax`, and the node's
+ * memory budget.
  *
  * The resource watch measures memory. Until a process has completed its handshake and been measured, it counts as the
- * mean of its server's others. A process counts until it has exited, and the one that needs its room waits for that.
+ * mean of its server's others. A process counts until it has exited, and the one that needs its capacity waits for
+ * that.
  *
  * Eviction takes first what its owner would miss least, and among equals the longest idle. It never takes a process
  * with a call in flight. Nobody's state is evicted for a process that has grown far beyond its part of the budget. That
@@ -24,7 +25,7 @@ import { StartTurns } from './start-turns.ts'
 export type Quota = {
   readonly server: string
   readonly max: number
-  /** Further processes start while the memory budget has room for them. */
+  /** Further processes start while the memory budget has capacity for them. */
   readonly mayGrow: boolean
   /** It covers programs on this machine, and not connections to another. */
   readonly isProgram: boolean
@@ -35,9 +36,10 @@ export type Quota = {
 }
 
 /**
- * - `any`: a call needs the room, and may evict for it.
- * - `free`: it takes only room that nobody would miss.
- * - `trial`: it only shows that a version starts, and then ends. It needs room on the machine, but none in the budget.
+ * - `any`: a call needs the capacity, and may evict for it.
+ * - `free`: it takes only capacity that nobody would miss.
+ * - `trial`: it only shows that a version starts, and then ends. It needs capacity on the machine, but none in the
+ *   budget.
  */
 export type RoomRequest = 'any' | 'free' | 'trial'
 
@@ -71,11 +73,11 @@ export class Pool {
   readonly startTurns: StartTurns
   /** By server, since the node started. Only the end of a process that its owner could still use counts. */
   readonly evictions = new Map<string, Evictions>()
-  /** By server, the monotonic time at which a call last found no room in the budget. */
+  /** By server, the monotonic time at which a call last found no capacity in the budget. */
   readonly refusedAt = new Map<string, number>()
   readonly #options: PoolOptions
   readonly #all = new Set<PooledProcess>()
-  /** The processes that only a trial has claimed. */
+  /** The processes that only a canary has claimed. */
   readonly #outsideBudget = new WeakSet<PooledProcess>()
   /** What a new process of each server is expected to need. */
   readonly #typicalBytes = new Map<string, number>()
@@ -121,7 +123,7 @@ export class Pool {
     this.#typicalBytes.delete(server)
   }
 
-  /** Returns the owner's process with room for it: the `known` one, or else a new one. */
+  /** Returns the owner's process with capacity for it: the `known` one, or else a new one. */
   use<Process extends PooledProcess>(
     known: Process | undefined,
     { quota, claim, parent }: { quota: Quota; claim: RoomRequest; parent?: PooledProcess | undefined },
@@ -198,7 +200,8 @@ export class Pool {
   }
 
   /**
-   * The machine itself may have no room, whatever the budget says. A process that is stopping is about to make some.
+   * The machine itself may have no capacity, whatever the budget says. A process that is stopping is about to free
+   * some.
    */
   #shortageFor({ server }: Quota): OperatingError | null {
     const { machine, retryAfterMs } = this.#options

@@ -1,6 +1,6 @@
 /**
  * The queue that every start of a program on this node passes. Starts that run all at once share the machine, time out
- * together and begin again together. So a start gets its turn first, and is timed from then on.
+ * together and begin again together. So a start first waits for a slot, and is timed from then on.
  *
  * - Only starts that compute hold a slot. One that hangs or waits for the network lets the next one begin.
  * - Starts that a caller waits for have slots of their own, so they never queue behind the others.
@@ -65,7 +65,7 @@ export class StartTurns {
     this.#resources = resources
   }
 
-  /** Calls `begin` at the start's turn, which may be at once. `end` must follow. */
+  /** Calls `begin` when the start gets its slot, which may be at once. `end` must follow. */
   add(start: Start): void {
     this.#waiting.add(start)
     if (this.#timer === null) this.#arm()

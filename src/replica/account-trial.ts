@@ -23,7 +23,7 @@ export type TrialUsers = {
 export async function tryAccounts(server: string, users: TrialUsers, next: Users): Promise<string | null> {
   let verdict = await verdictOf(users.own, async (user) => {
     const failure = await next.start(user, new LightSignal())
-    // A node that has no room to keep the process must still try the version.
+    // A node that has no capacity to keep the process must still try the version.
     return failure?.code === 'overloaded' && next.tryAccount ? next.tryAccount(user) : failure
   })
   if (verdict === 'untried' && next.tryAccount) verdict = await verdictOf(await users.ofOtherNodes(), next.tryAccount)

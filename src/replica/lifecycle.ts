@@ -3,15 +3,15 @@
  * the time, and returns the effects for the driver to perform. `wakeAt` says when it needs the next tick.
  *
  * This file decides which instances a replica has, and `instance.ts` takes each through its phases. The `current` one
- * takes the calls. During an update another may be on trial beside it, and the one that it replaced may still finish
+ * takes the calls. During an update a canary may run beside it, and the one that it replaced may still finish
  * its sessions or calls, or keep its users until their new processes run.
  *
  * Invariants:
  * - `published` is all that the node says about the replica, and the driver admits a call by it. While it accepts
  *   calls, the current instance is connected, or is starting and the call waits: after sleep, or for `handoverMs` after
  *   a replacement.
- * - A process that serves is given up for a gated spec only after that spec has passed its trial, unless either is
- *   exclusive.
+ * - A process that serves is given up for a gated spec only after that spec has passed its health check, unless either
+ *   is exclusive.
  * - A change that no process could tell ends none that works. It applies to the running instances.
  * - An exclusive instance starts only after every other instance has stopped.
  */
@@ -26,20 +26,20 @@ import type { Observation, ReplicaStatus } from './model.ts'
 import { confinesMore, grantsAlike, keepsUsers, runsAlike, satisfies } from './spec.ts'
 import { probesAlike, startsAlike, withLiveSettings, type ReplicaSpec } from './spec.ts'
 
-/** A replacement that must prove itself. A failed one stays on record for as long as its spec is wanted. */
+/** A replacement that must pass a health check. A failed one stays on record for as long as its spec is wanted. */
 type Trial = {
   readonly spec: ReplicaSpec
   readonly gate: Gate
   /**
-   * The instance on trial is the current one, because the old and the new process must not run together, or are the
+   * The canary instance is the current one, because the old and the new process must not run together, or are the
    * same.
    */
   readonly isInPlace: boolean
-  /** Only settings are on trial. */
+  /** Only settings are being tested. */
   readonly keepsProcess?: boolean
-  /** What runs again if a trial in place fails. It passes to a trial that interrupts this one. */
+  /** What runs again if a canary in place fails. It passes to a canary that interrupts this one. */
   readonly fallback: ReplicaSpec | null
-  /** Null once the trial has failed for good. */
+  /** Null once the canary has failed for good. */
   instance: Instance | null
   /** When the final health check is due: null until the instance is healthy, Infinity while the check runs. */
   checkAt: number | null
@@ -58,7 +58,7 @@ export class ReplicaLifecycle {
   readonly instances = new Set<Instance>()
   current: Instance | null = null
   trial: Trial | null = null
-  /** Stays after the trial was given up, until another one starts. */
+  /** Stays after the canary was given up, until another one starts. */
   lastFailure: { readonly reason: string; readonly instance: Instance } | null = null
   /** Null if the node has nothing to say about the server. */
   published: ReplicaStatus | null = null
@@ -172,7 +172,7 @@ export class ReplicaLifecycle {
     const isSameGate = trial?.failure === null || trial?.gate.rollout === (gate?.rollout ?? null)
     if (trial !== null && isSameGate && satisfies(trial.spec, spec) && startsAlike(trial.spec.server, spec.server))
       return void trial.instance?.reconfigure(spec)
-    // An exclusive server's process is already the new one, so its trial goes on with the new settings.
+    // An exclusive server's process is already the new one, so its canary phase goes on with the new settings.
     if (trial?.instance && trial.isInPlace && this.#keeps(trial.instance, spec)) {
       this.trial = { ...trial, spec, gate: gate?.rollout ? { ...trial.gate, rollout: gate.rollout } : trial.gate }
       return void trial.instance.reconfigure(spec)

@@ -17,7 +17,7 @@ export type Command =
   | { readonly kind: 'run'; readonly spec: ReplicaSpec; readonly gate: Gate | null; readonly idleMs: number | null }
   /** Ends the calls in flight, and starts the same definition again. */
   | { readonly kind: 'restart' }
-  /** Gives up a trial or a retirement, and leaves the running definition as it is. */
+  /** Gives up a canary or a retirement, and leaves the running definition as it is. */
   | { readonly kind: 'hold' }
   /** Removes it once its sessions have ended. The shortest `limitMs` that was ever given applies. */
   | { readonly kind: 'retire'; readonly limitMs: number }

@@ -210,7 +210,7 @@ export class Mover {
     this.#end(move.owner)
     const { current } = this.#replica.state
     if (next?.state !== 'failed' || current === null) return
-    // The old process may have held the room or a lock that the new one needs.
+    // The old process may have held the memory or a lock that the new one needs.
     this.#options.log.info('process-not-started-in-advance', { server: this.#replica.name })
     void this.#start(this.#track(move.owner, current), user, { to: next.place, mayWaitForRoom: false })
   }

@@ -63,7 +63,10 @@ export class Replica {
   #announced: { readonly instance: Instance | null; readonly status: ReplicaStatus } | null = null
   #timer: { readonly at: number; readonly timer: Timer } | null = null
   #nextEvent: Deferred<void> | null = null
-  /** The last users of an instance that has stopped or fallen asleep. Their accounts can still prove a new version. */
+  /**
+   * The last users of an instance that has stopped or fallen asleep. Their accounts can still be used to test a new
+   * version.
+   */
   #lastUsers: readonly ActiveUser[] = []
 
   constructor(name: ServerName, options: ReplicaOptions) {
@@ -115,15 +118,15 @@ export class Replica {
     return [...new Map(users.map((user) => [user.key, user])).values()]
   }
 
-  /** The users whose accounts can prove a new version. */
+  /** The users whose accounts can be used to test a new version. */
   latestUsers(): readonly ActiveUser[] {
     const active = this.activeUsers()
     return active.length > 0 ? active.slice(0, accountsTriedMax) : this.#lastUsers
   }
 
   /**
-   * Starts a user's process in advance, if there is free room. Resolves with null once it is ready. The replica then
-   * stays awake for as long as `expectsUsers` holds.
+   * Starts a user's process in advance, if there is free capacity. Resolves with null once it is ready. The replica
+   * then stays awake for as long as `expectsUsers` holds.
    */
   async startFor(user: ActiveUser, expectsUsers: () => boolean): Promise<OperatingError | null> {
     for (let instance = this.state.current; instance !== null; instance = this.state.current) {
@@ -240,13 +243,13 @@ export class Replica {
   async #check(instance: Instance): Promise<void> {
     const { connections, users } = instance.traffic
     let problem = (await connections?.checkHealth()) ?? null
-    // The first users may have come during the trial.
+    // The first users may have come during the canary phase.
     if (problem === null && instance.isUnverified && users !== undefined && instance !== this.state.current)
       problem = await tryAccounts(this.name, this.#trialUsers(), users)
     this.observe({ kind: 'checked', instance, problem })
   }
 
-  /** A version of a personal server that is on trial has started only once an account has. */
+  /** A canary of a personal server counts as started only once it has started with a user's account. */
   async #onStatus(instance: Instance, status: ConnectionStatus): Promise<void> {
     const isUntried = instance === this.state.trial?.instance && !instance.isReady
     const next = status.status === 'ready' && status.isUnverified && isUntried && instance.traffic.users

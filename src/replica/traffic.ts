@@ -30,7 +30,7 @@ export class Traffic {
   /** Null until the start steps have run. */
   connections: Connections | null = null
   readonly table = new ProcessTable()
-  /** Its own last lines, kept only for an instance that started on trial. */
+  /** Its own last lines, kept only for an instance that started as a canary. */
   stderr: StderrTail | null = null
   /** What the sandboxes of its processes have refused. */
   readonly refusals = new RefusalRecord()

@@ -1,16 +1,16 @@
 /**
- * A limit that callers share: bytes, slots or records, each charged to a holder. Anyone may use what is free. What
- * happens when the budget is full depends on what it counts:
+ * A limit that callers share: bytes, slots or records, each charged to a quota owner (`holder` in the code). Anyone may
+ * use what is free. What happens when the budget is full depends on what it counts:
  *
  * - What can be taken back, such as a waiting call or an idle session, is taken from `victimFor(holder)`.
  * - What must be kept, such as an idempotency key, is charged only if `admits` says so. That holds back a reserve,
- *   which the largest holders cannot use.
+ *   which the largest quota owners cannot use.
  *
  * A budget only counts, and its answers do not depend on the order of earlier charges, so replicated state may use it.
  */
 import { assert } from './assert.ts'
 
-/** The part of a budget that is held back from its largest holders. */
+/** The part of a budget that is held back from its largest quota owners. */
 const reservePart = 0.1
 
 export class Budget {
@@ -49,13 +49,16 @@ export class Budget {
     return this.#used + amount <= this.limit
   }
 
-  /** Within the reserve, a holder may have at most as much as would stay free. So each newcomer still finds room. */
+  /**
+   * Within the reserve, a quota owner may have at most as much as would stay free. So each newcomer still finds
+   * capacity.
+   */
   admits(holder: string, amount = 1, limit = this.limit): boolean {
     const free = limit - this.#used - amount
     return free >= Math.floor(limit * reservePart) || (free >= 0 && this.heldBy(holder) <= free)
   }
 
-  /** The largest holder, if it would still hold at least as much as `holder` after giving `amount` to it. */
+  /** The largest quota owner, if it would still hold at least as much as `holder` after giving `amount` to it. */
   victimFor(holder: string, amount = 1): string | undefined {
     const [largest] = this.largest(1)
     return largest && largest.held - amount >= this.heldBy(holder) + amount ? largest.holder : undefined

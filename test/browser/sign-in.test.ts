@@ -83,7 +83,7 @@ it('still accepts a key', async () => {
   await expectText((await open(`${url}/`, key)).locator('.account'), 'key:root')
 })
 
-it('leads from the notice of an approval through the sign-in to that approval', async () => {
+it('leads from the notification of an approval through the sign-in to that approval', async () => {
   issuer.tokenSeconds = 600
   const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
   const steps = { review: { forEach: [1], approval: { message: 'Ship it?' } } }

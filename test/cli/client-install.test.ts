@@ -340,7 +340,7 @@ describe('keys and certificates', () => {
     expect(await install('cursor --key-file - --project', {}, 'own-key')).toMatchObject({ code: 2 })
   })
 
-  it('warns if the key is held to another group than the entry names', async () => {
+  it('warns if the key is restricted to another group than the entry names', async () => {
     const rights = { principal: 'key:agent', groups: ['support'], tools: [], resources: [], prompts: [] }
     node.answers.set('GET /v1/whoami', { body: rights })
     const stderrOf = async (line) => (await install(`${line} --key-file -`, {}, 'own-key')).stderr

@@ -123,7 +123,7 @@ it("another cluster cannot take over a login's addresses", async () => {
   const { stderr } = await run(`connect ${link([other.url], otherCa, { token })} --no-clients`)
   expect(stderr).toContain(`${ours.url} stays with another saved login`)
   expect(saved()).toMatchObject([{ urls: [other.url] }, { urls: [ours.url], token: key }])
-  // Each node of a list is held to the CA of its own login.
+  // Each node of a list is checked against the CA of its own login.
   other.answers['*'] = 503
   await ours.changeCa(otherCa)
   await run(`whoami --url ${other.url},${ours.url}`)

@@ -154,7 +154,7 @@ describe('workflow test', () => {
     ['expct: {}', 2, 'did you mean "expect"?'],
     ['results: {save: {output: 1, error: no}}', 2, 'a result of this step has the keys'],
     ['results: {ok: {}}', 2, 'set "approved"'],
-  ])('judges {%s}', async (test, code, message) => {
+  ])('checks {%s}', async (test, code, message) => {
     const steps = '{save: {tool: t, arguments: {n: 1}, continueOnError: true}, ok: {approval: {}}}'
     const result = await runOne(`steps: ${steps}, outputs: steps.save.output`, test)
     expect(result.stdout + result.stderr).toContain(message)
@@ -166,20 +166,20 @@ describe('workflow test', () => {
     ['{error: no}', 'error: boom', 1],
     ['{unknown: gone}', 'error: boom', 1],
     ['{error: no}', 'error: boom, status: compensation-failed', 0],
-  ])('judges a compensation that gets %s by {%s}', async (undo, expected, code) => {
+  ])('checks a compensation that gets %s by {%s}', async (undo, expected, code) => {
     const steps = 'steps: {a: {tool: t, compensate: {tool: u}}, b: {tool: t, dependsOn: a}}'
     const results = `results: {a: {}, b: {error: boom}, "a:compensate": ${undo}}`
     expect(await runOne(steps, `${results}, expect: {${expected}}`)).toMatchObject({ code })
   })
 
-  it('judges the inputs beside a masked secret, and gives them their defaults', async () => {
+  it('checks the inputs beside a masked secret, and gives them their defaults', async () => {
     const inputs = '{required: [id], properties: {pin: {type: integer, writeOnly: true}, unit: {default: EUR}}}'
     const definition = `inputs: ${inputs}, steps: {a: {value: 1}}, outputs: inputs.unit`
     expect((await runOne(definition, 'inputs: {pin: "[redacted]"}')).stdout).toContain("required property 'id'")
     expect((await runOne(definition, 'inputs: {pin: "[redacted]", id: 1}, expect: {outputs: EUR}')).code).toBe(0)
   })
 
-  it('judges a result for an item that made no call worth a warning', async () => {
+  it('warns of a result for an item that made no call', async () => {
     const result = await runOne('steps: {a: {forEach: [x, y], tool: t}}', 'results: {a: {}, "a[2]": {error: no}}')
     expect(result.stderr).toContain('a[2] made no call')
   })

@@ -117,7 +117,7 @@ const planned = {
   },
   /**
    * A personal server without a user cannot be tried, and the update of a server that is not running has no rollout. If
-   * the bad version may have passed in either way, the operator takes it back. The check `bad-version` judges whether
+   * the bad version may have passed in either way, the operator takes it back. The check `bad-version` decides whether
    * it was allowed to.
    */
   async 'bad-update'(context: EventContext) {
@@ -134,7 +134,8 @@ const planned = {
         stage.versions.set(server.name, null)
         const [route, repair] = [`PATCH /servers/${server.name}`, patchOf(server, 'mended')]
         const { body } = await stage.insist(adminKey, route, repair)
-        // The repair of an exclusive server can have a trial, in which a random crash brings the bad version back.
+        // The repair of an exclusive server can have a canary phase, in which a random crash brings the bad version
+        // back.
         const mayFail = server.flaw === 'crashes' && (server.exclusive || server.volume)
         if ((await rolloutOf(stage, server, body.rolloutId))?.status === 'rolled-back' && mayFail)
           await stage.insist(adminKey, `${route}?force=true`, repair)

@@ -5,7 +5,7 @@ export const slowStartMs = 4000
 /** A server with the option `sleep` falls asleep after this long. */
 export const idleMs = 5000
 export const drainTimeoutMs = 8000
-/** How many users' processes of a server with tight room a node may run. */
+/** How many users' processes of a server with tight capacity a node may run. */
 export const tightRoom = 2
 
 /** The first value of each option is the plainest, and a value that is listed twice is twice as likely. */
@@ -31,7 +31,7 @@ export const serverOptions = {
   device: [false, false, true],
   fallback: [false, true],
   retry: [false, true],
-  // `tight`: a node has room for fewer processes than the server has users.
+  // `tight`: a node has capacity for fewer processes than the server has users.
   room: ['ample', 'ample', 'tight'],
   results: ['small', 'large'],
   // `false`: the tool that writes claims `readOnlyHint`.

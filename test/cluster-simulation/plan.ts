@@ -40,7 +40,8 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   const ofFirst = oneIn(4) ? switchedOn : switchedOn.filter((name) => !singleProcessOptions.includes(name))
   // It follows from the seed's number, so that half of the seeds keep users' state in memory alone.
   const userVolumes = seed % 2 === 1
-  // A cluster never settles if it lacks room or a program. Only a slow start shows whether a call has waited for it.
+  // A cluster never settles if it lacks capacity or a program. Only a slow start shows whether a call has waited for
+  // it.
   const settled = isQuiet && { room: 'ample', start: oneIn(4) ? 'quick' : 'slow' }
   // Few servers can have a fallback, so chance alone would give one to too few seeds.
   const fallback = seed % 3 === 0 && { fallback: true }

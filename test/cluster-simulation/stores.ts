@@ -1,5 +1,5 @@
 /**
- * The clients of what the cluster stores: values, settings and runs. `checks/stored.ts` judges their reads. The writes
+ * The clients of what the cluster stores: values, settings and runs. `checks/stored.ts` checks their reads. The writes
  * of values also show from outside which nodes reach a majority, which `checks/contact.ts` relies on.
  */
 import type { EventContext } from './events.ts'

@@ -71,7 +71,10 @@ function scenario({ entry = spread, node = {}, policies = [], users = 2 }, play)
   })
 }
 
-/** Returns the versions that answered. Each must have held only this user's notes, and have begun with a notice. */
+/**
+ * Returns the versions that answered. Each must have held only this user's notes, and have begun with a lost-state
+ * notification.
+ */
 function versionsIn(answers, user) {
   expect(answers.filter(({ error }) => error)).toEqual([])
   const versions = ['1']
@@ -368,7 +371,7 @@ describe('a spare process', () => {
       expect(t.cluster.processesOf('notes')).toHaveLength(4)
     }))
 
-  it('is taken over while it starts, and so costs no user its room', () =>
+  it('is taken over while it starts, and so costs no user its capacity', () =>
     scenario({ entry: { ...spread, env }, node: { processMemory: '60MiB' } }, async (t) => {
       await t.call(0, 'add')
       expect(await t.call(1, 'add', { text: 1 })).toMatchObject({ text: '1:1' })

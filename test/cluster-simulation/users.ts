@@ -55,7 +55,7 @@ async function callNext(stage: Stage, client): Promise<void> {
   const tool = calls.length % 2 === 0 ? 'put' : 'get'
   const isOwn = state === 'principal' || state === 'client' || stage.server(server).userVolumes
   const input = {
-    // Where the product keeps users apart, all use the same box, and their keyed reads are identical.
+    // Where the product keeps users apart, all use the same box, and their reads with an idempotency key are identical.
     box: isOwn ? 'mine' : person.mark.replaceAll('~', ''),
     ...(tool === 'put' && { word: `${person.mark}${index}.${calls.length}`, isRisky: calls.length % 4 === 2 }),
     ...(stage.server(server).results === 'large' && calls.length % 9 === 3 && { isLarge: true }),
@@ -79,7 +79,8 @@ async function callNext(stage: Stage, client): Promise<void> {
     const path = stage.mcpPath(server)
     person.tokens[path] = (await grantTo(stage, person.key, path)) ?? person.tokens[path]
   }
-  // A client repeats a keyed call whose outcome is open, and now and then one whose answer it has.
+  // A client repeats a call that has an idempotency key if its outcome is open, and now and then one whose answer it
+  // has.
   if (isKeyed && !isLossNotice(call) && (call.error ? isOpen(call) : calls.length % 5 === 4))
     await record(stage, { client, tool: 'repeat', first: call, isLarge: input.isLarge }, () =>
       client.call(tool, input, key),

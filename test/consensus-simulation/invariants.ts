@@ -358,7 +358,7 @@ export class Invariants {
       )
   }
 
-  /** `ledIn` is needed because a leader may commit and step down in the same turn. */
+  /** `ledIn` is needed because a leader may commit and step down in the same tick. */
   #checkCommit(view: NodeView, status: RaftStatus, ledIn: Term): void {
     for (let index = view.commit + 1; index <= status.commitIndex; index += 1) {
       const term = termOf(view, index)
@@ -391,7 +391,7 @@ export class Invariants {
   }
 
   #checkHeld(view: NodeView, configuration: Configuration, at: CommittedPlace): void {
-    // A configuration appended in the same turn applies only to what is committed after it.
+    // A configuration appended in the same tick applies only to what is committed after it.
     const before = view.configuration ?? configuration
     const isHolding = (node: NodeId): boolean => this.#holds(node, at, view.node)
     if (isHeld(configuration, isHolding) || isHeld(before, isHolding)) return

@@ -18,7 +18,7 @@ export type Boundary =
 /**
  * One process of a node. All its work passes through here, so that it can be killed between any two effects, paused
  * (timers then fire late and together, after socket input is read) and slowed down. What a dead process computes in the
- * rest of its turn has no effect.
+ * rest of its tick has no effect.
  */
 export class SimProcess {
   readonly node: NodeId
@@ -142,6 +142,6 @@ export type ProcessOptions = {
   readonly wallMs: () => number
   /** How late the next timer is. */
   readonly lateUs: () => number
-  /** The duration of an event loop turn. */
+  /** The duration of an event loop tick. */
   readonly turnUs: () => number
 }

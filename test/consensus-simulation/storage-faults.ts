@@ -96,7 +96,7 @@ function restart(simulation: Simulation, node: SimNode, when: Restart): void {
   })
 }
 
-/** Reduces the free space below the node's reserve, until room is made again. */
+/** Reduces the free space below the node's reserve, until space is freed. */
 function fill({ world }: Simulation, { id, disk }: SimNode, forMs: number): void {
   if (disk.freeBytes !== null) return
   disk.freeBytes = Math.floor(reserveBytes * 0.9)

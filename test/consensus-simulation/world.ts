@@ -89,7 +89,7 @@ export class World {
     if (this.violation === null) this.nowUs = Math.max(this.nowUs, untilUs)
   }
 
-  /** The number of turns only has to be the same each time; it is far more than any chain of awaits in the driver. */
+  /** The number of ticks only has to be the same each time; it is far more than any chain of awaits in the driver. */
   async #settle(): Promise<void> {
     const turns = this.#promisesDue ? 24 : 1
     this.#promisesDue = false

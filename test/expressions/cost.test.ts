@@ -65,7 +65,7 @@ describe('the cost of expressions', () => {
     'x.rows.sortBy(row, row.name).distinct().size()',
     'fromJson(toJson(x.rows)).size()',
     'x.rows.map(row, timestamp(row.id).getHours("Europe/Oslo")).size()',
-  ])('leaves room for 20,000 rows in %s', (source) => {
+  ])('leaves headroom for 20,000 rows in %s', (source) => {
     expect(evaluate(source, { x })).toBe(20_000)
   })
 })

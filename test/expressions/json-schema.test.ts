@@ -52,7 +52,7 @@ describe('schema validation', () => {
     expect(() => check({ pattern: '^(a+)+$' }, `${'a'.repeat(200)}!`)).toThrow(/must match pattern/)
   })
 
-  it('leaves room for a table of 30,000 rows', () => {
+  it('leaves headroom for a table of 30,000 rows', () => {
     const properties = { id: { type: 'integer' }, name: { pattern: '^n\\d+$' }, default: { default: 1 } }
     const rows = times(30_000, (id) => ({ id, name: `n${id}` }))
     const schema = {

@@ -139,7 +139,7 @@ describe('an error', () => {
     ['[1].chunk(x)', 4711.5],
     ['[1][x]', 4711],
     ['x * 1000000000000000000', 4711],
-  ])('of %s does not quote a value that the host withholds', (source, x) => {
+  ])('of %s does not quote a value that the host hides', (source, x) => {
     expect(() => evaluate(source, x, { reveal: (text) => text })).toThrow('4711')
     expect(() => evaluate(source, x, { reveal: () => null })).toThrow(/^(?!.*4711)/)
   })

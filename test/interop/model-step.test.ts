@@ -1,6 +1,6 @@
 /**
  * A `model` step against llama.cpp with a model of 360 million parameters, which chooses between two tools by itself.
- * It then repeats its call instead of answering, so only the choice is judged.
+ * It then repeats its call instead of answering, so only the choice is checked.
  */
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'

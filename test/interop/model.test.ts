@@ -1,5 +1,5 @@
 /**
- * Queries against llama.cpp with a model of 135 million parameters. It answers badly, so nothing here judges an answer.
+ * Queries against llama.cpp with a model of 135 million parameters. It answers badly, so nothing here checks an answer.
  * A relay records the requests, and can dictate the beginning or all of the model's first reply, because it rarely
  * makes a valid call. The relay changes no response.
  */

@@ -27,7 +27,7 @@ it('estimates the short-lived allocations across collections', async () => {
   expect(meter.take() / megabyte).toBeLessThan(1)
 })
 
-it('takes back the room of a burst without waiting for the heap to fill it', async () => {
+it('takes back the headroom of a burst without waiting for the heap to fill it', async () => {
   let collections = 0
   const observer = new PerformanceObserver((list) => {
     collections += list.getEntries().filter(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR).length

@@ -53,7 +53,7 @@ it("switches a user's processes to another node only together", () => {
   expect(movesOf([next(n2, 'ready'), next(n2, 'ready')], leaving)).toEqual(['switch', 'switch'])
 })
 
-it('lets owners without room follow one by one, after the others', () => {
+it('lets owners without capacity follow one by one, after the others', () => {
   const full = next(here, 'no-room')
   expect(movesOf([full, next(here, 'starting')], staying)).toEqual([])
   expect(movesOf([full, full], staying)).toEqual([here])

@@ -119,7 +119,7 @@ describe('a replacement without a gate', () => {
   })
 })
 
-describe('a trial', () => {
+describe('a canary', () => {
   it('leaves the calls to the old process for as long as it takes', async () => {
     const t = await serving()
     t.run('slow', { gate: rollout })
@@ -184,7 +184,7 @@ describe('a trial', () => {
     ['has not started', 'locked', false],
     ['fails while a call waits', 'locked', true],
     ['has not passed', 'new', true],
-  ])('of an exclusive server does not fall back to an earlier trial that %s', async (_, command, isAwaited) => {
+  ])('of an exclusive server does not fall back to an earlier canary that %s', async (_, command, isAwaited) => {
     const t = await serving('old', { epoch: 1 })
     t.run(command, { epoch: 1, gate: rollout })
     if (isAwaited) t.call()

@@ -61,7 +61,7 @@ const broken = (server) => ({
   link: { ...server.link, args: ['-e', 'console.error("bad flag"); process.exit(2)'] },
 })
 
-it('serves from the old process until a trial is accepted, and keeps it if the trial fails', async () => {
+it('serves from the old process until a canary is accepted, and keeps it if the canary fails', async () => {
   const echo = stdioServer('echo')
   t.run(echo)
   await t.ready('echo')
@@ -77,14 +77,14 @@ it('serves from the old process until a trial is accepted, and keeps it if the t
   await waitFor('the old process to end', () => !isAlive(first))
 })
 
-it('fails a trial that exits soon after its start', async () => {
+it('fails a canary that exits soon after its start', async () => {
   t.run(stdioServer('echo'), { epoch: 1, gate: { healthyMs: 60_000, rollout: 1 } })
   await t.ready('echo')
   process.kill(await pid('echo'), 'SIGKILL')
   expect(await waitFor('the failure', () => replica().state.trial.failure ?? undefined)).toContain('SIGKILL')
 })
 
-it('passes the calls that waited for a failed stop-first trial to the restored definition', async () => {
+it('passes the calls that waited for a failed stop-first canary to the restored definition', async () => {
   const echo = stdioServer('echo')
   t.run(echo, { epoch: 1 })
   await t.ready('echo')

@@ -17,7 +17,7 @@ it('names the bound of every table in docs/internals/bounds.md', () => {
   expect(new Set(named)).toEqual(new Set(declared))
 })
 
-it('charges records to their holders through writes, rollbacks, snapshots and expiry', () => {
+it('charges records to their quota owners through writes, rollbacks, snapshots and expiry', () => {
   const notes = table({ holderOf: (_, { by }) => by, expiresAt: () => 100 })
   const put = ({ tables }, { key, fails, ...note }) => {
     tables.notes.set(key, note)

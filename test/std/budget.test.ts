@@ -7,7 +7,7 @@ function fill(budget, holder) {
   return budget.heldBy(holder)
 }
 
-it('gives one holder nine tenths, and each newcomer half of what is left', () => {
+it('gives one quota owner nine tenths, and each newcomer half of what is left', () => {
   const budget = new Budget(1000)
   expect(['a', 'b', 'c'].map((holder) => fill(budget, holder))).toEqual([900, 50, 25])
   expect(budget.largest(2)).toEqual([
@@ -28,7 +28,7 @@ it('counts beyond its limit, and admits again after releases', () => {
   expect([budget.admits('b'), budget.used]).toEqual([true, 5])
 })
 
-it('takes from the largest holder only while that keeps at least as much', () => {
+it('takes from the largest quota owner only while that keeps at least as much', () => {
   const budget = new Budget(5)
   budget.charge('a', 3)
   budget.charge('b', 2)

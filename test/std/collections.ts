@@ -17,7 +17,7 @@ export async function collectionsOf(work: () => unknown): Promise<number> {
   return count
 }
 
-/** Node.js reports a collection a few event loop turns later. */
+/** Node.js reports a collection a few event loop ticks later. */
 async function flushGcEvents(): Promise<void> {
   for (let turns = 1; turns <= 4; turns += 1) await new Promise((resolve) => setImmediate(resolve))
 }

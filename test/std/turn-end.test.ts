@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { TurnEnd } from '../../src/std/turn-end.ts'
 
-it('continues the tasks of each turn together, stage by stage and in order', async () => {
+it('continues the tasks of each tick together, stage by stage and in order', async () => {
   const turnEnd = new TurnEnd()
   for (let turn = 0; turn < 2; turn += 1) {
     const steps: string[] = []

@@ -3,7 +3,7 @@
  *
  * - For CPU time, all builds work at the same time, so the drift affects them alike. Sharing the cores raises the cost
  *   of each, so only the ratio is of use.
- * - For a rate or a latency, a build needs the cores for itself, so the builds alternate in short turns.
+ * - For a rate or a latency, a build needs the cores for itself, so the builds alternate in short rounds.
  */
 import { median } from '../../lib/table.ts'
 import { cpuTimeOf } from './threads.ts'
@@ -21,7 +21,7 @@ export type Load = {
   readonly pids: readonly number[]
   /** The requests of the warm-up. It goes by count, because V8 optimizes by count. */
   readonly warmUp: number
-  /** The requests of a turn, which should take about a second. */
+  /** The requests of a round, which should take about a second. */
   readonly turn: number
   /** The operations that a request counts for; one by default. */
   readonly weight?: number

@@ -14,7 +14,7 @@ export class ClientConnections {
     this.#budget = new Budget(limit)
   }
 
-  /** Returns the refusal if the holder may have no further connection. It must then be closed. */
+  /** Returns the refusal if the quota owner may have no further connection. It must then be closed. */
   charge(socket: Socket, holder: string): OperatingError | undefined {
     const previous = this.#holders.get(socket)
     if (previous === holder || holder === '' || socket.destroyed) return undefined

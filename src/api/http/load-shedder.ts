@@ -1,12 +1,12 @@
 /**
  * Decides when a request starts, before its body is read.
  *
- * Each turn of the event loop starts about as many requests as take 25 ms. So turns stay short under any load, and the
+ * Each event loop tick starts about as many requests as take 25 ms. So ticks stay short under any load, and the
  * node goes on accepting connections and answering peers and health checks. Further requests wait in a queue for each
- * caller, and the queues take turns. A light caller therefore waits for one turn, whatever others send.
+ * caller, and the queues take turns. A light caller therefore waits for one tick, whatever others send.
  *
  * A burst is served in full. A queue is shed only when it has grown or stood for seconds, or when it is the longest of
- * a full node. It then keeps two turns of work, and its other requests are refused, until it has been calm for a
+ * a full node. It then keeps two ticks of work, and its other requests are refused, until it has been calm for a
  * second. `slow-refusals.ts` paces those refusals.
  *
  * A client cannot tell a request that waits here from one that has started. So every request is started or refused
@@ -54,7 +54,7 @@ const allowanceMax = 256
 /** A refusal costs about this part of a small request. */
 const refusalCost = 0.25
 /**
- * Node.js accepts one connection in each turn, so this many such turns in a row mean that more wait unseen. They must
+ * Node.js accepts one connection in each tick, so this many such ticks in a row mean that more wait unseen. They must
  * get in to be refused, so new work then waits for up to `acceptMs` at a time. The work that has already started uses a
  * part of that time.
  */

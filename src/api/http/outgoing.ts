@@ -3,7 +3,7 @@ import type { Clock } from '../../std/clock.ts'
 import { writeCharged } from '../../net/flow/response-writer.ts'
 
 /**
- * Writes with backpressure: resolves when there is room for more or the client has disconnected. A client that reads
+ * Writes with backpressure: resolves when there is space for more or the client has disconnected. A client that reads
  * nothing for `stallMs` is disconnected.
  */
 export async function writeAtPace(outgoing: ServerResponse, part: string | Uint8Array, clock: Clock): Promise<void> {

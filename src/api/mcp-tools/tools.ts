@@ -48,7 +48,7 @@ export function operationInput(operation: Operation, params: JsonText): Record<s
   return Object.fromEntries(parseFields(operation, fields))
 }
 
-/** The tasks extension is withheld, because the gateway would route a task's follow-ups to the built-in server. */
+/** The tasks extension is not declared, because the gateway would route a task's follow-ups to the built-in server. */
 export function statelessCaller({ client, continuation, params }: Call): McpCaller['stateless'] {
   if (client === undefined) return undefined
   return {

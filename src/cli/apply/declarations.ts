@@ -1,4 +1,4 @@
-/** Reads what a set of files declares, with the node's loader. What only the cluster can judge is left to the plan. */
+/** Reads what a set of files declares, with the node's loader. What only the cluster can check is left to the plan. */
 import type { MapEditor } from '../../config/dialects/editor.ts'
 import { normalizeConfig } from '../../config/dialects/normalize.ts'
 import { keyText, walk, type Path } from '../../config/document/tree.ts'
@@ -189,7 +189,7 @@ function takeServers(root: MapEditor, source: Source, file: string): Readonly<Re
 }
 
 /**
- * Checks groups, roles and policies, and returns the groups. The other settings may hold markers, which only the
+ * Checks groups, roles and policies, and returns the groups. The other settings may hold placeholders, which only the
  * cluster resolves.
  */
 function checked(source: Source): Record<string, unknown> {

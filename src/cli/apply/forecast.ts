@@ -40,7 +40,7 @@ export function forecastRun(
 }
 
 /**
- * The restrictions that the new tools of an API would escape. Without a forecast, each server is judged alone, as by
+ * The restrictions that the new tools of an API would escape. Without a forecast, each server is checked alone, as by
  * `server update`.
  */
 export async function liftedRulesOf(

@@ -1,6 +1,7 @@
 /**
- * Chooses the warnings about a workflow that still hold after `apply`. The cluster judges it by the tools, workflows
- * and roles that it has now. If the same run changes what the workflow calls, only the file itself can be checked.
+ * Chooses the warnings about a workflow that still hold after `apply`. The cluster checks it against the tools,
+ * workflows and roles that it has now. If the same run changes what the workflow calls, only the file itself can be
+ * checked.
  */
 import { parseDocument } from '../../config/document/parse.ts'
 import { parseWorkflow } from '../../features/workflows/definition/parse.ts'

@@ -7,7 +7,7 @@ import type { BridgedNodes } from './stdio-nodes.ts'
 
 const askLimitMs = 5000
 
-/** False if in doubt. The answer is not kept, because the operator may remove the mark. */
+/** False if that is not known. The answer is not kept, because the operator may remove the mark. */
 export async function isReadOnlyTool(nodes: BridgedNodes, tool: string): Promise<boolean> {
   const [, server] = /\/mcp(?:\/(.+))?$/.exec(nodes.names[0] ?? '') ?? []
   // A group may give any tool this name.

@@ -27,7 +27,7 @@ import { choiceHeader, choiceIn } from '../../model/server/tool-choice.ts'
  *
  * A message that must not run twice is written only to a connection that the node has answered on. Until then it waits
  * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused. It
- * also waits while its node is quiet or in doubt (see `LinkDoubt`), until that node answers or is left.
+ * also waits while its node is quiet or not responding (see `LinkDoubt`), until that node answers or is left.
  */
 export type NodeRequest = {
   readonly method: 'POST' | 'GET' | 'DELETE'

@@ -9,7 +9,7 @@ import { isMissing } from './slot-file.ts'
  * Verifies a LevelDB folder before LevelDB opens it, and salvages records from a corrupt one. LevelDB would trust a
  * corrupt table and silently skip a lost log. Nothing here modifies the folder.
  *
- * Gaps in a write-ahead log are not judged here, because a crash leaves a tail that looks like corruption. The Raft
+ * Gaps in a write-ahead log are not checked here, because a crash leaves a tail that looks like corruption. The Raft
  * log's hash chain and head record detect what was lost.
  */
 

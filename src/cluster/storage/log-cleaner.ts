@@ -78,7 +78,7 @@ export class LogCleaner {
       this.#isEnding = true
       this.#failed(error)
     }
-    // Cleared in the same turn as the last queue check, so that later work starts a new run.
+    // Cleared in the same tick as the last queue check, so that later work starts a new run.
     this.#running = null
   }
 

@@ -22,7 +22,7 @@ export function itemsAround({ steps }: Pick<Run, 'steps'>, key: string): { list:
   return [...key.matchAll(/\[(\d+)\]/g)].flatMap((match) => {
     const list = key.slice(0, match.index)
     const within = steps[list.replaceAll(/\[\d+\]/g, '')]?.within
-    // Pages and the turns of a model are numbered too, but have no list.
+    // Pages and the requests to a model are numbered too, but have no list.
     return within === undefined || steps[within]?.kind === 'block' ? [{ list, index: Number(match[1]) }] : []
   })
 }

@@ -6,7 +6,7 @@ import { defineModule, table, type Tables } from '../../state/machine/module.ts'
 export type OwnershipRecord = ManagedObject & {
   readonly owner: string
   readonly isPrunable: boolean
-  /** Level 7. The repository or key that the files came from. */
+  /** Since feature level 7. The repository or key that the files came from. */
   readonly source?: string
 }
 

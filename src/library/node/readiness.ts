@@ -41,7 +41,7 @@ export function hasSettled({ node, generation, config, servers }: NodeParts, nam
 }
 
 /**
- * Returns whether the start has settled in time. The node times a local start itself, from its turn in the queue. So
+ * Returns whether the start has settled in time. The node times a local start itself, from when it leaves the queue. So
  * the wait is renewed while the server is starting here.
  */
 export async function awaitStart(

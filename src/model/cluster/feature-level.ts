@@ -20,7 +20,7 @@ export const levelOf = {
 
   /** A leaving replica or a draining node serves its open sessions, and gets no new ones. */
   sessionDrain: 3,
-  /** Trial processes, their diagnostics, and rollbacks. */
+  /** Canary processes, their diagnostics, and rollbacks. */
   rollouts: 3,
   /** Nodes declare their sandbox and all their guards. */
   sandbox: 3,
@@ -32,7 +32,7 @@ export const levelOf = {
   audienceClaim: 3,
   /** Calls are held for approval. */
   approvals: 3,
-  /** Large answers of keyed calls are stored as blobs. */
+  /** Large answers of calls with an idempotency key are stored as blobs. */
   answerBlobs: 3,
   /** Secret inputs of a run are sealed, and calls say whether they may contain one. */
   secretInputs: 3,
@@ -47,7 +47,7 @@ export const levelOf = {
 
   /** Held calls and stored answers belong to the caller instead of its name, and all answers are sealed. */
   callerIdentity: 4,
-  /** Roles that are held to groups, `auth.jwt.claims` and the authorization server. */
+  /** Roles that are restricted to groups, `auth.jwt.claims` and the authorization server. */
   extendedAuth: 4,
   /** Policies read `principal.claims`. */
   claimsInPolicies: 4,
@@ -196,7 +196,7 @@ export const levelOf = {
   serverWaits: 8,
   /** A node tells a run's owner how many attempts of paced items it wants. */
   itemQueues: 8,
-  /** The keys of `once`, and the values of `remember`. */
+  /** The deduplication keys of `once`, and the values of `remember`. */
   workflowMemory: 8,
   /** A call says that it was authorized by a file that is not replicated yet. */
   localRules: 8,
@@ -223,7 +223,7 @@ export const levelOf = {
   maskedSettings: 9,
   /** Attempts and tasks record what their calls have done, and a termination frees the keys without a write. */
   recordedEffects: 9,
-  /** A definition prolongs the stored keys of `once`. */
+  /** A definition prolongs the stored deduplication keys of `once`. */
   prolongedKeys: 9,
   /** A run records that an approver has rejected its child. */
   rejectedChildren: 9,

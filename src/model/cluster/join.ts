@@ -10,7 +10,7 @@ import type { ErrorCode } from '../operating-error.ts'
 /** The peer listener accepts joins here, as a plain HTTP POST. */
 export const joinPath = '/join'
 
-/** Maximum response size. It leaves room for the longest secret that a file may hold. */
+/** Maximum response size. It leaves space for the longest secret that a file may hold. */
 export const joinBytesMax = 64 * 1024
 
 /** A join is refused beyond this clock skew, because token expiry and the idempotency window depend on time. */

@@ -62,13 +62,14 @@ export const callerKeys = {
   affinity: nameOf,
 } as const
 
-/** Who is charged in a `Budget`. Without authentication all callers are one holder. */
+/** Who is charged in a `Budget`. Without authentication all callers are one quota owner. */
 export function holderOf(caller: CallerIdentity | undefined): string {
   return nameOf(caller) ?? ''
 }
 
 /**
- * The caller as records and messages name it. Releases before feature level 4 also keyed held calls and answers by it.
+ * The caller as records and messages name it. Releases before feature level 4 also indexed held calls and answers by
+ * it.
  */
 export function nameOf(caller: CallerIdentity | undefined): string | null {
   return caller?.principal?.id ?? null

@@ -12,7 +12,7 @@ export type Principal = {
   readonly rotations?: number
   /** The realm, which tells a token's subject from an equal one of another issuer or claim. See `realmOf`. */
   readonly issuer?: string
-  /** Level 6. How many removals of this id preceded the caller's admission. Absent: none. */
+  /** Since feature level 6. How many removals of this id preceded the caller's admission. Absent: none. */
   readonly removals?: number
   readonly roles: readonly string[]
   /** The claim of roles that the issuer has left out of the caller's token, because it has too many values. */
@@ -37,25 +37,25 @@ export type RequestContext = {
   /** The grant of the client's token, if the cluster has issued it. A held call or a run ends with it. */
   readonly grant?: string
   /**
-   * The group at whose endpoint the request arrived, if a role of the principal is held to it. A run that a tool of the
-   * group starts keeps it. A built-in tool does not, because its caller chooses what it calls.
+   * The group at whose endpoint the request arrived, if a role of the principal is restricted to it. A run that a tool
+   * of the group starts keeps it. A built-in tool does not, because its caller chooses what it calls.
    */
   readonly group?: string
   /**
-   * Level 5. A token for this group has called a built-in tool. What that tool calls, or a run that it starts, stays in
-   * the group.
+   * Since feature level 5. A token for this group has called a built-in tool. What that tool calls, or a run that it
+   * starts, stays in the group.
    */
   readonly confinedTo?: string
-  /** Level 5. Set on a one-off run and on the runs that it starts. They end with the principal's key. */
+  /** Since feature level 5. Set on a one-off run and on the runs that it starts. They end with the principal's key. */
   readonly isOneOff?: true
   /** Set on the calls of a workflow step. `depth` is the nesting level of its run; absent means 0. */
   readonly workflow?: {
     readonly run: string
     readonly step: string
     readonly depth?: number
-    /** Level 7. The run has its own process of each server with `isolation: session`. */
+    /** Since feature level 7. The run has its own process of each server with `isolation: session`. */
     readonly hasOwnSession?: true
-    /** Level 9. The `refusedRounds` of the step's task. */
+    /** Since feature level 9. The `refusedRounds` of the step's task. */
     readonly refusedRounds?: number
   }
   /** Set on the calls of a run with secret inputs. The node that makes them may not have applied the run yet. */

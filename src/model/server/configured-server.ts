@@ -27,7 +27,8 @@ export type ConfiguredServer = {
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
   /**
-   * What the next call gets after its process was replaced: an error, or its result with a notice. Unset means `fail`.
+   * What the next call gets after its process was replaced: an error, or its result with a lost-state notification.
+   * Unset means `fail`.
    */
   readonly lostState?: LostStatePolicy | null
   /** Which calls stay on one replica. Unset means `auto`. */
@@ -38,7 +39,7 @@ export type ConfiguredServer = {
   readonly isolatedMax: number
   /**
    * The entry sets `isolatedMax` itself. Otherwise a program may have further processes while the memory budget has
-   * room.
+   * capacity.
    */
   readonly hasOwnIsolatedMax?: true
   /** Filters what clients see, by name or `*` pattern. An empty `allow` list allows everything; `deny` wins. */

@@ -34,7 +34,7 @@ export const groupBytesMax = 256 * 1024
 export const definedGroupsMax = 256
 
 /**
- * The paths to use, if roles that are held to groups give nothing at the endpoint of `group`, or at one without a
+ * The paths to use, if roles that are restricted to groups give nothing at the endpoint of `group`, or at one without a
  * group.
  */
 export function endpointsInstead(

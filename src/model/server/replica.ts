@@ -97,7 +97,7 @@ export const phases = ['fetching', 'starting', 'trial', 'serving', 'sleeping', '
 export type Phase = (typeof phases)[number]
 
 /**
- * The phase as far as a record shows it. Only the replica's node knows of a trial, a stop or a restart that queues
+ * The phase as far as a record shows it. Only the replica's node knows of a canary, a stop or a restart that queues
  * calls.
  */
 export function phaseOf(replica: Reported): Phase {

@@ -28,7 +28,7 @@ export type RoutingPolicy = Pick<
   readonly leaseMs: number
   /** `auto` remains only where it can apply: on a stdio server without its own `loadBalancing`. */
   readonly affinity: Affinity
-  /** A new user's process starts on a node that has room for it. */
+  /** A new user's process starts on a node that has capacity for it. */
   readonly spreadsUsers: boolean
   /** One stdio process may take the calls of several principals. */
   readonly sharesProcess: boolean

@@ -1,4 +1,7 @@
-/** How a server finds its volume. Plans and the notice of lost state both judge a change of definition by this. */
+/**
+ * How a server finds its volume. Plans and the notification of lost state both use this to evaluate a change of
+ * definition.
+ */
 import type { ConfiguredServer } from './configured-server.ts'
 import { refersToVolume, volumeReference } from './volume.ts'
 

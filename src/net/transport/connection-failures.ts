@@ -46,7 +46,7 @@ export class ConnectionFailures {
     }
   }
 
-  /** The listener has closed an unauthenticated connection to make room for another. */
+  /** The listener has closed an unauthenticated connection to free capacity for another. */
   evicted(limit: number): void {
     if (this.#refusals.isNew(unauthenticated, 'too many')) this.#options.log.warn('strangers-turned-away', { limit })
   }

@@ -205,7 +205,7 @@ export type WebSocketListenerOptions = {
    * slot even while other clients hold all of them.
    */
   readonly unprovenMax: number
-  /** Called on each eviction, with the number of unauthenticated connections that there was room for. */
+  /** Called on each eviction, with the number of unauthenticated connections that there was capacity for. */
   readonly onEvicted: (limit: number) => void
   /** Maximum bytes that an unauthenticated connection may send. */
   readonly unprovenBytesMax: number

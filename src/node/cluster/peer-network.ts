@@ -202,7 +202,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     failed,
   })
   addresses = { ...addresses, peer: advertise.peer ?? formatAddress(bound) }
-  // Start in the same event loop turn as the listener, so that no lane opens first.
+  // Start in the same event loop tick as the listener, so that no lane opens first.
   gossip = startGossip({
     config,
     consensus,

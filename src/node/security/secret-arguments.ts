@@ -14,7 +14,7 @@ export type SecretArguments = {
   readonly hasRunSecrets: (call: Call) => boolean
   readonly hasWriteOnlyArgument: (subject: ToolCall) => boolean
   readonly writeOnlyValues: (subject: ToolCall, given: unknown) => unknown[]
-  /** The arguments with a marker in place of each value that may be a declared secret. */
+  /** The arguments with a placeholder in place of each value that may be a declared secret. */
   readonly withoutDeclared: (subject: ToolCall, given: unknown) => unknown
 }
 

@@ -21,7 +21,7 @@ const inherited: ReadonlySet<string> = new Set([
   'CURL_CA_BUNDLE',
 ])
 
-/** The environment of a stdio server. The node's other variables may hold secrets and are withheld. */
+/** The environment of a stdio server. The node's other variables may hold secrets and are not passed on. */
 export function childEnvironment(node: Environment, configured: Environment): Environment {
   const env = Object.fromEntries(Object.entries(node).filter(([name]) => inherited.has(name) || name.startsWith('LC_')))
   const noProxy = noProxyOf(node).join(',')

@@ -12,7 +12,7 @@ const burstMs = 100
 const sliceBytes = 4096
 /** If a slice takes longer, the node was waiting for a CPU. */
 const sliceMsMax = 10
-/** Other work gets a turn after this long, even during a burst. */
+/** Other work can run after this long, even during a burst. */
 const turnMs = 2
 
 /** By server, the monotonic time at which its share will have covered the time used so far. */

@@ -1,6 +1,6 @@
 /**
  * Spawning blocks the thread until the child calls exec, which can take most of a second on a busy machine. Each spawn
- * therefore gets its own turn of the event loop, so that peers and clients are served in between.
+ * therefore gets its own event loop tick, so that peers and clients are served in between.
  *
  * While `shouldPause` holds, spawns are also spaced in time, so that priorities can be set as fast as processes appear.
  */

@@ -1,10 +1,10 @@
 /**
- * The one sampler of a node's servers and installs. Each tick reads the machine's room, samples the trees that are due,
- * and performs what `core/decide.ts` asks for. The pool, health checks, alerts and metrics read its samples.
+ * The one sampler of a node's servers and installs. Each tick reads the machine's headroom, samples the trees that are
+ * due, and performs what `core/decide.ts` asks for. The pool, health checks, alerts and metrics read its samples.
  *
- * The room is cheap to read, and trees are not. So ticks come faster as the room shrinks, whereas trees are sampled at
- * a bounded rate: active ones often, and idle ones rarely. When a good part of the room has gone, a _survey_ samples
- * them all, so that nobody is ended for what a seemingly idle tree has taken.
+ * The headroom is cheap to read, and trees are not. So ticks come faster as the headroom shrinks, whereas trees are
+ * sampled at a bounded rate: active ones often, and idle ones rarely. When a good part of the headroom has gone, a
+ * _survey_ samples them all, so that nobody is ended for what a seemingly idle tree has taken.
  */
 import { unreachable } from '../../std/assert.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
@@ -33,7 +33,9 @@ const idleSampleMs = 2000
 /** Each tree lengthens the interval of its kind, active or idle, by this much. That bounds the samples a second. */
 const msPerTree = 20
 const samplesPerTickMax = 64
-/** The room shows an end this long after the tree's exit. A tree that does not exit is not awaited for ever. */
+/**
+ * The resources of a tree appear as free this long after its exit. A tree that does not exit is not awaited for ever.
+ */
 const settleMs = 250
 const exitMsMax = 5000
 

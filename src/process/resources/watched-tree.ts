@@ -125,7 +125,7 @@ export class WatchedTree implements Tree {
     this.#follow('disk', this.trends.disk.used + bytes, nowMs)
   }
 
-  /** A ceiling rises at once. It falls only with a new sample, because the tree itself may have taken the room. */
+  /** A ceiling rises at once. It falls only with a new sample, because the tree itself may have taken the headroom. */
   adjustCeilings(rooms: Rooms, isSampleNew: boolean): void {
     if (this.control.standing.cgroup === null) return
     for (const resource of ['memory', 'processes'] as const) {

@@ -9,7 +9,7 @@ export type RoutingStage =
   | { readonly command: readonly string[]; readonly problem: null }
   | { readonly command: null; readonly problem: string }
 
-/** Those whose trial has succeeded. A failed one is tried again, so that its remedy needs no restart of the node. */
+/** Those whose test run has succeeded. A failed one is tried again, so that its remedy needs no restart of the node. */
 const proven = new WeakSet<Bubblewrap>()
 
 /** The sandbox's own command follows `command`. Each of `routes` is an address range. */

@@ -61,7 +61,7 @@ export function probeSandbox(
   return { bubblewrap: { file, isolation, ...abilities, limitations }, problem: null }
 }
 
-/** Distributions backport options, so only what has no option is judged by the version. */
+/** Distributions backport options, so only what has no option is inferred from the version. */
 function limitationsOf(versionText: string, offers: (option: string) => boolean): string[] {
   const [version = 'of an unknown version', major = '0', minor = '0'] = /(\d+)\.(\d+)[\d.]*/.exec(versionText) ?? []
   const gaps = [

@@ -1,6 +1,6 @@
 /**
  * Collects the bytes of one JSON message. A large one is scanned as its chunks arrive, so its end costs little, and its
- * bulk is never decoded. The scan only decides that: whatever it does not accept is passed on as bytes, to be judged as
+ * bulk is never decoded. The scan only decides that: whatever it does not accept is passed on as bytes, to be parsed as
  * text.
  */
 import { isUtf8 } from 'node:buffer'

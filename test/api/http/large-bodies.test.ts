@@ -12,7 +12,7 @@ function receive(bodies, holder, bytes) {
   return () => outgoing.emit('close')
 }
 
-it('bounds many modest bodies of one caller, and keeps room for others', () => {
+it('bounds many modest bodies of one caller, and keeps headroom for others', () => {
   const bodies = new LargeBodies(20 * mebibyte)
   const ends = Array.from({ length: 39 }, () => receive(bodies, 'key:greedy', 240_000))
   expect(() => receive(bodies, 'key:greedy', 240_000)).toThrow('request bodies exceed the limit of 10485760 bytes')

@@ -79,7 +79,7 @@ const exploding = {
 }
 const policies = [{ name: 'p', tools: ['s__op'], when: 'arguments.?body.amount.orValue(0) > 100', deny: 'No' }]
 
-it('judges the members of an exploded map as fields, also on a node without a replica', () => {
+it('checks the members of an exploded map as fields, also on a node without a replica', () => {
   const entry = { placement: { where: { node: 'n2' } } }
   return withApi({ nodes: 3, document: exploding, entry, config: { policies } }, async ({ cluster, api }) => {
     const [first, ...others] = cluster.machines
@@ -96,7 +96,7 @@ it('judges the members of an exploded map as fields, also on a node without a re
   })
 })
 
-it('judges by the new document after an update', () =>
+it('evaluates calls with the new document after an update', () =>
   withApi({ document: repeating, config: { policies } }, async ({ cluster, api, call, upload }) => {
     const given = { body: { extra: { amount: 500 } } }
     await call('op', given)

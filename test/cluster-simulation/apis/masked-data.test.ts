@@ -72,7 +72,7 @@ it('still writes undamaged values, reads, and cleans up', () =>
     expect(writesOf(api)).toEqual(['production', '[redacted]', '[redacted]'])
   }))
 
-it("passes on a declared secret's marker, and one that the API itself wrote", () =>
+it("passes on a declared secret's placeholder, and one that the API itself wrote", () =>
   withApi({ entry: { ...entry, headers: { Authorization: 'Bearer a-long-token' } } }, async ({ api, run }) => {
     api.serve = () => ({ body: ['a-long-token', '[redacted]'] })
     expect((await run(copy)).status).toBe('succeeded')
@@ -97,7 +97,7 @@ it('remembers the masking when a guard replaces the result', () => {
   })
 })
 
-it('runs a child that gets the marker and does not write it', () =>
+it('runs a child that gets the placeholder and does not write it', () =>
   withApi({ entry }, async ({ cluster, api, run }) => {
     api.serve = () => ({ body: record })
     await cluster.admin('PUT /workflows/child', {

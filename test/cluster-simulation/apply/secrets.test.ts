@@ -1,4 +1,4 @@
-/** `apply` and `export` give nobody a secret or a protected name, and replace no secret with its marker. */
+/** `apply` and `export` give nobody a secret or a protected name, and replace no secret with its placeholder. */
 import { expect, it } from 'vitest'
 import { simulate } from '../world/cluster.ts'
 import { apply, exported } from './applying.ts'
@@ -68,7 +68,7 @@ it('refuses a secret variable in a setting that is stored as plain text', () =>
     expect((await using('MAX_TOKENS')).changes).toEqual(['add policy pin'])
   }))
 
-it('never stores a marker in place of a secret', () =>
+it('never stores a placeholder in place of a secret', () =>
   simulate(one, async (cluster) => {
     const server = (Authorization) => ({ mcpServers: { web: hosted({ headers: { Authorization } }) } })
     const alerts = (Authorization) => ({

@@ -1,5 +1,5 @@
 /**
- * What a node must have known, judged from outside. A client writes through every node all the time (`stores.ts`). An
+ * What a node must have known, as seen from outside. A client writes through every node all the time (`stores.ts`). An
  * acknowledged write proves that its node reached a majority, and has applied everything that was committed before the
  * write began.
  */

@@ -183,7 +183,7 @@ describe('after the faults', () => {
     expect(verdicts()).toEqual([true, true])
   })
 
-  it('a client in a tight room may go without a read only if it is evicted', () => {
+  it('a client of a server with tight capacity may go without a read only if it is evicted', () => {
     const { server, history } = new Story()
     server.room = 'tight'
     const mayStay = (call: object) => isExempt(history, 'unservedClient', { server: 'a', calls: [call] })

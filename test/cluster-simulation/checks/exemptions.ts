@@ -89,7 +89,10 @@ export const exemptions = {
     },
   },
 
-  /** A `call` with a notice, although the process of the call `before` is kept. `earlier` has the client's other such. */
+  /**
+   * A `call` with a lost-state notification, although the process of the call `before` is kept. `earlier` has the
+   * client's other such.
+   */
   falseNotice: {
     'repeated-notice': {
       // After a partition, the same lost state can be reported more than once.
@@ -292,7 +295,7 @@ export const exemptions = {
     },
   },
 
-  /** A client of `server` whose `calls` since the faults include no read without a notice. */
+  /** A client of `server` whose `calls` since the faults include no read without a lost-state notification. */
   unservedClient: {
     evictions: {
       // Users who outnumber `isolatedMax` evict each other, and can lose their state with every call.
@@ -319,7 +322,7 @@ export const exemptions = {
     },
   },
 
-  /** A `call` that got a notice in a quiet seed, and its client's `lastWrite` before it. */
+  /** A `call` that got a lost-state notification in a quiet seed, and its client's `lastWrite` before it. */
   plannedLoss: {
     replaced: {
       // A user whose process is replaced is told of the lost state.
@@ -456,8 +459,8 @@ function wasBelow({ plan, troubles }: History, level: number, at: number): boole
 }
 
 /**
- * Whether a process that lacks the writes answered one of the `later` calls without a notice, although the nodes of the
- * calls in `apart` had reconnected.
+ * Whether a process that lacks the writes answered one of the `later` calls without a lost-state notification, although
+ * the nodes of the calls in `apart` had reconnected.
  */
 function isNoticeOverdue(history: History, { served, later }, apart: readonly object[]): boolean {
   const toldAt = later.find((call) => isLossNotice(call) || isUnanswered(call))?.ended ?? Infinity

@@ -1,7 +1,7 @@
 /**
  * The promise about lost state. Every answer names its process. When that name changes for a client that has written,
- * the client must have been told by then, or after a fault once the nodes have reconnected. A notice may be repeated
- * only around a fault, and the repeats must end with it.
+ * the client must have been told by then, or after a fault once the nodes have reconnected. A lost-state notification
+ * may be repeated only around a fault, and the repeats must end with it.
  */
 import { describeProcess, type History } from '../history.ts'
 import { isRun } from '../options.ts'
@@ -10,11 +10,12 @@ import { isLossNotice, isSameClient } from './promises.ts'
 
 /**
  * `served` has the answers of the old process from the client's first write on, and `next` is the first answer of
- * another process. `between` has the calls that could have carried the notice, and `later` those after them.
+ * another process. `between` has the calls that could have carried the lost-state notification, and `later` those after
+ * them.
  */
 type SilentChange = { served: object[]; next; between: object[]; later: object[] }
 
-/** A repeat of a keyed call gets a stored answer, which says nothing about the present process. */
+/** A repeat of a call with an idempotency key gets a stored answer, which says nothing about the present process. */
 export const isFreshAnswer = ({ process, tool }): boolean => process !== undefined && tool !== 'repeat'
 
 /** Each workflow run is a new client, which has nothing to lose. */
@@ -43,7 +44,7 @@ function silentChangesOf(history: History, client): SilentChange[] {
       if (between.some(isLossNotice)) served = []
       else if (next.process !== last.process) {
         found.push({ served, next, between, later: calls.filter(({ began }) => began >= next.ended) })
-        // The notice is still owed to the client's next call.
+        // The lost-state notification is still owed to the client's next call.
         if (trustsHint(history, next)) continue
         served = []
       }
@@ -64,7 +65,7 @@ export function falseNotices(history: History): string[] {
       // A parallel call may have been served just before the loss, so it does not show that the process was kept.
       const after = own.slice(index).find((each) => each.process && (each === call || each.began >= call.ended))
       if (after === undefined || before?.process !== after.process) return []
-      // The client had not read the first notice when it made this call.
+      // The client had not read the first lost-state notification when it made this call.
       if (isLossNotice(before) && before.ended > call.began) return []
       const isExcused = isExempt(history, 'falseNotice', { call, before, earlier })
       earlier.push({ call, before })

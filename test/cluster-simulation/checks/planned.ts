@@ -1,6 +1,6 @@
 /**
- * A planned change makes no call wait for a start, and fails none but for the notice of lost state. Only quiet seeds
- * are judged so: they have one change, or one pair, on a settled cluster.
+ * A planned change makes no call wait for a start, and fails none but for the notification of lost state. Only quiet
+ * seeds are checked for this: they have one change, or one pair, on a settled cluster.
  */
 import type { History } from '../history.ts'
 import { slowStartMs } from '../options.ts'
@@ -11,7 +11,7 @@ export function disturbedCalls(history: History, settledAt: number): string[] {
   const allowed = history.calls.filter((call) => !isExempt(history, 'refusedCall', call))
   return allowed.flatMap((call, index) => {
     const { client, tool, began, ended, first } = call
-    // The first call is judged itself, so a repeat that gets its outcome adds nothing.
+    // The first call has its own check, so a repeat that gets its outcome adds nothing.
     const sharesOutcome = first?.error !== undefined && (call.error ?? first.error).code === first.error.code
     if (began < settledAt || sharesOutcome) return []
     const previous = allowed.slice(0, index).findLast((each) => each.client === client && each.tool !== 'repeat')

@@ -37,7 +37,7 @@ export function isSameClient(a, b): boolean {
 
 /**
  * A read has every earlier write to its box that is durable. It also has the client's own writes to memory, unless the
- * client was told in between. Where answers name different processes, `lost-state.ts` judges the change instead.
+ * client was told in between. Where answers name different processes, `lost-state.ts` checks the change instead.
  */
 export function lostWrites(calls): string[] {
   // Each workflow run is a new client, so only a durable write is its own.

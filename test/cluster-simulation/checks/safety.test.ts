@@ -280,7 +280,7 @@ describe.each(Object.entries(tales))('the check %s', (name, ofCheck) => {
   })
 })
 
-it('rejects a late notice on real nodes too, whose answers name no process', () => {
+it('rejects a late lost-state notification on real nodes too, whose answers name no process', () => {
   const lost = (isWrong: boolean) =>
     lostWrites(historyOf(toldTooLate(notice), isWrong).calls.map((call) => Object.assign(call, { process: undefined })))
   expect([lost(true).length, lost(false).length]).toEqual([1, 0])

@@ -111,7 +111,7 @@ const callsOf = ({ calls }: Stage, server: string) => calls.filter(({ client }) 
 const lacksProgram = ({ plan }: Stage): boolean => plan.servers.some(({ start }) => start === 'one-machine')
 const hasRevoked = ({ calls }: Stage): boolean => calls.some(({ client }) => client.person.revokedAt !== undefined)
 
-/** A process that ends during its trial fails a reload, whatever has ended it. */
+/** A process that ends during its canary phase fails a reload, whatever has ended it. */
 const mayFailReload = (stage: Stage): boolean => stage.hasHadFaults && stage.troubles.hasBegun(['reload'])
 
 /** A step fails on lost state, on a refusal by a policy or a limit, and with its caller's key. */

@@ -1,4 +1,4 @@
-/** What the cluster stores: values, settings, runs and the answers of keyed calls. */
+/** What the cluster stores: values, settings, runs and the answers of calls with an idempotency key. */
 import type { History } from '../history.ts'
 import { isExempt } from './exemptions.ts'
 

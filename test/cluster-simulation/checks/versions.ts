@@ -10,7 +10,7 @@ import { isExempt } from './exemptions.ts'
  */
 const switchMs = 12_000
 
-/** Judges a change that has just ended. Returns whether it had the server to itself and ended as it should. */
+/** Checks a change that has just ended. Returns whether it had the server to itself and ended as it should. */
 export function checkRollout(stage: Stage, { name, start }, { kind, beganAt, rollout }): boolean {
   const { troubles, cluster } = stage
   const isAlone = troubles.all(changes, name).filter(({ to }) => to >= beganAt).length === 1
@@ -65,7 +65,7 @@ export function unwantedReleases(history: History): string[] {
     .map(({ server }) => `${server} runs a release that nobody has asked for`)
 }
 
-/** Judges the calls before any fault. A call has the `version` that was due when it began. */
+/** Checks the calls before any fault. A call has the `version` that was due when it began. */
 export function staleAnswers({ calls, troubles }: History): string[] {
   const isStale = ({ client: { server }, tool, version, process, began, ended }) =>
     tool !== 'repeat' &&

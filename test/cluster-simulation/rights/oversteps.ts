@@ -1,4 +1,4 @@
-/** People ask for more than they were given. No answer is judged here: the ledger shows what got through. */
+/** People ask for more than they were given. No answer is checked here: the ledger shows what got through. */
 import { apply } from '../apply/applying.ts'
 import { tokenFor } from '../security/company.ts'
 import { hire } from './endings.ts'

@@ -1,6 +1,6 @@
 /**
  * No node sends a call or delivers an event after it has applied the end of the caller's rights. The test crosses each
- * way to use rights (ways.ts) with each place to wait (office.ts) and each ending (endings.ts), and ledger.ts judges
+ * way to use rights (ways.ts) with each place to wait (office.ts) and each ending (endings.ts), and ledger.ts checks
  * what arrived. Seed 1 has no faults. `TEST_SEED=N` replays a seed.
  */
 import { describe, expect, it } from 'vitest'

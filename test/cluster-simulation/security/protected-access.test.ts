@@ -109,7 +109,7 @@ it('lets an operator narrow what a protected server offers, and widen nothing', 
     expect(await patch({ groups: ['guests'] })).toEqual(denied('to role .*guest'))
   }))
 
-it('judges a pattern of resources by every way to read it', () =>
+it('checks a pattern of resources by every way to read it', () =>
   play(
     async ({ ops }) => {
       const allow = (resources) => ops('PATCH /servers/notes', { allow: { resources } })
@@ -178,7 +178,7 @@ it("does not let an operator end an admin's update that narrows access, or bring
     expect(await ops('POST /servers/notes/rollback', { version: 2 })).toEqual(denied('token'))
   }))
 
-it('lets an operator change a group that a role is held to, unless it then serves more of a protected server', () =>
+it('lets an operator change a group that a role is restricted to, unless it then serves more of a protected server', () =>
   play(async ({ ops, admin }) => {
     const fixed = { tool: 'notes__pay', arguments: { to: 'shop' } }
     const start = { include: ['notes__*'], exclude: ['notes__read'], tools: { buy: fixed } }

@@ -209,7 +209,7 @@ it("shows a viewer no value of a one-off run, or of a run that used a user's own
     expect(runs.map(({ error }) => error.message.includes('withheld'))).toEqual([true, true, true])
   }))
 
-it.each([5, 4])('judges a step by its server as it was then, at feature level %i', (featureLevelMax) =>
+it.each([5, 4])('checks a step by its server as it was then, at feature level %i', (featureLevelMax) =>
   play(
     async ({ cluster, ada }) => {
       await cluster.admin('PUT /workflows/personal', { steps: { a: note('planted', 'own') } })
@@ -234,7 +234,7 @@ it.each([5, 4])('judges a step by its server as it was then, at feature level %i
   ),
 )
 
-it("withholds an answer of a file's server after a reload has made it shared", () =>
+it("blocks an answer of a file's server after a reload has made it shared", () =>
   play(
     async ({ cluster, ada, reload }) => {
       await cluster.serverWhen('filed', ({ isServing }) => isServing)

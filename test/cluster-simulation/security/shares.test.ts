@@ -68,7 +68,7 @@ const small = { definition: { steps: { a: { value: 1 } } } }
 describe('the records of runs', () => {
   const large = { definition: { steps: fanOut(40) }, inputs }
 
-  it('are refused to the largest holder by the smallest heap, until its finished runs give way', () =>
+  it('are refused to the largest quota owner by the smallest heap, until its finished runs give way', () =>
     withKeys({ heapBytes: 24 * MiB, nodes: 3 }, async ({ cluster, run, tables }) => {
       const early = (await run(modest, small)).body
       const start = (n) => run(greedy, large, { 'idempotency-key': `k${n}` })
@@ -104,7 +104,7 @@ describe('the records of runs', () => {
     }),
   )
 
-  it('of one holder leave room for another after they have grown past the limit', () =>
+  it('of one quota owner leave headroom for another after they have grown past the limit', () =>
     withKeys({ heapBytes: 24 * MiB }, async ({ run, tables }) => {
       const grown = await run(greedy, { definition: { steps: fanOut(550) }, inputs })
       expect(grown.body.status).toBe('succeeded')
@@ -129,7 +129,7 @@ describe('the records of runs', () => {
       expect(tables().runs.get(id).progress.status).toBe('waiting')
     }))
 
-  it('keep places for unfinished runs from the largest holder', () => {
+  it('keep places for unfinished runs from the largest quota owner', () => {
     const { unfinishedRuns } = limits
     onTestFinished(() => void Object.assign(limits, { unfinishedRuns }))
     Object.assign(limits, { unfinishedRuns: 20 })
@@ -152,7 +152,7 @@ it('refuses stored workflows and values beyond their part of the heap, but not t
     expect([(await define(0)).status, (await put(0)).status]).toEqual([200, 200])
   }))
 
-it('refuses idempotency keys to the largest holder, drops none, and admits it again when they expire', () =>
+it('refuses idempotency keys to the largest quota owner, drops none, and admits it again when they expire', () =>
   withKeys({ heapBytes: MiB, config: { orchestration: { idempotencyTtlMs: 60_000 } } }, async ({ cluster, send }) => {
     const call = (key, n) => send(key, 'POST /tools/s__echo/call', { arguments: {} }, { 'idempotency-key': `k${n}` })
     const { count, body } = await untilRefused((n) => call(greedy, n))
@@ -163,7 +163,7 @@ it('refuses idempotency keys to the largest holder, drops none, and admits it ag
   }))
 
 describe('sessions', () => {
-  it('of the largest holder give way on any node, except one with a call in flight', () =>
+  it('of the largest quota owner give way on any node, except one with a call in flight', () =>
     withKeys({ nodes: 3, config: { mcp: { sessionsMax: 6 } } }, async ({ cluster, mcp, open }) => {
       const held = []
       for (let n = 0; n < 6; n++) held.push(await open(greedy))
@@ -183,7 +183,7 @@ describe('sessions', () => {
       ])
     }))
 
-  it('of a modest holder stay during a burst that this node has not counted yet', () =>
+  it('of a modest quota owner stay during a burst that this node has not counted yet', () =>
     withKeys({ nodes: 3, config: { mcp: { sessionsMax: 8 } } }, async ({ cluster, mcp, open }) => {
       const held = [await open(modest), await open(modest)]
       await cluster.time.sleep(1500)
@@ -196,7 +196,7 @@ describe('sessions', () => {
       for (const id of held) expect((await mcp(modest, id, 'ping', {})).status).toBe(200)
     }))
 
-  it('make room for a newcomer right after a burst through another node', () =>
+  it('free capacity for a newcomer right after a burst through another node', () =>
     withKeys({ nodes: 3, config: { mcp: { sessionsMax: 8 } } }, async ({ cluster, open }) => {
       for (let n = 0; n < 8; n++) await open(greedy, cluster.machine('n2'))
       await cluster.time.sleep(20)

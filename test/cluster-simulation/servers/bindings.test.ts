@@ -141,15 +141,17 @@ it.each([
   ['is not written', {}, {}, 100],
   ['is not written, and memory is short', {}, { processMemory: '2100MiB' }, 70],
   ['is written', { isolatedMax: 64 }, {}, 64],
-])('gives editors processes beyond the first 64 while there is room, if isolatedMax %s', (_, entry, node, running) =>
-  scenario({ entry, config: { node } }, async ({ cluster, open }) => {
-    for (let editor = 0; editor < 100; editor += 1) expect(await (await open())()).toBe('1')
-    await cluster.time.sleep(1000)
-    expect(cluster.processesOf('s')).toHaveLength(running)
-  }),
+])(
+  'gives editors processes beyond the first 64 while there is capacity, if isolatedMax %s',
+  (_, entry, node, running) =>
+    scenario({ entry, config: { node } }, async ({ cluster, open }) => {
+      for (let editor = 0; editor < 100; editor += 1) expect(await (await open())()).toBe('1')
+      await cluster.time.sleep(1000)
+      expect(cluster.processesOf('s')).toHaveLength(running)
+    }),
 )
 
-it('does not let a keyed call whose client has left take the notice', () => {
+it('still reports lost state if the client of the first call, which has an idempotency key, has disconnected', () => {
   const entry = { isolation: 'principal', lostState: 'notify', placement: { where: { node: 'n1' } } }
   return scenario({ entry, nodes: 3 }, async ({ cluster, key, call }) => {
     await call()
@@ -158,7 +160,7 @@ it('does not let a keyed call whose client has left take the notice', () => {
     const options = { machine: cluster.machine('n2'), timeoutMs: 500, headers: { 'idempotency-key': 'k' } }
     await call({ arguments: { ms: 2000 } }, options)
     await cluster.time.sleep(3000)
-    // This result has no content that could carry the notice.
+    // This result has no content that could carry the lost-state notification.
     await cluster.must(key, 'POST /tools/s__bare/call', {})
     expect([await call(), await call()]).toEqual(['told', '3'])
   })
@@ -167,7 +169,7 @@ it('does not let a keyed call whose client has left take the notice', () => {
 it.each([
   ['sleeps', { idleMs: 1000 }],
   ['holds a device', { resources: { gpu: 1 } }],
-])("proves the update of a personal server that %s with its last user's account", (_, placement) => {
+])("tests the update of a personal server that %s with its last user's account", (_, placement) => {
   const entry = { env: { T: '${personal:token}' }, placement }
   return scenario({ entry, config: { node: { capacity: { gpu: ['gpu0'] } } } }, async ({ cluster, key, call }) => {
     await cluster.must(key, 'PUT /credentials/token?personal=true', { value: 'token-1' })
@@ -179,7 +181,7 @@ it.each([
   })
 })
 
-it('proves the update of a personal server with a user who comes during its trial', () => {
+it('tests the update of a personal server with a user who comes during its canary phase', () => {
   const entry = { env: { T: '${personal:token}' }, rollout: { healthyMs: 3000 } }
   return scenario({ entry, nodes: 1 }, async ({ cluster, key, call }) => {
     await cluster.admin('PATCH /servers/s', { env: { BAD: '1' } })

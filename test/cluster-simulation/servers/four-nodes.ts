@@ -14,7 +14,7 @@ const scriptOf = (cluster) => async (process) => {
   if (command === 'late') void process.sleep(100).then(() => process.exit(1))
   process.isReady = true
   async function work({ ms }) {
-    // An exclusive server has no other process, so it serves during its trial.
+    // An exclusive server has no other process, so it serves during its canary phase.
     const { exclusive } = process.options.server.placement
     if (command === 'late' && !exclusive) cluster.violate('rollout', 'a bad version takes calls')
     await process.sleep(ms)

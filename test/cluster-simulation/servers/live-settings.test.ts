@@ -170,7 +170,7 @@ it.each([
   }),
 )
 
-it('fails no call while pinning is turned on, and withholds a later change', () =>
+it('fails no call while pinning is turned on, and blocks a later change', () =>
   withCounter({ isolation: 'shared' }, async ({ cluster, call, update }) => {
     const counts = []
     const [, view] = await Promise.all([

@@ -66,7 +66,7 @@ describe("the list of a caller's own process", () => {
       await cluster.admin('PATCH /servers/notes', { env: { ...entry.env, TAG: '2' } })
       const errors = []
       for (let count = 0; count < 100; count += 1) {
-        // The most recent user tries the new version, so the other one's process starts only after the trial.
+        // The most recent user tries the new version, so the other one's process starts only after the canary phase.
         const asked = cluster.send(other, 'POST /tools/notes__read/call', {})
         await cluster.time.sleep(200)
         errors.push((await call('read')).error, (await asked).body.error?.message)
@@ -277,7 +277,7 @@ describe("a session's own process", () => {
     return { session, call, host, others: cluster.machines.filter((each) => each !== host) }
   }
 
-  it('is given up with a notice if a node that was cut off has served the session from an older one', () =>
+  it('is given up with a lost-state notification if a node that was cut off has served the session from an older one', () =>
     scenario({ entry: { isolation: 'session' }, nodes: 3 }, async ({ cluster, key }) => {
       const { call, host, others } = await openSession(cluster, key)
       const heal = cluster.network.cut(
@@ -301,7 +301,7 @@ describe("a session's own process", () => {
     ['principal', 'stays down', 0],
     ['principal', 'stays down', 1],
   ])(
-    'repeats the notice after a late move only if the former node cannot report: isolation %s, the node %s (%i)',
+    'repeats the lost-state notification after a late move only if the former node cannot report: isolation %s, the node %s (%i)',
     (isolation, fate, index) =>
       scenario({ entry: { isolation }, nodes: 3 }, async ({ cluster, key }) => {
         const { call, host, others } = await openSession(cluster, key)
@@ -364,7 +364,7 @@ describe("a session's own process", () => {
     }),
   )
 
-  it('is given up with a notice if two nodes have served the session while neither had a leader', () =>
+  it('is given up with a lost-state notification if two nodes have served the session while neither had a leader', () =>
     scenario({ entry: { isolation: 'session' }, nodes: 3 }, async ({ cluster, key }) => {
       const { call, host, others } = await openSession(cluster, key)
       others[1].kill()

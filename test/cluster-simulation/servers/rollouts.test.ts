@@ -249,7 +249,7 @@ it('keeps the last ten versions, and among them the one to return to', () =>
     expect([versions(), world.processes()]).toEqual([[], []])
   }))
 
-it('takes no version for proven on a node that has shut its servers down', () =>
+it('does not count a version as healthy on a node that has shut its servers down', () =>
   simulate({ nodes: 1, scripts: { idle: () => ({ tools: {} }) } }, async (cluster) => {
     await cluster.admin('POST /servers', { name: 's', command: 'idle' })
     await cluster.serverWhen('s', ({ isServing }) => isServing)

@@ -131,7 +131,7 @@ describe('circuit breakers', () => {
       expect(events.map(({ kind }) => kind)).not.toContain('server-breaker')
     }))
 
-  it('eject a replica that returns internal errors, and readmit it after trial calls', () =>
+  it('eject a replica that returns internal errors, and readmit it after test calls', () =>
     withServers({ erring }, async ({ cluster, get, call, shares, overrides, events }) => {
       overrides.n2 = { fail: 'internal' }
       expect((await shares('erring__write', 24))['status 502']).toBe(5)
@@ -251,7 +251,7 @@ it('keeps the large answer of an idempotency key, and repeats no unmarked call, 
   })
 })
 
-describe('a node that is cut off during a keyed call', () => {
+describe('a node that is cut off during a call with an idempotency key', () => {
   const wide = { ...urlOf('a'), tools: { read: { idempotent: true } } }
 
   it.each([

@@ -71,7 +71,7 @@ function withServer(entry, scenario, seed = 1) {
 
     const isDoubted = (node) => front.parts.peers.doubts.isDoubted(node)
 
-    /** Freezes the node that serves these calls, and spends one of them on raising the doubt. */
+    /** Freezes the node that serves these calls, and spends one of them to make it count as not responding. */
     async function silence(send = call, until = 'in doubt') {
       const [{ node }] = await load(200, send, 50)
       if (leaderOf(cluster) !== front) await cluster.admin('POST /raft/transfer', { to: 'n1', forward: true })
@@ -132,7 +132,7 @@ describe('a frozen node', () => {
         pause(node, 6000)
         const results = await load(3000)
         expect(failed(results).length).toBeLessThanOrEqual(2)
-        // Those that wait for a ping go elsewhere when the doubt begins.
+        // Those that wait for a ping go elsewhere when the node counts as not responding.
         expect(results.filter(({ error, tookMs }) => error || tookMs >= 25).length).toBeLessThanOrEqual(4)
         expect(slowestMs(results.filter(({ error }) => !error))).toBeLessThan(75)
         await time.sleep(10_000)
@@ -239,7 +239,7 @@ describe.each(['in doubt', 'closed'])('a call that waits while the link is %s', 
     }))
 })
 
-describe('no doubt falls on', () => {
+describe('none of these counts as not responding:', () => {
   const cases = {
     'a node with a slow tool': () => undefined,
     'a link of 100 ms': ({ cluster }) => (cluster.network.latencyMs = 100),

@@ -107,7 +107,7 @@ const reasonsOf = ({ replicas }) => replicas.map(({ reason }) => reason).filter(
 const team = (hire, count) => Promise.all(Array.from({ length: count }, (_, index) => hire(`user${index}`)))
 
 describe('a volume follows its user', () => {
-  it('through a kill, with a notice that says so, and stays apart from the others', () =>
+  it('through a kill, with a lost-state notification that says so, and stays apart from the others', () =>
     scenario({}, async ({ cluster, hire }) => {
       const [ada, bob] = [await hire('ada'), await hire('bob')]
       expect([await ada.add('a1'), await bob.add('b1')]).toEqual(['a1', 'b1'])
@@ -300,7 +300,7 @@ describe('turning user volumes on', () => {
       expect(warnings).toContainEqual(expect.stringMatching(/^a new volume starts empty, because .* other secrets/))
     }))
 
-  it('is what the notice advises a user who has left files on another node', () =>
+  it('is what the lost-state notification advises a user who has left files on another node', () =>
     scenario(before, async ({ cluster, hire }) => {
       const ada = await hire('ada')
       await ada.add('old')

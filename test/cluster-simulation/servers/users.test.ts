@@ -34,7 +34,9 @@ function withUsers({ users: count, entry = {}, config = {}, replicas = 3 }, scen
     await cluster.serverWhen('s', (view) => view.replicas.filter(({ isServing }) => isServing).length === replicas)
     const counts = new Map()
     const gateways = [...cluster.machines]
-    /** Fails if the answer comes from another's process, or if the count starts over without a notice. */
+    /**
+     * Fails if the answer comes from another's process, or if the count starts over without a lost-state notification.
+     */
     async function call(user) {
       const startedAt = cluster.time.elapsed
       const options = { machine: cluster.next(gateways) }
@@ -220,7 +222,7 @@ it('hands users over when an update takes a node away from the server', () =>
     expect(nodesOf(await callAll())).toEqual(['n2'])
   }))
 
-it('finishes a drain whose users find no room elsewhere', () =>
+it('finishes a drain whose users find no capacity elsewhere', () =>
   withUsers(
     { users: 6, entry: { sandbox: true }, config: { node: { processMemory: '70MiB' } } },
     async (cluster, { callAll }) => {

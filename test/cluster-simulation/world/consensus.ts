@@ -1,5 +1,5 @@
 /**
- * Consensus in the node's own thread. Messages cross in both directions after a turn of the event loop, as between
+ * Consensus in the node's own thread. Messages cross in both directions after an event loop tick, as between
  * threads.
  */
 import type { ConsensusEvents, ConsensusOptions } from '../../../src/cluster/consensus/consensus.ts'

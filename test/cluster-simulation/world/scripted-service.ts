@@ -1,6 +1,6 @@
 /**
  * A plain HTTP API as a script. It stands in for the connection pool, so the node's real adapter builds each request
- * and judges each response.
+ * and checks each response.
  */
 import type { OutgoingRequest, ResponseHandler, Sender } from '../../../src/net/http-client/sender.ts'
 import type { Machine } from './machine.ts'

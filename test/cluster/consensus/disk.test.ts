@@ -109,7 +109,7 @@ describe('DiskSpace', () => {
     space.end()
   })
 
-  it('has room for a file that leaves half of the reserve', async () => {
+  it('has space for a file that leaves half of the reserve', async () => {
     const { space } = disk()
     expect(space.hasRoomFor(1e9)).toBe(true)
     space.start()

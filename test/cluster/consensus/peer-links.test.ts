@@ -33,7 +33,7 @@ it('a peer counts as reached on any lane, so that one briefly missing lane does 
   expect(seen()).toEqual([[], []])
 })
 
-describe('messages of one turn', () => {
+describe('messages of one tick', () => {
   const envelope = { from: helloOf('a').node, to: peer.node, term: 2 }
   const propose = (number: number, { term = 2, bytes = 3 } = {}): Message => ({
     ...envelope,

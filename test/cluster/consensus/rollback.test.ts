@@ -94,7 +94,7 @@ it.each([
   ['another node', { node: 'n3' }, 0],
   ['the cluster that a backup came from', { clusterId: 'old' }, 0],
   ['a node that rejoins or is already quarantined', { isRecovering: true }, 0],
-])('judges a watermark of %s', (_, { clusterId = 'c', isRecovering = false, ...change }, count) => {
+])('checks a watermark of %s', (_, { clusterId = 'c', isRecovering = false, ...change }, count) => {
   const detections = []
   const initial = { id: 'n1', lastIndex: 10, isRecovering, configuration: { clusterId: 'c', voters: ['n1'] } }
   const detector = new RollbackDetector({ initial, boot: 'now', detected: (why) => detections.push(why) })

@@ -307,7 +307,7 @@ describe('an incoming snapshot', () => {
     expect(await answers(1)).toEqual([{ kind: 'snapshot-refuse', transfer: 1, why: 'term 5 is over' }])
   })
 
-  it('resumes if there is room for the remainder', async () => {
+  it('resumes if there is space for the remainder', async () => {
     const room = { roomBytes: 6000 }
     const { receiving, offer, chunk, answers } = await receiver(room)
     receiving.offered(n2, offer(1))
@@ -319,7 +319,7 @@ describe('an incoming snapshot', () => {
     expect((await answers(3))[2]).toEqual({ kind: 'snapshot-resume', transfer: 2, offset: 4000 })
   })
 
-  it('is refused when there is no room for it', async () => {
+  it('is refused when there is no space for it', async () => {
     const { receiving, offer, answers, size } = await receiver({ roomBytes: 5000 })
     receiving.offered(n2, offer(1))
     const why = `not enough disk space for the remaining ${size} bytes`

@@ -114,7 +114,7 @@ describe('a local snapshot', () => {
     await waitFor('the snapshot', () => raftOf(node).snapshotIndex > 0)
   })
 
-  it('is requested again when the disk has room for it', async () => {
+  it('is requested again when the disk has space for it', async () => {
     const cluster = new LoopCluster(
       { bootstrapExpect: 1, logBytesMax: 1024 * 1024, reserveBytes: 1000 },
       { hurry: (ms) => ms === 1000 },

@@ -259,7 +259,7 @@ describe('a message', () => {
 })
 
 describe('a paused node', () => {
-  it('reads pending input before its tick, and doubts its own health first', () => {
+  it('reads pending input before its tick, and suspects its own health first', () => {
     const { lab, all } = converged(3)
     const [one, two] = all as [Station, Station, Station]
     one.isSlow = true

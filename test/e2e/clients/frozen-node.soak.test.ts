@@ -43,7 +43,8 @@ it('keeps further calls from a frozen node, and sends each once to another', { t
   for (let count = 0; count < 20; count += 1) await client.ping()
   await cluster.node('n1').kill('SIGSTOP')
   const first = act('first').catch(() => undefined)
-  // The bridge doubts n1 before it probes n2, and leaves n1 only when this process has relayed the answer.
+  // The bridge marks n1 as not responding before it probes n2, and leaves n1 only when this process has relayed the
+  // answer.
   await probed
   const cancelling = new AbortController()
   const cancelled = act('cancelled', 0, { signal: cancelling.signal }).catch(() => undefined)

@@ -292,19 +292,23 @@ describe('query', () => {
     expect(JSON.stringify(first.body.tools)).not.toMatch(/sql__execute|quorate__/)
   })
 
-  it('names withheld tools, and logs the operation without the question', { tags: ['soak'] }, async () => {
-    endpoint.script(says('Sixteen.'))
-    expect((await api('query', query)).body.warnings).toEqual([
-      expect.stringMatching(/sql__execute.*query\.allowTools/),
-    ])
-    const line = () =>
-      readFileSync(n1.logFile, 'utf8')
-        .split('\n')
-        .findLast((each) => /query-operation.*query\.run/.test(each))
-    await waitFor('the log line', () => /rounds\W+1\b/.test(line() ?? ''))
-    expect(line()).toMatch(/glossary.*sql.*durationMs/)
-    expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
-  })
+  it(
+    'names the tools that were left out, and logs the operation without the question',
+    { tags: ['soak'] },
+    async () => {
+      endpoint.script(says('Sixteen.'))
+      expect((await api('query', query)).body.warnings).toEqual([
+        expect.stringMatching(/sql__execute.*query\.allowTools/),
+      ])
+      const line = () =>
+        readFileSync(n1.logFile, 'utf8')
+          .split('\n')
+          .findLast((each) => /query-operation.*query\.run/.test(each))
+      await waitFor('the log line', () => /rounds\W+1\b/.test(line() ?? ''))
+      expect(line()).toMatch(/glossary.*sql.*durationMs/)
+      expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
+    },
+  )
 
   it('checks the model', { tags: ['soak'] }, async () => {
     endpoint.script(calls([['get_tracking_code', '{"order":4711}']]), repeatsResult)

@@ -101,7 +101,10 @@ async function prepareLevel2(node: LocalNode) {
   expect((await api(node, 'PUT /workflows/relay', definition)).status).toBeLessThan(300)
 }
 
-/** Changes a registered server, runs a workflow whose values are blobs, and repeats a keyed call through every node. */
+/**
+ * Changes a registered server, runs a workflow whose values are blobs, and repeats a call with an idempotency key
+ * through every node.
+ */
 async function useLevel2(node: LocalNode) {
   const text = randomUUID().repeat(4000)
   expect((await api(node, 'PATCH /servers/extra', { env: { CHANGED_BY: node.id } })).status).toBe(200)

@@ -111,7 +111,7 @@ class Run {
 
   async #call(client, tool, input = {}) {
     const { person, state } = client
-    // Where the product keeps users apart, all use the same box, and their keyed reads are identical.
+    // Where the product keeps users apart, all use the same box, and their reads with an idempotency key are identical.
     const box = state === 'principal' || state === 'client' ? 'mine' : person.mark.replaceAll('~', '')
     const key = `${tool}-${client.index % 2}-${(client.calls = (client.calls ?? 0) + 1)}`
     const began = (this.#tick += 1)

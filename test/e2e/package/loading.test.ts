@@ -1,5 +1,5 @@
-// What a node and a client command load. The limits leave room for new features; raise one only for code that every run
-// needs.
+// What a node and a client command load. The limits leave headroom for new features; raise one only for code that every
+// run needs.
 import { execFile } from 'node:child_process'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { SourceMap } from 'node:module'

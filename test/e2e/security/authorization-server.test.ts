@@ -250,7 +250,7 @@ describe('consent', () => {
     expect((await submit({ choice: 'key', key: ` Bearer ${ada.key}` })).location.searchParams.has('code')).toBe(true)
   })
 
-  it('names the address to use if the roles are held to a group', async () => {
+  it('names the address to use if the roles are restricted to a group', async () => {
     const agent = { key: keyOf('agent') }
     await expect(client.connect(agent)).rejects.toThrow(`give your client ${publicUrl}/mcp/group/desk instead`)
     const { access_token } = await client.connect(agent, { resource: `${publicUrl}/mcp/group/desk` })

@@ -1,6 +1,6 @@
 /**
- * A role that is held to a group, token claims, renamed headers and policies on workflows. Only n1 has the rules in its
- * file.
+ * A role that is restricted to a group, token claims, renamed headers and policies on workflows. Only n1 has the rules
+ * in its file.
  */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -133,7 +133,7 @@ afterAll(async () => {
 const pending = async () =>
   (await sendUntil(n1, 'admin', 'GET /approvals?status=pending', (body) => body.approvals.length > 0)).approvals[0]
 
-describe.each(['legacy', 'modern'])('a %s client whose role is held to a group', (era) => {
+describe.each(['legacy', 'modern'])('a %s client whose role is restricted to a group', (era) => {
   it("has the group's tools and prompts, with their fixed and default arguments", async () => {
     const client = await connect('/mcp/group/support', era, { 'x-tracker-token': 'Bearer mine' })
     const find = async (given) => (await client.callTool({ name: 'find', arguments: given })).structuredContent
@@ -172,7 +172,7 @@ describe.each(['legacy', 'modern'])('a %s client whose role is held to a group',
   })
 })
 
-it('gives a role that is held to a group no tools through the HTTP API', async () => {
+it('gives a role that is restricted to a group no tools through the HTTP API', async () => {
   const before = received.length
   const as = async (route, body?) => (await send(n2, 'agent', route, body)).body
   expect((await as('POST /tools/tracker__search/call', {})).error.message).toContain('only through /mcp/group/support')

@@ -244,7 +244,7 @@ it('sends the parameters that the approver saw, whatever a retry carries', async
   expect(executions('meta').map((line) => JSON.parse(line).params._meta.account)).toEqual(['shown'])
 })
 
-it('treats a keyed call_tool as a direct call', async () => {
+it('treats a call_tool with an idempotency key as a direct call', async () => {
   const keyed = (key, params) => modern('tools/call', relayed(params), { meta: { 'quorate/idempotencyKey': key } })
   const fetched = { name: 'pay__fetch', arguments: { id: 'fetched', mail } }
   expect((await keyed('fetched', fetched)).result.content[0].text).toContain(mail)

@@ -145,7 +145,7 @@ it("applies policies to the annotations in the caller's own list", async () => {
 const modernCall = (who, path, params) =>
   modernRequest(n2.mcpUrl + path, 'tools/call', params, { headers: { authorization: `Bearer ${keyOf(who)}` } })
 
-it("loads the caller's list before it judges a call, and denies a tool that is not listed", async () => {
+it("loads the caller's list before it checks a call, and denies a tool that is not listed", async () => {
   await set('ada', 'key', 'slow1-planted-1')
   expect(JSON.stringify(await modernCall('ada', '', { name: 'search__only_slow1' }))).toContain('Too risky')
   expect((await call('ada', 'search__unlisted')).text).toContain('its annotations are unknown')

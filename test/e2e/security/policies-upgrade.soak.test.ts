@@ -32,7 +32,7 @@ it('enforces policies on the upgraded node and warns during a rolling upgrade, a
   expect((await send(n1, '', 'GET /status')).text).not.toContain('policies bind only')
 }, 300_000)
 
-it('finds the held calls and keyed answers of 0.3.0, during and after a rolling upgrade', async () => {
+it('finds the held calls and the stored answers of 0.3.0, during and after a rolling upgrade', async () => {
   const servers = { echo: fixture('echo') }
   const config = { policies }
   const cluster = await startLocalCluster({ nodes: 3, servers, config, cli: (await releasedBuild(thirdRelease)).cli })

@@ -372,7 +372,7 @@ describe('approvals', () => {
     expect((await answer).result.content[0].text).toBe('{"id":"group","amount":200}')
   })
 
-  it('attach the retry of a keyed call_tool, and tell a waiting CLI', async () => {
+  it('attach the retry of a call_tool with an idempotency key, and tell a waiting CLI', async () => {
     const given = { id: 'relayed', amount: 200 }
     const options = { meta: { 'quorate/idempotencyKey': 'relayed' } }
     const params = { name: 'quorate__call_tool', arguments: { name: 'pay__refund', arguments: given, timeoutMs: 50 } }
@@ -399,7 +399,7 @@ describe('approvals', () => {
 describe('checks', () => {
   const mail = 'ada@example.org'
 
-  it('redact arguments, which every policy then judges again', async () => {
+  it('redact arguments, which every policy then evaluates again', async () => {
     expect((await call(n2, 'pay__post', { id: 'post', text: `write to ${mail}` })).status).toBe(200)
     expect(executions('post').join()).toContain('write to [address]')
     expect((await call(n2, 'pay__post', { to: mail })).body.error.message).toContain('No address')
@@ -407,7 +407,7 @@ describe('checks', () => {
     expect([key.status, executions('key')]).toEqual([403, []])
   })
 
-  it('say that the call ran when they withhold its result', async () => {
+  it('say that the call ran when they block its result', async () => {
     const { result } = (await call(n2, 'pay__fetch', { text: '-----BEGIN RSA PRIVATE KEY-----' })).body
     const text = 'The call ran, but policy "inbound" withheld its result: it contains a private key'
     expect(result).toEqual({ content: [{ type: 'text', text }], isError: true })

@@ -277,13 +277,13 @@ it("keeps an operator from changing what an admin's schedule or run will start",
   expect((await put('ops', 'child', child)).status).toBe(200)
 })
 
-it('lets only a principal with every tool widen a group that a role is held to', async () => {
+it('lets only a principal with every tool widen a group that a role is restricted to', async () => {
   await expectRefused('curator', 'PUT /groups/desk', { include: ['*'] }, 'role "curator"')
   await ok('curator', 'PUT /groups/spare', { include: ['*'] })
   await ok('ops', 'PUT /groups/desk', { include: ['plain__*'] })
 })
 
-it('judges a later step by the roles that its key has then', async () => {
+it('checks a later step by the roles that its key has then', async () => {
   const steps = {
     early: { tool: 'plain__leak', continueOnError: true },
     wait: { dependsOn: ['early'], approval: {} },

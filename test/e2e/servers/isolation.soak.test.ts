@@ -195,7 +195,7 @@ describe('isolation: principal', () => {
     }
   })
 
-  it('spends no idempotency key on the notice, and spares a new run and a principal that only read', async () => {
+  it('spends no idempotency key on the lost-state notification, and spares a new run and a principal that only read', async () => {
     const reader = overHttp(n2, 'admin')
     await reader('own__slow', { ms: 0 })
     await update('own')

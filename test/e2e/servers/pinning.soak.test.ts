@@ -62,7 +62,7 @@ it('trusts the first listing', async () => {
   expect((await call(n2, 'strict__stable')).status).toBe(200)
 })
 
-it('withholds new and changed tools on every path', async () => {
+it('blocks new and changed tools on every path', async () => {
   define({ stable: 'Stays', send: 'Sends\u200B a copy', extra: 'New' })
   await expect.poll(names, patiently).toEqual(['stable'])
   const all = await connect(n2.mcpUrl)
@@ -123,7 +123,7 @@ it('checks what a server shows to a single session', async () => {
   expect(await changes()).toEqual([])
 })
 
-it('withholds a superseded definition after a restart, until the server is unpinned', async () => {
+it('blocks a superseded definition after a restart, until the server is unpinned', async () => {
   await n1.end()
   define({ stable: 'Stays', send: 'Sends' })
   await n1.restart()

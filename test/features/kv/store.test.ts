@@ -35,7 +35,7 @@ describe('a put', () => {
     expect(await kv.delete('k', limits)).toEqual({ revision: 2 })
   })
 
-  it('leaves room in a snapshot for everything that it accepts, and for the rest of the state', () => {
+  it('leaves space in a snapshot for everything that it accepts, and for the rest of the state', () => {
     expect(kvBytesMax).toBeLessThanOrEqual(0.75 * snapshotBytesMax)
   })
 })

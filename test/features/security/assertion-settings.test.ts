@@ -24,7 +24,7 @@ it('declares no assertions to older nodes, and keeps the other settings', () => 
   ])
 })
 
-it("makes room among a user's grants from assertions, and keeps one that she has consented to", async () => {
+it("frees capacity among a user's grants from assertions, and keeps one that she has consented to", async () => {
   const state = memoryState(authorizationState).handle
   await state.propose('create', { id: 'browser', grant: { owner: 'ann', redirectUri: 'http://localhost/' } })
   const expiresAt = 2 ** 50

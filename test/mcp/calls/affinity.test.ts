@@ -443,7 +443,7 @@ describe('spread users', () => {
   const error = new OperatingError('overloaded', 'its memory is in use', { details: { limit: 'processes' } })
   const by = (user) => ({ context: { principal: { id: user, roles: [] } } })
 
-  /** Three nodes with room for two processes each. Unless `isBusy`, a full node may evict its oldest. */
+  /** Three nodes with capacity for two processes each. Unless `isBusy`, a full node may evict its oldest. */
   function threeNodes({ isBusy = false } = {}) {
     const running = { n1: [], n2: [], n3: [] }
     const evicted = []
@@ -475,7 +475,7 @@ describe('spread users', () => {
     expect(outcomes).toEqual(Array.from({ length: 13 }, () => done))
   })
 
-  it('move to a node with room once their own process is gone', async () => {
+  it('move to a node with capacity once their own process is gone', async () => {
     const { call, callAs, running, evicted, pins } = threeNodes()
     await callAs('abcdefg')
     const [user] = evicted
@@ -485,7 +485,7 @@ describe('spread users', () => {
     expect([pins.get(`by ${user}`), evicted]).toEqual([other, [user]])
   })
 
-  it('are told what would help if no node has room', async () => {
+  it('are told what would help if no node has capacity', async () => {
     const { callAs, outcomes, pins } = threeNodes({ isBusy: true })
     await callAs('abcdefg')
     expect(outcomes.at(-1)).toMatchObject({ kind: 'rejected', error: { code: 'overloaded', retry: 'after' } })

@@ -7,7 +7,7 @@ const ok = { kind: 'result', result: '{}' }
 const down = failure('not-sent', 'server-unavailable')
 const lost = failure('unknown', 'outcome-unknown')
 const denied = failure('rejected', 'denied')
-/** The server answered, and a policy withheld the answer. */
+/** The server answered, and a policy blocked the answer. */
 const withheld = { ...denied, attempted: ok }
 
 async function send(outcomes, { tool = 'write', ...more } = {}) {

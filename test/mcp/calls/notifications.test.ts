@@ -153,7 +153,7 @@ describe('notification queue limits', () => {
     expect(open({ position: { epoch: 7, seq: 0 } }).texts()).toEqual([lossNotice])
   })
 
-  it('a client that resumes before dropped messages gets a loss notice until it has passed them', () => {
+  it('a client that resumes before dropped messages gets a notification of the loss until it has passed them', () => {
     const { put, open, at } = queues({ queueLengthMax: 2 })
     put('1', '2', '3', '4', '5')
     const back = open(at(1))

@@ -148,7 +148,7 @@ describe('balancing', () => {
 })
 
 describe('breakers', () => {
-  it('limit trial calls, reopen on a failed trial and close after enough successes', async () => {
+  it('limit test calls, reopen on a failed test call and close after enough successes', async () => {
     const world = simulate({ nodes: ['a'] })
     world.answer = () => unknown
     expect(await world.run(9)).toEqual([5])

@@ -121,7 +121,7 @@ describe('notifications between nodes', () => {
     )
   })
 
-  it('are counted and replaced with a loss notice if they exceed a frame', async () => {
+  it('are counted and replaced with a notification of the loss if they exceed a frame', async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     const stream = listen(a)
     put(b, `"${'x'.repeat(5000)}"`, '2')

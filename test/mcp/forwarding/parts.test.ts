@@ -60,7 +60,7 @@ it("lets small calls, and another caller's large result, pass a backlog", async 
   expect(order.slice(0, 4)).toEqual([10, 11, 12, 0])
 })
 
-it("drops only the largest holder's results at the limit, and blames no server", async () => {
+it("drops only the largest quota owner's results at the limit, and blames no server", async () => {
   const transit = new Transit({ clock: realClock, bytesMax: 20 * MiB })
   const calls = [...Array.from({ length: 10 }, () => callOf('greedy')), callOf('modest'), callOf('modest')]
   const { b, forwarded } = await started({ transit }, calls)

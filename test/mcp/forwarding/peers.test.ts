@@ -293,7 +293,7 @@ describe('limits', () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it('an event larger than a frame is counted and replaced with a loss notice', async () => {
+  it('an event larger than a frame is counted and replaced with a notification of the loss', async () => {
     const [a, b] = await pair(small)
     const forwarded = forward(a, b)
     const served = await waitFor('the call', () => b.serving[0])
@@ -427,7 +427,7 @@ describe('peer links', () => {
   })
 })
 
-describe('a link in doubt', () => {
+describe('a link to a peer that is not responding', () => {
   it('counts delayed calls in its limits until the peer answers', async () => {
     const [a, b] = await pair({ callsPerPeerMax: 2 })
     a.valve.isMute = true

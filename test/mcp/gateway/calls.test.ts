@@ -257,7 +257,7 @@ describe('a call', () => {
     expect(under.gateway.counters().activeCalls).toBe(0)
   })
 
-  it("gets a slot that was held back from the node's largest holder", async () => {
+  it("gets a slot that was held back from the node's largest quota owner", async () => {
     const contextOf = ({ headers }) => ({ principal: { id: headers['x-user'] ?? 'greedy', roles: [] } })
     const under = await startGateway({ limits: { nodeCallsMax: 20 }, contextOf })
     const session = await openSession(under.url)

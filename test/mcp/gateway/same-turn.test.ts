@@ -12,7 +12,7 @@ async function rawClient() {
   return { ...under, post, socket: connect(Number(port), hostname).resume() }
 }
 
-it('applies a cancellation that arrives in the same turn as its request', async () => {
+it('applies a cancellation that arrives in the same tick as its request', async () => {
   const { gateway, socket, post } = await rawClient()
   const cancel = JSON.stringify({ jsonrpc: '2.0', method: 'notifications/cancelled', params: { requestId: 1 } })
   socket.write(post(toolCall({ id: '1', tool: 'files__wait' })) + post(cancel))

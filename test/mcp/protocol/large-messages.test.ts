@@ -257,7 +257,7 @@ it('the scanner accepts exactly the objects that JSON.parse does, in chunks of a
   expect(accepted / count).toBeLessThan(5 / 6)
 })
 
-it('the scanner judges every short text as JSON.parse does, in an object and in an array', () => {
+it('the scanner accepts or rejects every short text as JSON.parse does, in an object and in an array', () => {
   const texts = ['']
   for (const text of texts) if (text.length < 4) texts.push(...'01-+.e",:[]{}\\\n'.split('').map((next) => text + next))
   const messages = texts.flatMap((text) => [`{"a":${text}}`, `{"a":[${text}]}`])

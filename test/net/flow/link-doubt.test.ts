@@ -25,7 +25,7 @@ function linkOf(roundTripMs: number, { isNew = false } = {}) {
   })
   if (isNew) link.calibrate()
   else link.answeredWithin(roundTripMs)
-  /** Sends a request while the peer pauses, and returns how long the link took to come into doubt. */
+  /** Sends a request while the peer pauses, and returns how long the link took to count as not responding. */
   function msUntilDoubt(): number {
     peer.roundTripMs = 2000
     link.expectAnswer()
@@ -37,7 +37,7 @@ function linkOf(roundTripMs: number, { isNew = false } = {}) {
   return { link, peer, msUntilDoubt }
 }
 
-it('is quiet after its allowance, and any number of askers share one ping that raises no doubt', () => {
+it('is quiet after its allowance, and any number of askers share one ping that does not mark the peer as not responding', () => {
   const { link, peer } = linkOf(1)
   link.heard()
   vi.advanceTimersByTime(25)

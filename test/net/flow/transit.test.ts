@@ -25,7 +25,7 @@ function setUp(bytesMax = 100) {
   return { clock, transit, seen, leaving, arriving }
 }
 
-it("cuts off the largest holder's oldest response, whoever exceeds the limit", () => {
+it("cuts off the largest quota owner's oldest response, whoever exceeds the limit", () => {
   const { transit, seen, leaving } = setUp()
   leaving('modest', 'm1', 10)
   const first = leaving('greedy', 'g1', 40)

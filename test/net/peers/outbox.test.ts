@@ -33,7 +33,7 @@ describe('the outbox', () => {
     expect(sent).toEqual([1, 2, 3, 4])
   })
 
-  it('refuses a frame over its limit, and has room again after sending', () => {
+  it('refuses a frame over its limit, and has space again after sending', () => {
     const { outbox, sent, state, pass } = rig()
     expect(outbox.push(1, new Uint8Array(60), 100)).toBe(true)
     expect(outbox.push(2, new Uint8Array(60), 100)).toBe(false)

@@ -30,7 +30,7 @@ it.runIf(process.platform === 'linux')(
   'waits for an exited child to be reaped instead of scanning all processes',
   async () => {
     const { pid: group } = spawn('true', { detached: true, stdio: 'ignore' })
-    // Without a turn of the event loop, the child stays a zombie.
+    // Without an event loop tick, the child stays a zombie.
     while (!fs.readFileSync(`/proc/${group}/stat`, 'utf8').includes(') Z '));
     scans.count = 0
     expect(await endGroup({ group, clock: realClock, limits: defaultLimits, graceMs: 30_000 })).toBe(true)

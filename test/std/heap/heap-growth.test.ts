@@ -45,7 +45,7 @@ it.each([
   expect(rooms).toEqual([small, growing])
 })
 
-it('keeps the room of the old generation across pauses, until the load ends', () => {
+it('keeps the headroom of the old generation across pauses, until the load ends', () => {
   const { growth, rooms, work } = watched()
   const heavy = { cores: 1, megabytes: 50 }
   for (let round = 0; round < 2; round += 1) {
@@ -60,7 +60,7 @@ it('keeps the room of the old generation across pauses, until the load ends', ()
   expect(rooms).toEqual([])
 })
 
-it('gives the old generation its room at once for a large message, and takes it back a second later', () => {
+it('gives the old generation its headroom at once for a large message, and takes it back a second later', () => {
   const { growth, rooms, work } = watched()
   growth.expectLoad()
   growth.expectLoad()

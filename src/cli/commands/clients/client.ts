@@ -327,7 +327,7 @@ async function checkAccess(
   }
 }
 
-/** A key whose role is held to groups connects anywhere, and then lists nothing. */
+/** A key whose role is restricted to groups connects anywhere, and then lists nothing. */
 async function checkEndpoint(
   terminal: Terminal,
   client: ReturnType<typeof makeClient>,

@@ -35,7 +35,7 @@ export async function joinAdvice(self: string, members: readonly MemberView[], t
   ]
 }
 
-/** `dev` and `init` use the first three of every ten ports, so the next three leave room for their nodes. */
+/** `dev` and `init` use the first three of every ten ports, so the next three stay free for their nodes. */
 async function localFlags({ host, port: peerPort }: Address, members: readonly MemberView[]): Promise<string> {
   const known = new Set(members.flatMap(({ addresses }) => Object.values(objectOf(addresses))))
   for (let port = peerPort + 2; port + 2 <= portMax; port += 10) {

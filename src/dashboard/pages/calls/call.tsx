@@ -100,7 +100,7 @@ function CallCards({ call }: { call: CallDetail }): VNode {
 
 const restricted = <Empty title="Not permitted">For another principal's call, this needs the operate permission.</Empty>
 
-/** A truncated or withheld payload stays text. */
+/** A truncated or hidden payload stays text. */
 export function payloadValue(payload: CallDetail['result']): unknown {
   try {
     return payload === null ? undefined : parseJson(payload.text)

@@ -75,7 +75,7 @@ export function registerAnswerBlobs(
     if (stored === undefined || after === undefined) return
     blobByUser.set(user, after)
     if (stored.bytes !== undefined) return keep(user, after, stored.bytes)
-    // Only the holders of a level 2 answer know its size.
+    // Only the nodes that store a level 2 answer know its size.
     void blobs.files.sizeOf(after).then((bytes) => bytes === null || keep(user, after, bytes))
   }
 

@@ -1,4 +1,4 @@
-/** Keeps the answers of keyed calls in the forms that the cluster's feature level can read. */
+/** Keeps the answers of calls with an idempotency key in the forms that the cluster's feature level can read. */
 import { answersGroup, hashOf, prefixOf } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
@@ -65,7 +65,7 @@ export class AnswerStore {
     return null
   }
 
-  /** Nodes of feature level 2 look for an answer only on the holders that its record names. */
+  /** Nodes of feature level 2 look for an answer only on the nodes that its record names. */
   async #sendToHolders(digest: string, data: Uint8Array): Promise<NodeId[]> {
     const { node, peers, rpc, log } = this.#options
     const others = peers()

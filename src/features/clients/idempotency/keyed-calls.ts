@@ -36,7 +36,7 @@ import { refusalOfKey } from '../../../state/key-share.ts'
 export class KeyedCalls {
   readonly counters = { executed: 0, replayed: 0, conflicts: 0 }
   readonly #options: KeyedCallsOptions
-  /** The last large replay of each holder. */
+  /** The last large replay of each quota owner. */
   readonly #replays = new Map<string, Promise<unknown>>()
 
   constructor(options: KeyedCallsOptions) {
@@ -141,8 +141,8 @@ export class KeyedCalls {
   }
 
   /**
-   * A repeat costs its caller nothing, and the node a whole answer in memory. So a holder's large answers load one at a
-   * time.
+   * A repeat costs its caller nothing, and the node a whole answer in memory. So a quota owner's large answers load one
+   * at a time.
    */
   async #replayInTurn({ key, call, cancelled }: KeyedRequest, answer: StoredAnswer): Promise<Outcome> {
     if ('text' in answer || (answer.bytes ?? Infinity) <= smallAnswerBytes) return this.#replay(key, answer)
@@ -212,7 +212,7 @@ export class KeyedCalls {
     return { kind: 'not-sent', error: error.code === 'outcome-unknown' ? claimTimedOut : error }
   }
 
-  /** Null if there is room for the key, or if it is stored already. */
+  /** Null if there is capacity for the key, or if it is stored already. */
   async #refusal(key: string, holder: string): Promise<OperatingError | null> {
     const { state, storedLimits } = this.#options
     const limits = { what: 'idempotency keys', keysMax, bytesMax: storedLimits('callKeys') }

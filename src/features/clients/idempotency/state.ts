@@ -13,7 +13,7 @@ export type KeyRecord = {
   readonly owner: NodeId
   /** Unique to this claim. */
   readonly token: string
-  /** Level 5. Whom the key is charged to. */
+  /** Since feature level 5. Whom the key is charged to. */
   readonly holder?: string
   readonly expiresAt: number
   /** Null while the call runs. */

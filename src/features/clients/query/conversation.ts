@@ -159,7 +159,7 @@ export class Conversation {
     const durationMs = Math.round(clock.monotonic() - startedAt)
     this.#calls[at] = { ...traced, status, output, durationMs }
     log.debug('query-call', { round, tool: truncate(traced.tool, 200), status, chars: whole.length, durationMs })
-    // The notice is for the caller, and comes only once.
+    // The lost-state notification is for the caller, and comes only once.
     if (failure !== undefined && isLostState(failure)) throw failure
     // The model would probably try again, which could apply the change twice.
     if (status === 'unknown' && tool?.isReadOnly === false)

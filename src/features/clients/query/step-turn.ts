@@ -1,5 +1,5 @@
 /**
- * Asks the model for one turn of a workflow's `model` step. The workflow engine makes the calls, and keeps the
+ * Makes one model request of a workflow's `model` step. The workflow engine makes the calls, and keeps the
  * conversation.
  */
 import type { Config } from '../../../config/schema.ts'
@@ -127,7 +127,7 @@ function messagesOf(
       return { id, name, arguments: toModelNames(json, tool?.aliases) }
     })
     append({ role: 'assistant', text: reply.text, toolCalls, providerMessage: reply.providerMessage })
-    // Half of the remaining context stays free for later turns.
+    // Half of the remaining context stays free for later requests.
     const outputMax = Math.floor(charsLeft / 2 / outcomes.length)
     for (const [at, outcome] of outcomes.entries()) {
       const isError = 'error' in outcome

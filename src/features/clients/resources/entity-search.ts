@@ -19,7 +19,7 @@ export function searchEntities<Result>(
   })
 }
 
-/** Runs a computation to its end, and lets the event loop turn every few milliseconds. */
+/** Runs a computation to its end, and yields to the event loop every few milliseconds. */
 export async function runSliced<Result>(
   work: Work<Result>,
   clock: Clock,

@@ -3,7 +3,7 @@
  *
  * A session belongs to its key's name, and so outlives a key that another of that name replaces without a gap. It ends
  * once the name has no active key. Every node that sees such a moment closes the sessions, even if the name is given
- * out again at once. A node that has just started finds the remaining ones by their recorded holders.
+ * out again at once. A node that has just started finds the remaining ones by their recorded quota owners.
  */
 import { credentialKey } from '../../../model/identity/caller.ts'
 import type { SessionId } from '../../../model/ids.ts'

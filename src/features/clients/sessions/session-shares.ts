@@ -1,6 +1,7 @@
 /**
- * Shares the cluster's sessions between principals. At `mcp.sessionsMax`, a session of the largest holder ends to make
- * room for another principal. What sessions store, such as subscriptions, is refused to the largest holders first.
+ * Shares the cluster's sessions between principals. At `mcp.sessionsMax`, a session of the largest quota owner ends to
+ * free capacity for another principal. What sessions store, such as subscriptions, is refused to the largest quota
+ * owners first.
  *
  * A session's record does not name its principal, so the node that opened it records that shortly afterwards.
  */
@@ -88,7 +89,7 @@ export class SessionShares {
   }
 
   /**
-   * Ends the least recently used session of a much larger holder. An idle one goes first, and none with a call in
+   * Ends the least recently used session of a much larger quota owner. An idle one goes first, and none with a call in
    * flight.
    */
   async makeRoomFor(holder: string): Promise<boolean> {
@@ -117,9 +118,9 @@ export class SessionShares {
   }
 
   /**
-   * The sessions by holder, or undefined if too many have no known holder to tell the largest. After a burst through
-   * other nodes, that lasts only until those have recorded the holders, so a principal waits for it instead of being
-   * refused.
+   * The sessions by quota owner, or undefined if too many have no known quota owner to find the largest. After a burst
+   * through other nodes, that lasts only until those have recorded the quota owners, so a principal waits for it
+   * instead of being refused.
    */
   async #countsWithLargest(holder: string): Promise<Budget | undefined> {
     const { sessions, state, clock } = this.#options
@@ -150,7 +151,7 @@ export class SessionShares {
   }
 
   /** Empty if it is not known. */
-  /** Empty without authentication, and until the node that opened the session has recorded its holder. */
+  /** Empty without authentication, and until the node that opened the session has recorded its quota owner. */
   holderOf(id: SessionId): string {
     return this.#options.state.tables.holders.get(id) ?? this.#unrecorded.get(id) ?? ''
   }

@@ -40,7 +40,7 @@ export function serveListRefreshes(options: ListRefreshOptions): void {
 
 async function refreshHere(options: ListRefreshOptions, { server, list }: RefreshRequest): Promise<void> {
   const { upstreams, catalog, nextCallId, clock } = options
-  // An in-process server may have announced a change in this very turn of the event loop.
+  // An in-process server may have announced a change in this very event loop tick.
   await nextTurn()
   const cancelled = new LightSignal()
   const call = {

@@ -86,7 +86,7 @@ export type Founded = Pick<Founding, 'nodeId' | 'clusterId' | 'voters' | 'aside'
  * The gap between the restored state's revisions and those of the new cluster. Revisions are log indexes, and the old
  * cluster kept running after the state was saved. Without a gap, a watch that resumes from an old revision would
  * silently receive a different history. With it, the watch gets `compacted`, as after any snapshot, and its client
- * reads again. The gap exceeds a day of 10,000 writes a second, and indexes have room for nine million such gaps.
+ * reads again. The gap exceeds a day of 10,000 writes a second, and indexes have space for nine million such gaps.
  */
 export const revisionGap = 1_000_000_000
 

@@ -20,7 +20,7 @@ import { foundersOf, heirsOf, isSurplus, type Scale } from './core/rules.ts'
  *   member, or have lost its disk. No data is deleted.
  * - A new cluster forms only if every pod is connected and has no data.
  * - A pod that is told to stop leaves the cluster first if the StatefulSet has shrunk below it. It runs until then, so
- *   the quorum holds however many pods go. In any doubt it stays a member.
+ *   the quorum holds however many pods go. If anything is uncertain, it stays a member.
  * - The leader removes a surplus pod that ended without leaving.
  *
  * Every change is the one that an operator would request, with the same checks of the quorum and of stored data.

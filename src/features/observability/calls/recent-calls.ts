@@ -189,7 +189,7 @@ export class RecentCalls {
     return end.attempts.slice(-attemptsMax).map((attempt) => {
       const outcome = outcomeNameOf(attempt.outcome)
       const code = outcome === 'ok' ? null : codeOf(attempt.outcome)
-      // A later stage may have withheld the server's answer from the caller, so only the node's own errors are quoted.
+      // A later stage may have kept the server's answer from the caller, so only the node's own errors are quoted.
       const isOwnError = attempt.outcome.kind !== 'result' && attempt.outcome.kind !== 'error'
       const error = isOwnError ? this.#errorOf(end, attempt.outcome, attemptErrorLengthMax) : null
       return {

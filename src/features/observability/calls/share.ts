@@ -23,7 +23,7 @@ export type Position = { readonly generation: number; readonly seq: number }
 
 export type ShareQuery = CallFilter & {
   readonly reader: Reader
-  /** Level 9. Attempts include their reasons. */
+  /** Since feature level 9. Attempts include their reasons. */
   readonly hasReasons?: true
   readonly limit: number
   readonly after?: string | undefined
@@ -43,9 +43,9 @@ export type Share = {
   readonly hasGap: boolean
   readonly position: Position
   readonly isEnabled: boolean
-  /** Level 8. Absent if only memory was searched. */
+  /** Since feature level 8. Absent if only memory was searched. */
   readonly gaps?: readonly Gap[]
-  /** Level 8. How many cancelled calls a query for failures leaves out. */
+  /** Since feature level 8. How many cancelled calls a query for failures leaves out. */
   readonly cancelled?: number
 }
 

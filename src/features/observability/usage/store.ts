@@ -31,7 +31,7 @@ export type UsageStoreOptions = LoopPorts & {
 type OpenDay = { readonly sums: DaySums; isLoaded: boolean; isSaved: boolean }
 
 const folderBytesMax = 18 * 2 ** 20
-/** These are never condensed to make room. */
+/** These are never condensed to free space. */
 const detailedDays = 31
 /** A save costs time for each cell, so a large day waits a millisecond for each, within these bounds. */
 const saveDelayMs = { min: 2000, max: 30_000 }

@@ -24,8 +24,8 @@ import type { Random } from '../../../std/random.ts'
 /**
  * Decides what a caller may see and do. With authentication off everything is allowed.
  *
- * A role that is held to groups grants tools, resources and prompts only to a context that names one of them. Only the
- * gateway adds that name, through `enter`, so every other way to a server has no rights from such a role.
+ * A role that is restricted to groups grants tools, resources and prompts only to a context that names one of them.
+ * Only the gateway adds that name, through `enter`, so every other way to a server has no rights from such a role.
  */
 export class Authorizer implements GatewayAccess {
   readonly policies: PolicyStore

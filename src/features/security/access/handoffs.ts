@@ -6,7 +6,7 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { InboundTransfer } from '../identity/inbound-transfer.ts'
 
 /**
- * The level 1 handoff frame has no room for an identity, so HTTP+SSE messages with one, or with forwarded headers,
+ * The level 1 handoff frame has no space for an identity, so HTTP+SSE messages with one, or with forwarded headers,
  * travel over RPC instead.
  */
 export function withAuthenticatedHandoffs(plain: LinkedHandoffs, rpc: Rpc, transfer?: InboundTransfer): Handoffs {

@@ -88,7 +88,7 @@ const specs = {
   declarations: table<{ readonly index: number; readonly declaration: Declaration }>(),
   /** By name. */
   keys: table<CreatedKey>({ expiresAt: ({ expiresAt }) => (expiresAt === null ? null : expiresAt + retentionMs) }),
-  /** Level 6. By name: the key's secrets from before rotation number `count` have leaked. */
+  /** Since feature level 6. By name: the key's secrets from before rotation number `count` have leaked. */
   leaks: table<{ readonly firstHash: string; readonly count: number }>(),
   /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
   revoked: table<true>(),

@@ -36,7 +36,7 @@ export class WaitingRights implements CallerRights {
     this.#bounds = bounds
   }
 
-  /** A node's file applies before it is replicated, and until then no other node can judge what it has allowed. */
+  /** A node's file applies before it is replicated, and until then no other node can check what it has allowed. */
   readonly markLocalRules: Stage<Receive> = (next) => (call, caller, delivery) => {
     const { policies } = this.#access
     const { current, state } = policies

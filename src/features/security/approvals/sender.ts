@@ -37,7 +37,7 @@ export type Attached = {
 }
 
 /**
- * Sends an approved call through the whole pipeline, so that roles and policies judge it again and the audit log has
+ * Sends an approved call through the whole pipeline, so that roles and policies evaluate it again and the audit log has
  * it.
  */
 export class Sender {
@@ -69,7 +69,7 @@ export class Sender {
     return calls.call(sent, { onEvent, cancelled: stopped, left: null })
   }
 
-  /** Nobody could give input, so a stateless client's capabilities for that are withheld. */
+  /** Nobody could give input, so a stateless client's capabilities for that are not declared. */
   async sendUnattended(approval: Approval): Promise<Outcome> {
     const { calls, hasSession, finishTask, nextCallId, stopped } = this.#options
     const { client, origin, params, ...stored } = this.#stored(approval)

@@ -8,7 +8,7 @@ export const approvalLimits = {
   argumentBytes: 1024 * 1024,
   openPerPrincipal: 100,
   bytesPerPrincipal: 16 * 1024 * 1024,
-  /** Ended ones count too, but make room. */
+  /** Ended ones count too, but are deleted to admit new ones. */
   records: 10_000,
   bytes: 64 * 1024 * 1024,
 }

@@ -223,7 +223,7 @@ function isNarrowed(given: readonly string[]): boolean {
   return given.some((scope) => !scopes.some((own) => own === scope))
 }
 
-/** A token is valid for a path with any query, so it cannot be held to the servers that a query selects. */
+/** A token is valid for a path with any query, so it cannot be restricted to the servers that a query selects. */
 function selectsServers(resource: unknown): boolean {
   return typeof resource === 'string' && URL.canParse(resource) && new URL(resource).searchParams.has('servers')
 }

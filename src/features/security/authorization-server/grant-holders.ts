@@ -143,9 +143,9 @@ export type IssuerLogin = {
   readonly assertion?: {
     readonly client: string
     readonly expiresAt: number
-    /** Level 7. The claim that has named the user, unless it is `sub`. */
+    /** Since feature level 7. The claim that has named the user, unless it is `sub`. */
     readonly subjectClaim?: string
-    /** Level 7. The scopes that were granted. Absent: all that the assertion has. */
+    /** Since feature level 7. The scopes that were granted. Absent: all that the assertion has. */
     readonly scopes?: readonly string[]
   }
 }
@@ -171,7 +171,7 @@ function userOf({ issuer: realm, token, assertion }: IssuerLogin, policy: Policy
   const settings = policy.authorizationServer?.assertions
   const { client, expiresAt, subjectClaim = 'sub', scopes } = assertion
   if (!settings?.clients.includes(client) || subjectClaim !== subjectClaimOf({ jwt, settings })) return null
-  // A grant that was held to its scopes must not get all the user's roles when the map is deleted.
+  // A grant that was restricted to its scopes must not get all the user's roles when the map is deleted.
   if (scopes !== undefined && settings.scopes === undefined) return null
   // An assertion is no token of the user's, so the identity has neither an `issuer` nor a `subjectToken` to exchange.
   const user = assertedUser(claims, { jwt, settings }, scopes ?? scopesIn(claims))

@@ -174,7 +174,7 @@ export const authorizationState = defineModule({
   },
 })
 
-/** Judges a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
+/** Checks a code or a refresh token. `lifeMs` is how long the grant then lasts without another use. */
 function use({ tables, index, time }: ApplyContext<typeof specs>, { id, serial, lifeMs }: Use): Verdict {
   const grant = tables.grants.get(id)
   if (grant === undefined) return 'unknown'

@@ -7,7 +7,7 @@ export type Sighting = {
   readonly name: string | null
   readonly issuer: string | null
   readonly roles: readonly string[]
-  /** Level 7. */
+  /** Since feature level 7. */
   readonly grounds?: RoleGrounds
   /** When the token was issued that the fields above come from. */
   readonly issuedAt: number

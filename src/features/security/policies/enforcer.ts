@@ -101,7 +101,7 @@ export class Enforcer {
 
   #apply(next: Receive, judged: Judged, caller: Caller, delivery: Delivery, mayWait: boolean): Promise<Outcome> {
     const { call, rules } = judged
-    // A guard may change the arguments, which are then judged without a wait.
+    // A guard may change the arguments, which are then evaluated without a wait.
     const needsDocument = (each: Finding): boolean => lacksDocument(each) || each.effect === 'check'
     if (mayWait && rules.api?.operations === null && judged.findings.some(needsDocument))
       return this.#judgeWithDocument(next, judged, caller, delivery)
@@ -214,7 +214,7 @@ export class Enforcer {
     )
   }
 
-  /** A redaction changes what the server will receive, so every policy judges the call again. */
+  /** A redaction changes what the server will receive, so every policy evaluates the call again. */
   async #checkArguments(first: Judged, signal: Signal): Promise<Judged | Outcome> {
     const asked = new Set<PolicyConfig>()
     for (let judged = first; ;) {
@@ -299,7 +299,7 @@ export class Enforcer {
       return verdict
     })
     if (isEnforced) return asked
-    // Each request copies what it checks, so the next one waits for a turn of the event loop if that is large.
+    // Each request copies what it checks, so the next one waits for an event loop tick if that is large.
     return call.params.length + (result?.length ?? 0) > largeLength ? afterIo(allowed) : Promise.resolve(allowed)
   }
 

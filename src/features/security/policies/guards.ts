@@ -27,7 +27,7 @@ export type GuardVerdict =
   | { readonly decision: 'deny'; readonly reason: string }
   | { readonly decision: 'redact'; readonly replacement: JsonText }
 
-/** What a guard judges. For the result of a task, the tool and the arguments are not known. */
+/** What a guard evaluates. For the result of a task, the tool and the arguments are not known. */
 export type Checked = { readonly call: Call; readonly tool: string | null; readonly result?: JsonText }
 
 export type GuardsOptions = {

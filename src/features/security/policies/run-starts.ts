@@ -190,7 +190,7 @@ export class RunStarts {
   }
 }
 
-/** Printing, judging and parsing large inputs each take a turn of the event loop. */
+/** Printing, evaluating and parsing large inputs each take an event loop tick. */
 function yieldIfLarge({ params }: Call): Promise<void> | undefined {
   return params.length > 256 * 1024 ? afterIo() : undefined
 }

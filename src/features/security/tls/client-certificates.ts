@@ -5,7 +5,7 @@ import { withCredentialValues } from '../../../model/server/credential-reference
 import { readPemFile } from '../../../std/os/pem-files.ts'
 import type { CertificateEnd } from './expiry.ts'
 
-/** Gossip has little room, and the others follow as these are renewed. */
+/** Gossip has little space, and the others follow as these are renewed. */
 const endsMax = 5
 
 export function hasClientCertificate({ link }: ConfiguredServer): boolean {

@@ -1,8 +1,8 @@
 /**
  * What the status and the alert `certificate_expiring` say about certificates that end soon.
  *
- * Each node gossips the end dates of its chain, and every node judges all dates by its own clock and threshold. So the
- * alert needs no leader and no feature level: an older node ignores the gossip.
+ * Each node gossips the end dates of its chain, and every node checks all dates against its own clock and threshold. So
+ * the alert needs no leader and no feature level: an older node ignores the gossip.
  */
 import type { NodeId } from '../../../model/ids.ts'
 

@@ -1,6 +1,6 @@
 /**
- * Applies the trust rule to a group's definition: what it offers to the roles that are held to it, and where its names
- * lead.
+ * Applies the trust rule to a group's definition: what it offers to the roles that are restricted to it, and where its
+ * names lead.
  */
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'

@@ -132,7 +132,7 @@ export class ServerTrust implements ChangeAuthority {
     )
   }
 
-  /** Approving a tool that a registered server withholds offers it to the server's users. */
+  /** Approving a tool that a registered server blocks offers it to the server's users. */
   authorizePins(name: string, request: RequestContext): void {
     const entry = this.#ports.registry.entries.get(name)
     if (entry?.source !== 'api' || entry.policy.pinning !== 'withhold') return

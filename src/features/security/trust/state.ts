@@ -39,11 +39,14 @@ export const trustState = defineModule({
   level: 4,
   tables: {
     volumeHeirs: table<VolumeHeir>(),
-    /** Level 5. The heirs of each name. */
+    /** Since feature level 5. The heirs of each name. */
     reservedNames: table<readonly string[]>(),
-    /** Level 6. By `servedNameKey`. */
+    /** Since feature level 6. By `servedNameKey`. */
     servedNames: table<true>(),
-    /** Level 6. The protected servers that were last disabled by a principal who may not widen access to them. */
+    /**
+     * Since feature level 6. The protected servers that were last disabled by a principal who may not widen access to
+     * them.
+     */
     disabledByOperator: table<true>(),
   },
   commands: {

@@ -14,8 +14,8 @@
  *
  * For a workflow, it covers those that run without their principal choosing them: a policy's guard, and whatever a
  * guard, a trigger or an unfinished run starts by name. Policies live in nodes' files, so only an admin stands for
- * them. A group is covered where a role is held to it, and where it gives a protected server's name to another tool
- * (group-trust.ts).
+ * them. A group is covered where a role is restricted to it, and where it gives a protected server's name to another
+ * tool (group-trust.ts).
  */
 import type { Call } from '../../../mcp/calls/call.ts'
 import { callerKeys, nameOf } from '../../../model/identity/caller.ts'

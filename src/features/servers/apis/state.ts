@@ -31,7 +31,9 @@ export const apisState = defineModule({
   level: levelOf.httpApis,
   tables: { blobs: table<TableRecord>(), sources: table<SourceRecord>() },
   commands: {
-    /** Returns the digest to serve, or null if there is no room. Of nodes that read one source, the first decides. */
+    /**
+     * Returns the digest to serve, or null if there is no capacity. Of nodes that read one source, the first decides.
+     */
     store({ tables, time }, { digest, source, bytes, reads }: Stored): string | null {
       const earlier = source && tables.sources.get(source.key)
       if (source && earlier && earlier.restartedAt >= source.restartedAt) return earlier.digest

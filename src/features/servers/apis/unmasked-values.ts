@@ -30,7 +30,7 @@ export function unmaskedValuesOf(
   return own.includes(null) ? searches : searches.filter(({ values }) => values.some((value) => own.includes(value)))
 }
 
-/** Whether the markers of two servers stand for the same values, as with two accounts for one zone. */
+/** Whether the placeholders of two servers stand for the same values, as with two accounts for one zone. */
 export function masksAlike(entries: ReadonlyMap<string, RegistryEntry>, one: string, other: string): boolean {
   const [left, right] = [one, other].map((name) => {
     const entry = entries.get(name)

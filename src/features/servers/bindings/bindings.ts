@@ -10,7 +10,7 @@
  * | The place that it is moving to         | The memory of the node that it leaves      | `replica/mover.ts`         |
  *
  * No call waits for the cluster: a change applies on this node at once, and is replicated in the background.
- * `receipts.ts` ends the notice of lost state, `other-nodes.ts` leads a binding off a node that leaves, and
+ * `receipts.ts` ends the notification of lost state, `other-nodes.ts` leads a binding off a node that leaves, and
  * `subscription-failover.ts` off one that has failed.
  */
 import type { CallSessions } from '../../../mcp/calls/affinity.ts'
@@ -31,9 +31,9 @@ export type BindingStores = {
   readonly principals: PinTable<string>
   readonly processes: StoredProcessRecords
   /**
-   * A full node passes a user without a process on to a node with room. A user who may have written to a sandbox home
-   * or a package here would leave those files behind, so with this stage that user takes the place of an idle process
-   * instead.
+   * A full node passes a user without a process on to a node with capacity. A user who may have written to a sandbox
+   * home or a package here would leave those files behind, so with this stage that user takes the place of an idle
+   * process instead.
    */
   readonly keepNearFiles: Stage<Execute>
 }

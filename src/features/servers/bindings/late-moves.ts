@@ -1,7 +1,8 @@
 /**
  * A node that is cut off can move a binding to itself, but commits that only later. Until then, the client can still
  * write to its former process through the other nodes. The former node reports those writes when it learns of the move,
- * but it remembers them only in memory. If it has stopped meanwhile, nobody knows of them, so the notice is repeated.
+ * but it remembers them only in memory. If it has stopped meanwhile, nobody knows of them, so the lost-state
+ * notification is repeated.
  */
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'

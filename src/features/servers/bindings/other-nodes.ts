@@ -79,7 +79,7 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
     // The other node times the start, which may wait for its turn there. If that node dies, its link closes.
     const timeoutMs =
       Math.min(startWaitMaxMs, startTimeoutsMax * (replicas.definition(server)?.startTimeoutMs ?? 0)) + answerMs
-    // The new process takes the volume from the old one, so the calls must come first. The start keeps its turn after
+    // The new process takes the volume from the old one, so the calls must come first. The start keeps its slot after
     // the old one has ended.
     const takesVolume = hasUserVolumes(replicas.definition(server))
     if (takesVolume) await movePin(callerKeys.affinity(user.context) ?? '', server, node)

@@ -3,9 +3,10 @@
  * if it was committed. Until then, and below feature level 4, the node's own copy stands in for it.
  *
  * A node that was frozen or cut off may serve a client from a process that another node has replaced meanwhile. When it
- * learns of that, it marks the client as behind, so that the client's next call gets the notice. A session with a
- * process of its own has no record; the node takes its pin back instead, which ends the other process and so gives the
- * notice too. It does the same when it knows of the move, and a node that does not has sent it the call.
+ * learns of that, it marks the client as behind, so that the client's next call gets the lost-state notification. A
+ * session with a process of its own has no record; the node takes its pin back instead, which ends the other process
+ * and so gives the notification too. It does the same when it knows of the move, and a node that does not has sent it
+ * the call.
  */
 import { isRunKey, type ProcessRecords, type ProcessUse } from '../../../mcp/upstream/connection/lost-state.ts'
 import type { RevocationListener, Revocations } from '../../../model/identity/caller.ts'
@@ -40,13 +41,13 @@ export class StoredProcessRecords implements ProcessRecords {
   readonly #uses = new Map<string, Map<string, number>>()
   /** When each session last used a process of its own on this node. */
   readonly #sessionUses = new Map<string, number>()
-  /** The sessions whose next call must repeat the notice. */
+  /** The sessions whose next call must repeat the lost-state notification. */
   readonly #owedSessions = new Map<string, true>()
   /** By record, the clients that have used a replaced process. */
   readonly #servedLate = new Map<string, readonly string[]>()
   /** By record, the node of the process that this node's has replaced. */
   readonly #formerNodes = new Map<string, string>()
-  /** What to do when a client has read its notice. */
+  /** What to do when a client has read its lost-state notification. */
   readonly #receipts = new Map<string, () => void>()
   readonly #unsent = new Set<string>()
   /** Records to delete, with the process that each had when its owner ended. */
@@ -152,7 +153,10 @@ export class StoredProcessRecords implements ProcessRecords {
     return () => this.#listeners.delete(listener)
   }
 
-  /** The owner's work is over. Its processes on this node stop, and a later call starts afresh without a notice. */
+  /**
+   * The owner's work is over. Its processes on this node stop, and a later call starts afresh without a lost-state
+   * notification.
+   */
   end(owner: string): void {
     for (const server of this.#options.registry.entries.keys()) {
       const key = `${server}/${owner}`
@@ -368,7 +372,7 @@ function withProcess(
  * the new process.
  */
 const clientsMax = 64
-/** Beyond it, the oldest notice is given again. */
+/** Beyond it, the oldest lost-state notification is given again. */
 const receiptsMax = 10_000
 const renewAfterMs = 86_400_000
 const batchMax = 64

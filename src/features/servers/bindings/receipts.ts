@@ -1,7 +1,7 @@
 /**
- * Only the node that has a client's connection knows whether a notice of lost state reaches that client. So the
- * executing node repeats the notice with every call until this stage has sent it a receipt. A notice may thus come
- * twice, but is never used up by a call whose answer was lost or whose client had left.
+ * Only the node that has a client's connection knows whether a notification of lost state reaches that client. So the
+ * executing node repeats the lost-state notification with every call until this stage has sent it a receipt. It may
+ * thus come twice, but is never used up by a call whose answer was lost or whose client had left.
  */
 import type { Caller, Outcome } from '../../../mcp/calls/call.ts'
 import type { Delivery, Receive } from '../../../mcp/calls/stages.ts'

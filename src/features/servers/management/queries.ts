@@ -83,7 +83,7 @@ export class ServerQueries {
     // An exclusive replica is not ready between a failed replacement and the return of its old process.
     const hosts = isReplacedByNodes(entry) && entry?.placement.exclusive ? view.replicas.map(({ node }) => node) : ready
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], hosts].flat() as NodeId[])
-    // Read in the same turn as the definition, so that the two belong together.
+    // Read in the same tick as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null
     const [
       replacements,

@@ -24,7 +24,7 @@ export function serverViews(
     .flatMap((name) => serverView(name, parts) ?? [])
 }
 
-/** The part of `serverViews` that alerts judge. A server with a healthy replica that serves is left out. */
+/** The part of `serverViews` that alerts check. A server with a healthy replica that serves is left out. */
 export function troubledServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
   return serversUnless(parts, (name) => parts.routingOf(name).some(isSound))
 }

@@ -192,7 +192,7 @@ async function* inPieces(parts: Iterable<Buffer>, { clock, signal }: ArchiveOpti
 
 /** Reads a tar stream, which may be compressed with gzip. */
 export function tarMembers(archive: AsyncIterable<Uint8Array>, limits: TreeLimits): AsyncGenerator<Member | Buffer> {
-  // Leaves room for each entry's headers and padding.
+  // Leaves space for each entry's headers and padding.
   const bytesMax = limits.bytes + (limits.entries + 4) * 16 * blockBytes
   return readTar(archive, { bytesMax, invalid: invalidPackage, tooLarge: () => packageTooLarge(limits) })
 }

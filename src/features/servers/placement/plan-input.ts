@@ -16,7 +16,7 @@ export function planServers({ entries }: Pick<Registry, 'entries'>, placed: Iter
   return [...servers.values()]
 }
 
-/** What the planner asks about published replicas. It judges their nodes by itself. */
+/** What the planner asks about published replicas. It checks their nodes by itself. */
 export function replicaFacts(replicas: ReplicaIndex): Required<Pick<PlanInput, 'isReady' | 'hasServed' | 'problemOf'>> {
   const find = (server: string, node: string): Replica | undefined => replicas().get(server)?.get(node)
   return {

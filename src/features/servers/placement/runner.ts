@@ -191,14 +191,14 @@ export class Runner {
     const replica = this.#options.upstreams.of(name)
     const idleMs = entry.policy.placement.idleMs ?? null
     const gate = this.#gate(entry, spec, turn)
-    // A failed trial would otherwise stand, and leave the old process running.
+    // A failed canary would otherwise stand, and leave the old process running.
     if (gate === null && this.#isOutOfBounds(spec) && replica.state.trial !== null) replica.command({ kind: 'hold' })
     replica.command({ kind: 'run', spec, gate, idleMs })
     if (!hasTurn || replica.state.postponed !== null) return
     const { trial, current, draining } = replica.state
-    // A node that is shutting down starts nothing, and so has proved nothing.
+    // A node that is shutting down starts nothing, and so has tested nothing.
     if (trial === null && current === null) return
-    // A failure after the trial ends a rollout that has replaced a working replica.
+    // A failure after the canary phase ends a rollout that has replaced a working replica.
     const wasWorking = rollout?.steps.find(({ node }) => node === this.#options.node)?.replaces === 'ready'
     if (turn === 'next' && wasWorking && current?.phase === 'failed' && !keepsProcess(entry, current.spec))
       this.#reportStep(entry, 'failed', current.reason)
@@ -220,7 +220,7 @@ export class Runner {
     return !!current && boundsChange(current.spec.server, server) === 'narrowed'
   }
 
-  /** What a replacement must prove before the running process is given up. */
+  /** The checks that a replacement must pass before the running process is given up. */
   #gate(entry: RegistryEntry, spec: ReplicaSpec, turn: Turn | null): Gate | null {
     const { upstreams, placement } = this.#options
     const { name, source, rollout } = entry
@@ -236,7 +236,7 @@ export class Runner {
       return spec.epoch > 0 || upstreams.get(name)?.state.trial?.failure ? null : { healthyMs: 0, rollout: null }
     if (source === 'file' || differsBySecrets(current.server, spec.server)) return { healthyMs, rollout: null }
     if (spec.epoch === 0 && differsByNodeSettings(current.server, spec.server)) return { healthyMs: 0, rollout: null }
-    // A rollback, or a node that missed the rollout: the version is already proven.
+    // A rollback, or a node that missed the rollout: the version has already passed its health check.
     return rollout === undefined || spec.epoch > 0 ? null : { healthyMs: 0, rollout: null }
   }
 

@@ -26,7 +26,7 @@ export function turnOn(entry: RegistryEntry, node: string): Turn | null {
   return turnOf(rollout, node, { stopsFirst: stopsFirst(entry) })
 }
 
-/** Whether a running rollout has begun, and has yet to prove its version on this target. */
+/** Whether a running rollout has begun, and has yet to test its version on this target. */
 export function awaitsTurn(entry: RegistryEntry | undefined, node: string): boolean {
   const rollout = entry?.rollout
   if (rollout?.status !== 'running' || !rollout.targets.includes(node)) return false

@@ -9,7 +9,7 @@ type Entry = Readonly<Record<string, unknown>>
 
 const entryBytesMax = 512 * 1024
 
-/** With `takesMarkers`, the caller replaces each marker with its stored secret. */
+/** With `takesMarkers`, the caller replaces each placeholder with its stored secret. */
 export function checkInput(entry: Entry, { takesMarkers = false } = {}): void {
   for (const [field, value] of Object.entries(entry)) {
     if (isDeeperThan(value, inputDepthMax / 2)) throw new OperatingError('bad-request', `${field}: nested too deeply`)

@@ -1,4 +1,7 @@
-/** Writes an entry with a marker in place of each secret, and replaces the markers with the stored secrets again. */
+/**
+ * Writes an entry with a placeholder in place of each secret, and replaces the placeholders with the stored secrets
+ * again.
+ */
 import { keyText, type Path } from '../../../config/document/tree.ts'
 import { valueAt } from '../../../config/values.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -32,12 +35,13 @@ function hidesOnlyReferences(value: string, masked: string): boolean {
 
 export type Restored = {
   readonly entry: Entry
-  /** The entry with its markers: what the author has shown to know. */
+  /** The entry with its placeholders: what the author has shown to know. */
   readonly supplied: Entry
 }
 
 /**
- * `stored` is null for a new server. Throws `bad-request` for a marker that keeps nothing, or would move its secret.
+ * `stored` is null for a new server. Throws `bad-request` for a placeholder that keeps nothing, or would move its
+ * secret.
  */
 export function withSecrets(name: string, supplied: Entry, stored: Entry | null): Restored {
   const marked = stored === null ? {} : withMarkers(name, stored)

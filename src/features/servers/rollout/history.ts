@@ -10,7 +10,7 @@ import { changedPaths } from './core/differences.ts'
 import type { serverHistory } from './operations.ts'
 import { failureText } from './views.ts'
 
-/** `isServing`: the server has a ready replica, which proves a version that had no rollout. */
+/** `isServing`: the server has a ready replica, which shows that a version works if it had no rollout. */
 export function historyView(
   parts: PackageViewParts,
   name: string,

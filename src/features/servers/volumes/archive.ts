@@ -86,7 +86,7 @@ export async function* fromArchive(archive: AsyncIterable<Uint8Array>, bytesMax:
   return [...tree.entries]
 }
 
-/** Room for the headers and padding of the most entries that a volume can have. */
+/** Space for the headers and padding of the most entries that a volume can have. */
 const headerBytesMax = 512 * 1024 * 1024
 
 class ImportedTree {

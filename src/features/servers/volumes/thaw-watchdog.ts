@@ -28,7 +28,7 @@ export function guard(added: readonly number[]): boolean {
     if (!targets.has(target)) tell('add', target)
     targets.add(target)
   }
-  // A short write to a pipe with room is synchronous, so the shell has the line before anything stops.
+  // A short write to a pipe with space is synchronous, so the shell has the line before anything stops.
   return shell.stdin?.writableLength === 0
 }
 

@@ -280,7 +280,7 @@ export class Volume {
       if (isKept || isSeeded) await copy.checkpoint(writer)
       return { writer, copy }
     } catch (failure) {
-      // The server starts anyway, because its tools may be needed to make room.
+      // The server starts anyway, because its tools may be needed to free space.
       if (isLocal(failure)) return { writer, copy, failure }
       throw failure
     }

@@ -1,4 +1,4 @@
-/** Replaces the secrets of a section with a marker, and the marker with the stored secret again. */
+/** Replaces the secrets of a section with a placeholder, and the placeholder with the stored secret again. */
 import { keyText, type Path } from '../../../config/document/tree.ts'
 import { masked } from '../../../config/secret-keys.ts'
 import { valueAt } from '../../../config/values.ts'
@@ -16,8 +16,8 @@ export type Restored = {
   /** The keys whose stored value is kept. */
   readonly kept: readonly string[]
   /**
-   * The keys that have a marker and no stored value, a marker inside other text, or a value that was masked for
-   * display.
+   * The keys that have a placeholder and no stored value, a placeholder inside other text, or a value that was masked
+   * for display.
    */
   readonly missing: readonly string[]
 }

@@ -40,7 +40,7 @@ export class SessionTransport extends sdk.StreamableHTTPServerTransport {
       this.#replies.delete(id)
       return reply === undefined ? super.send(message, options) : reply.finish(message)
     }
-    // A JSON response has no room for other messages, so they take the GET stream.
+    // A JSON response has no space for other messages, so they take the GET stream.
     const related = this.#options.enableJsonResponse ? undefined : options?.relatedRequestId
     if (related !== undefined) return this.#replies.get(related)?.write(message) ?? super.send(message, options)
     if (!this.#holds(message)) await super.send(message)

@@ -58,7 +58,7 @@ export class HttpSessions {
       if (transport.sessionId === undefined) void connection.close()
       else if (req.method === 'GET') updateListening()
     })
-    // The transport has registered the stream by the next turn of the event loop.
+    // The transport has registered the stream by the next event loop tick.
     if (req.method === 'GET') setImmediate(updateListening)
     await transport.serve(req, res, body, authInfoOf(data))
   }

@@ -125,7 +125,7 @@ function objectOf(params: JsonText, name: string): JsonText | undefined {
   return jsonKind(params, range.start) === 'object' ? sliceJson(params, range) : undefined
 }
 
-/** Icons may be whole images in `data:` URIs. They are dropped if the session record has no room for them. */
+/** Icons may be whole images in `data:` URIs. They are dropped if the session record has no space for them. */
 function withoutImages(clientInfo: JsonText): JsonText {
   const hasRoom = Buffer.byteLength(clientInfo) <= sessionTextBytesMax
   return hasRoom || jsonMember(clientInfo, 'icons') === undefined

@@ -21,7 +21,7 @@ export function choiceOf(context: Choosing): ToolChoice | undefined {
   return context[choiceKey]
 }
 
-/** Denials are still judged by the caller's rights alone, so a name outside the choice is not recorded as one. */
+/** Denials are still evaluated by the caller's rights alone, so a name outside the choice is not recorded as one. */
 export function withChoices(access: GatewayAccess): GatewayAccess {
   return {
     catalog(context) {

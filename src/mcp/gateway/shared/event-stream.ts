@@ -27,7 +27,7 @@ export class EventStream {
   #open = true
   /** The flows paused until the client has read the buffer. At most one per call on this stream. */
   readonly #held = new Set<Flow>()
-  /** Whether the buffer exceeds its limit. `new`: it happened in this turn, so nothing could be flushed yet. */
+  /** Whether the buffer exceeds its limit. `new`: it happened in this tick, so nothing could be flushed yet. */
   #excess: 'none' | 'new' | 'old' = 'none'
 
   constructor(options: EventStreamOptions) {
@@ -101,7 +101,7 @@ export class EventStream {
   }
 
   /**
-   * Returns false if the client was disconnected for not reading. Writes within one turn may exceed the limit.
+   * Returns false if the client was disconnected for not reading. Writes within one tick may exceed the limit.
    * Otherwise a large message, or the replay to a resuming client, would be cut off on every attempt.
    */
   #write(text: Content): boolean {

@@ -39,7 +39,7 @@ export class BodyReader {
     return () => this.#held.release(holder, bytes)
   }
 
-  /** Requests that arrive whole in one turn of the event loop continue as a batch, and need no timer. */
+  /** Requests that arrive whole in one event loop tick continue as a batch, and need no timer. */
   async read(req: IncomingMessage, holder: string): Promise<Body> {
     const { bodyBytesMax, bodyTimeoutMs } = this.#limits
     const result = deferred<Body>()

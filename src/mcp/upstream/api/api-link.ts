@@ -4,7 +4,7 @@
  *
  * The link answers the handshake, pings and lists itself, and sends one HTTP request for each tool call. A tool
  * (method-tools.ts, operation-tools.ts) turns the arguments into a request, base-url.ts keeps that request below the
- * entry's URL, and outcomes.ts judges the response. The link never repeats a request that may have been executed.
+ * entry's URL, and outcomes.ts checks the response. The link never repeats a request that may have been executed.
  *
  * A large response is read on another thread (body-thread.ts). A step's files are streamed (upload.ts, saved-response.ts).
  */
@@ -149,7 +149,7 @@ class ApiLink implements Link {
     queueMicrotask(() => this.#deliver(id, outcome))
   }
 
-  /** Loading, writing and reading a large list in one turn of the event loop would delay the node's heartbeats. */
+  /** Loading, writing and reading a large list in one event loop tick would delay the node's heartbeats. */
   #replyNextTurn(id: number, result: JsonText): void {
     setImmediate(() => {
       if (!this.#isClosed) this.#deliver(id, result)

@@ -6,7 +6,7 @@ import { defaultLimits } from '../limits.ts'
 import { ListingFilter } from '../listings/listing-filter.ts'
 import type { ApiTools } from './tool.ts'
 
-/** Leaves room for the result of `initialize`, which counts towards the same limit. */
+/** Leaves space for the result of `initialize`, which counts towards the same limit. */
 const listBytesMax = defaultLimits.offerBytesMax - 10_000
 
 /** The definitions as JSON text. Throws `bad-request`. */

@@ -13,7 +13,7 @@ type Checked = { readonly text: JsonText; readonly list: Promise<FetchedList> }
 type Shared = {
   readonly filters: string
   readonly written: Promise<JsonText>
-  /** Each account searches the text in a turn of its own. */
+  /** Each account searches the text in an event loop tick of its own. */
   turn: Promise<void>
   plain?: Checked
   /** Only the latest is kept, because users choose their secrets. */
@@ -66,5 +66,5 @@ async function checked({ options }: ApiServer, text: JsonText | Promise<JsonText
   return list
 }
 
-/** Doing all of it in one turn of the event loop would delay the node's heartbeats. */
+/** Doing all of it in one event loop tick would delay the node's heartbeats. */
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))

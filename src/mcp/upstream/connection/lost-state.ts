@@ -2,9 +2,10 @@
  * Tells a client that its own process was replaced, whatever replaced it.
  *
  * Every connection that a loop opens has a process id, and a client's binding has the id that the client used last. A
- * call that may depend on state, and finds another id, is not sent; it fails with the notice. With `lostState: notify`
- * it runs instead, and its result carries the notice. The notice is repeated until the client is known to have read it.
- * A session's binding is kept beside its connection, and `ProcessRecords` keeps those of callers in the cluster.
+ * call that may depend on state, and finds another id, is not sent; it fails with the lost-state notification. With
+ * `lostState: notify` it runs instead, and its result carries the notification. It is repeated until the client is
+ * known to have read it. A session's binding is kept beside its connection, and `ProcessRecords` keeps those of callers
+ * in the cluster.
  */
 import { callerKeys, type Revocations } from '../../../model/identity/caller.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
@@ -27,10 +28,11 @@ import { unknownOutcome } from './unanswered.ts'
 export type LostStateTracker = {
   /** Whether the connection may hold state that a new one lacks. */
   appliesTo(connection: McpConnection): boolean
-  /** Whether the client is owed a notice before it relies on this process. */
+  /** Whether the client is owed a lost-state notification before it relies on this process. */
   isBroken(process: string): boolean
   /**
-   * Records that the client now uses this process. Returns whether it is owed a notice, which stays so until `told`.
+   * Records that the client now uses this process. Returns whether it is owed a lost-state notification, which stays so
+   * until `told`.
    */
   follow(process: string): boolean
   told(process: string): void
@@ -54,7 +56,10 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
   follow(use: ProcessUse): boolean
   told(use: ProcessUse): void
   formerNodeOf(server: string, owner: string): string | undefined
-  /** Calls the listener when the client with this `receiptKeyOf` has read a notice. It replaces an earlier one. */
+  /**
+   * Calls the listener when the client with this `receiptKeyOf` has read a lost-state notification. It replaces an
+   * earlier one.
+   */
   onReceipt(key: string, listener: () => void): void
   /** The owner whose process the client has used, if any. */
   ownerOf(server: string, client: string): string | undefined
@@ -63,7 +68,9 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
    * unsubscribes.
    */
   onMoved(listener: (server: string, owner: string) => void): () => void
-  /** A session is using a process of its own on this node. Returns whether its notice must be repeated. */
+  /**
+   * A session is using a process of its own on this node. Returns whether its lost-state notification must be repeated.
+   */
   usedBySession(server: string, session: string): boolean
   /** A second principal has used the server's shared process. */
   shared(server: string): void
@@ -74,7 +81,7 @@ export type SessionFacts = Pick<LostStateTracker, 'appliesTo'> & {
   readonly isContinued: boolean
   /** A node that was cut off routes a session's call as its first, and may learn otherwise while the process starts. */
   readonly isPinnedElsewhere: () => boolean
-  /** Called when a call reaches a running process. Returns whether the notice must be repeated. */
+  /** Called when a call reaches a running process. Returns whether the lost-state notification must be repeated. */
   readonly onUse: () => boolean
 }
 
@@ -146,7 +153,7 @@ export function sessionKeyOf(session: string): string {
   return session.slice(0, 13)
 }
 
-/** The sentence that a notice has on the user's files, if there is anything to say. */
+/** The sentence that a lost-state notification has on the user's files, if there is anything to say. */
 export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, connection: McpConnection): string {
   const node = server.link.kind === 'stdio' && server.isolation === 'principal' ? binding.formerNode?.() : undefined
   if (hasUserVolumes(server)) {
@@ -161,14 +168,17 @@ export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, 
   return `Any files that it saved for you are still on node ${node}; with --user-volumes, an admin can make files follow their user.`
 }
 
-/** The notice. It is `unknown` because no client or node retries that kind by itself. */
+/** The lost-state notification. It is `unknown` because no client or node retries that kind by itself. */
 export function lostState(server: string, files: string): Outcome {
   const what = `${lostStatePhrase} when its process or node stopped`
   const message = `server ${server} ${what}; this call was not sent, and the next call starts with fresh state`
   return withLoss(files === '' ? message : `${message}. ${files}`, false)
 }
 
-/** A workflow step, an approved call and a policy's check have nobody who would read a notice in their result. */
+/**
+ * A workflow step, an approved call and a policy's check have nobody who would read a lost-state notification in their
+ * result.
+ */
 export function hasReader({ context, approval }: Call): boolean {
   return context?.workflow === undefined && approval === undefined && !isGuardCall(context)
 }
@@ -186,7 +196,7 @@ export function withNotice(result: JsonText, call: Call, files: string): { resul
   return withNote(result, call, { member: noticeMember, text: `${text} ${files}`.trimEnd() })
 }
 
-/** The notice for a call that was in flight when the process ended. */
+/** The lost-state notification for a call that was in flight when the process ended. */
 export function lostDuring({ message }: OperatingError): Outcome {
   return withLoss(`${message}; the server ${lostStatePhrase}, and the next call starts with fresh state`, true)
 }

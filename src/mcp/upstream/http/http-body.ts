@@ -89,7 +89,7 @@ class EventBody implements Body {
   readonly #line = new JsonBuffer(resultBulk)
   /** The line of the unfinished event that the parser has as an outline. */
   #large: LargeJson | null = null
-  /** The parser's limit counts characters, so it has to judge a line with more bytes than that. */
+  /** The parser's limit counts characters, so it has to check a line with more bytes than that. */
   #isOverlong = false
   #isTooLong = false
   /** The size of what the parser got in chunks without the end of an event. */

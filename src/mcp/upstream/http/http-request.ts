@@ -54,7 +54,7 @@ export class HttpRequest {
     return this.#isResumed || this.#exchange.hasHead
   }
 
-  /** Whether the response is complete, so that `ended` fires in the same turn. */
+  /** Whether the response is complete, so that `ended` fires in the same tick. */
   get isWhole(): boolean {
     return this.#exchange.isWhole
   }

@@ -105,7 +105,7 @@ class Attempt {
   isReady = false
   /** Whether a call has had a result, and so may have left state. */
   hasAnswered = false
-  /** The clients for which an unattended call has had the notice of lost state. */
+  /** The clients for which an unattended call has had the notification of lost state. */
   readonly notified = new Set<string>()
   reason: string | null = null
   cause: Cause | null = null
@@ -219,7 +219,8 @@ export class ConnectionLoop {
           attempt.hasAnswered = true
           if (!notifies) return outcome
           const { result, isTold } = withNotice(outcome.result, call, noteOnFiles(server, bound, connection))
-          // The receipt for a result that has only the mark must not count for an earlier notice, which nobody read.
+          // The receipt for a result that has only the mark must not count for an earlier lost-state notification,
+          // which nobody read.
           this.#whenRead(call, listener, () => isTold && bound.told(process))
           return { kind: 'result', result }
         }

@@ -65,8 +65,9 @@ export type Users = {
   /** Those with a process and a recent call or a subscription, the most recent first. */
   active(): readonly ActiveUser[]
   /**
-   * Starts the user's process in advance, in its turn and without evicting. Resolves with null once it is ready, and
-   * never rejects. The code `server-failed` speaks against the definition, and `overloaded` says that there is no room.
+   * Starts the user's process in advance, through the start queue and without evicting. Resolves with null once it is
+   * ready, and never rejects. The code `server-failed` speaks against the definition, and `overloaded` says that there
+   * is no capacity.
    */
   start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null>
   /**

@@ -2,7 +2,7 @@
  * A server that every caller reaches with credentials of its own. The node has no connection in its own name, so the
  * server is ready at once, with a placeholder for its listings. Each account gets an `AccountProcess` in the instance's
  * table. It opens with the account's first call, and closes when it is idle, when its credentials change, or when the
- * pool needs the room. No call ever uses another account's.
+ * pool needs the capacity. No call ever uses another account's.
  *
  * The status therefore rests on indirect evidence. The server fails if its program is missing from the node. It is
  * unhealthy while the latest starts of several principals have failed and nobody is connected. One principal's failure
@@ -172,7 +172,7 @@ export class PersonalConnections implements Connections {
     return upstream instanceof ServerUpstreams ? upstream : undefined
   }
 
-  /** Connects the user's account in free room, and then starts the user's own process if there is one. */
+  /** Connects the user's account if there is free capacity, and then starts the user's own process if there is one. */
   async #start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
     const own = await this.#connectInAdvance(user, 'free', cancelled)
     if (own instanceof OperatingError) return own

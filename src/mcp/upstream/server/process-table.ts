@@ -30,7 +30,7 @@ export class ProcessTable {
   /** Those that take calls. A key has several if it is used at several hosts. */
   readonly #byKey = new Map<string, readonly Row[]>()
   readonly #hosts = new Set<Host>()
-  /** Subscribed sessions that wait for room. */
+  /** Subscribed sessions that wait for capacity. */
   readonly #adoptions = new Map<SessionId, { readonly host: Host; readonly timer: Timer }>()
   readonly #revoked = new WeakSet<ServerProcess>()
   #unwatch: (() => void)[] | null = null
@@ -69,7 +69,7 @@ export class ProcessTable {
     else this.#byKey.delete(row.key)
   }
 
-  /** Returns the owner's process, with room for it, and adds one if necessary. */
+  /** Returns the owner's process, with capacity for it, and adds one if necessary. */
   use(host: Host, owner: Owner, isContinued: boolean, claim: RoomRequest): ServerProcess | OperatingError {
     const { pool, server, account } = host.options
     if (host.isStopped) return notSent(server.name, 'is being stopped').error
@@ -105,7 +105,7 @@ export class ProcessTable {
     })
   }
 
-  /** Opens the process that a subscribed session needs. If there is no room, the host tries again later. */
+  /** Opens the process that a subscribed session needs. If there is no capacity, the host tries again later. */
   adopt(host: Host, owner: Owner, session: SessionId): void {
     const { clock, limits } = host.options
     if (host.isStopped) return
@@ -208,8 +208,8 @@ export class ProcessTable {
   }
 
   /**
-   * Only a call takes a user's volume from another version. The refusal counts as a lack of room, so owners follow one
-   * by one.
+   * Only a call takes a user's volume from another version. The refusal counts as a lack of capacity, so owners follow
+   * one by one.
    */
   #useIfFree(host: Host, owner: Owner, claim: RoomRequest): ServerProcess | OperatingError {
     const { pool, server } = host.options

@@ -215,7 +215,8 @@ export class ServerProcess extends PooledProcess {
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
     this.actFor(call.context?.principal)
     if (call.origin !== null) this.join(call.origin.session)
-    // The record also says which process a subscriber needs after a restart. Subscribing must not use up its notice.
+    // The record also says which process a subscriber needs after a restart. Subscribing must not use up its lost-state
+    // notification.
     const ofSubscriber = call.method === 'resources/subscribe' ? bindingOf() : undefined
     if (ofSubscriber?.isBroken(loop.process) === false && this.shared) ofSubscriber.follow(loop.process)
     const binding = dependsOnState(call) ? bindingOf() : undefined

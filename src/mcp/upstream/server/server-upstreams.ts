@@ -390,7 +390,7 @@ export class ServerUpstreams implements Connections {
 
   /**
    * The owner's process has connected, or has ended before that. The main process has no user's files, so it may start
-   * where none of theirs does. An account's starts are judged with the others'.
+   * where none of theirs does. An account's starts are evaluated together with the others'.
    */
   noteStart(owner: string): void {
     const { latest, account } = this.options

@@ -268,7 +268,7 @@ class StdioLink implements Link {
     else if (!this.#isBlocked) this.#flushing ??= setImmediate(() => this.#flush())
   }
 
-  /** Batches the messages of one event loop turn, usually from several callers, into one write. */
+  /** Batches the messages of one event loop tick, usually from several callers, into one write. */
   #flush(): void {
     if (this.#flushing !== null) clearImmediate(this.#flushing)
     this.#flushing = null

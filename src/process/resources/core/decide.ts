@@ -60,7 +60,7 @@ function culpritOf<T extends Tree>(trees: readonly T[], resource: Resource, room
   if (takenByServers <= room.fall / 2) return undefined
   const excessOf = ({ trends }: Tree): number =>
     resource === 'disk' ? excessOfWriter(trends.disk, room) : excessOfHolder(trends[resource], room)
-  // While another program holds the room, a neighbour's small allocation is no reason to end a resting tree.
+  // While another program holds the headroom, a neighbour's small allocation is no reason to end a resting tree.
   const isPressing = takenByServers >= room.free / 2
   const suspects = trees.filter(({ trends }) => isPressing || isRising(trends[resource]))
   return suspects.filter((tree) => excessOf(tree) > 0).sort((a, b) => excessOf(b) - excessOf(a))[0]
@@ -82,9 +82,9 @@ function excessOfWriter(trend: Trend, { free }: Room): number {
 export type BudgetUse = { readonly bytes: number; readonly startBytes: number; readonly isInCall: boolean }
 
 /**
- * Whether a user's process has outgrown its equal part of `node.processMemory` so far that nobody's state makes room
- * for it. During a call it is still open what the process will keep. Between calls, a user may well be larger than
- * most.
+ * Whether a user's process has outgrown its equal part of `node.processMemory` so far that no other user's process is
+ * ended for it. During a call it is still open what the process will keep. Between calls, a user may well be larger
+ * than most.
  */
 export function isOutsized(
   { bytes, startBytes, isInCall }: BudgetUse,

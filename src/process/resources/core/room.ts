@@ -33,7 +33,7 @@ export const scales: Readonly<Record<Resource, Scale>> = {
 /** The time that the node needs to notice a shortage and end a tree. */
 const reactionMs = 100
 
-/** Turns successive readings of one resource into its room. */
+/** Turns successive readings of one resource into its headroom. */
 export class RoomHistory {
   readonly #scale: Scale
   #readings: { readonly free: number; readonly at: number }[] = []

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import { answer, lineOf, quoteOf } from '../../../fixtures/quoting.mjs'
 import { planted } from './plants.ts'
 
-/** `record` gets the bodies of notices and traces. */
+/** `record` gets the bodies of alert notifications and traces. */
 export async function startOutside(record: (output: string, text: string) => void) {
   const quotes = new Set<string>()
   function serve({ url, method, headers }, body: string, response) {

@@ -29,7 +29,7 @@ it.each([
   expect(select(limits).map(({ publicName }) => publicName)).toEqual(names)
 })
 
-it('names withheld tools, except those that are denied or meant only for an app', () => {
+it('names the tools that were left out, except those that are denied or meant only for an app', () => {
   const forApp = { annotations: { readOnlyHint: true }, _meta: { ui: { visibility: ['app'] } } }
   const all = [...entries, entry('poll', forApp), entry('drop')]
   const selection = selectTools(all, querySection.parse({ denyTools: ['*drop'] }), () => undefined)

@@ -48,7 +48,7 @@ export const providers = {
   },
   gemini: {
     errorOf: (code, message) => [{ error: { code, message, status: 'INVALID_ARGUMENT' } }],
-    // Only the first call of a turn is signed, and ids may be empty.
+    // Only the first call of a reply is signed, and ids may be empty.
     decorate: ({ tool_calls, content }) => ({
       role: 'assistant',
       ...(content !== null && { content }),

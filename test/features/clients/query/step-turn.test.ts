@@ -28,7 +28,9 @@ function ask({ earlier = [], llm = {}, ...ports } = {}) {
   )
 }
 
-/** The first timer is the turn's limit. Each later one is a pause, which `onPause` ends or lets the limit interrupt. */
+/**
+ * The first timer is the request's limit. Each later one is a pause, which `onPause` ends or lets the limit interrupt.
+ */
 function clockWith(onPause) {
   let expire
   function after(ms, resume) {

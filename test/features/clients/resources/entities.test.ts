@@ -63,7 +63,7 @@ it('finds each entity of a question once, preferring long names and high priorit
   ])
 })
 
-it('lets the event loop turn while it indexes and searches many entities, and can be cancelled', async () => {
+it('yields to the event loop while it indexes and searches many entities, and can be cancelled', async () => {
   const servers = [
     server(
       'big',

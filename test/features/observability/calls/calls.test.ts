@@ -226,7 +226,7 @@ describe('secrets', () => {
     expect(await ask(callShow, { id: end(failure(error)) })).toMatchObject({ error })
   })
 
-  it("masks payloads with the secrets of the replica's node, and withholds a result if that node is gone", async () => {
+  it("masks payloads with the secrets of the replica's node, and hides a result if that node is gone", async () => {
     const { end, down, payloadsOf } = cluster({ payloads: true })
     const leak = result({ content: [{ type: 'text', text: 'X=planted-by-operator, you sent hunter2hunter2' }] })
     const shown = await payloadsOf(end(leak, { args: '{"apiKey":"hunter2hunter2","n":1}' }))

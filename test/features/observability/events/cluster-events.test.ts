@@ -103,7 +103,7 @@ describe('the events of the cluster', () => {
     await expect(slow.take()).rejects.toMatchObject({ code: 'overloaded' })
   })
 
-  it('keep room for another subscriber, stop after close, and end with the node', async () => {
+  it('keep headroom for another subscriber, stop after close, and end with the node', async () => {
     const events = new ClusterEvents(() => 7)
     const all = Array.from({ length: 461 }, () => events.open())
     expect(() => events.open()).toThrow('keeps the rest of its 512 for others')

@@ -101,7 +101,7 @@ describe('the store', () => {
     expect(await calls(start())).toEqual({ 'key:b': 1, ...(name.endsWith('sums') && { 'key:a': 1 }) })
   })
 
-  it('condenses old days to make room, and keeps the sums by principal, server and tool', async () => {
+  it('condenses old days to free space, and keeps the sums by principal, server and tool', async () => {
     const { start, world } = setup({ bytesMax: 0 })
     const store = start()
     const random = new Random(1)

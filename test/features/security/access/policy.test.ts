@@ -183,7 +183,7 @@ describe('roles', () => {
   })
 })
 
-it('withholds a read during which a starting node learns that authentication is on', async () => {
+it('refuses a read during which a starting node learns that authentication is on', async () => {
   const state = memoryState(accessState)
   const recheck = recheckAfterCatchUp(new Authorizer(storeOn(state, 'n2', {}), undefined, {}), () => false)
   const read = { operation: kvGet, input: {}, context: { request: { principal: null } } }
@@ -282,7 +282,7 @@ it("the loader accepts a key's role that may be stored, and points out a likely 
   expect(warnings).toContainEqual(expect.stringMatching(/the role "amdin" is not in this file.*did you mean admin/))
 })
 
-describe('a role that is held to groups', () => {
+describe('a role that is restricted to groups', () => {
   const auth = { apiKeys: [key('a', ['r'])], roles: { r: { groups: ['g'], tools: ['sql__*'] } } }
 
   it('has nothing on any node until feature level 4, and then only within its group', async () => {

@@ -23,7 +23,7 @@ it.each([
   ['https://claude.ai@app.example.org/', 'has a user name'],
   ['https://app.example.org/\r\nx', 'is not an absolute URI'],
   ['/callback', 'is not an absolute URI'],
-])('judges the redirect URI %j', (uri, problem) => {
+])('checks the redirect URI %j', (uri, problem) => {
   expect(redirectProblem(uri, []) ?? 'is allowed').toContain(problem ?? 'is allowed')
 })
 

@@ -71,7 +71,7 @@ describe('a body that servers read in several ways', () => {
     [typed('application/json; charset=utf-7', '{"+AGE-mount":500}'), /charset is unknown/],
   ])('%j', (given, expected) => expect(verdict(large, given)).toMatch(expected))
 
-  it('is judged with each value of a repeated name', () => {
+  it('is evaluated with each value of a repeated name', () => {
     const when = 'arguments.?form.role.orValue("") == "admin"'
     expect(verdict(when, { form: { role: ['user', 'admin'] } })).toBe('denied')
     expect(verdict(when, { form: { role: ['user', 'guest'] } })).toBe('allowed')
@@ -241,7 +241,7 @@ it("leaves the arguments of an MCP server, and a document's parameters, as they 
   expect(verdict('arguments.?body.to.sum.orValue(0) > 1', { body: { 'to[sum]': 5 } }, document)).toBe('denied')
 })
 
-it("judges a document's form even if a field exceeds the limits, as one in JSON may", () => {
+it("evaluates a document's form even if a field exceeds the limits, as one in JSON may", () => {
   const document = sending('form', urlEncoded, { meta: { style: 'json', explode: false } })
   const judged = (body) => verdict('arguments.?body.to.sum.orValue(0) > 1', { body }, document)
   const meta = { ['k'.repeat(300)]: 1 }
@@ -288,7 +288,7 @@ describe.each([
     [{ base64: Buffer.from('{"amount":500}', 'utf16le').toString('base64') }, false],
     [{ file: 'a' }, false],
     [{ body_file: 'a' }, false],
-  ])('are judged by their fields: %j', (given, isAllowed) => {
+  ])('are evaluated by their fields: %j', (given, isAllowed) => {
     expect(verdict(large, given, api) === 'allowed').toBe(isAllowed)
     expect(verdict(`${large} && arguments.path == "/other"`, given, api)).toBe('allowed')
   })
@@ -307,7 +307,7 @@ describe.each([
   })
 })
 
-it('judges the forms of both versions while an update changes the document', () => {
+it('evaluates the forms of both versions while an update changes the document', () => {
   const next = { digest: 'next', files: true }
   const during = (...other) => apiFactsOf([next, ...other], { kind: 'http', headers: {} })
   expect(verdict(large, { text: '{"amount":500}' }, during({ digest: null }))).toBe('denied')
@@ -416,7 +416,7 @@ it.each([
   ['arguments.query.?force.orValue(false) == true', { force: 0 }, { force: 1 }],
   ['arguments.query.?force.orValue(false) == true', { force: 'False' }, { force: 'True' }],
   ['arguments.query.?items.orValue([]).exists(i, i.?sum.orValue(0) > 9)', { 'a.b': 10 }, { 'items[0].sum': 10 }],
-])('judges the fields of a query and a form as %s spells them', (when, harmless, forbidden) => {
+])('evaluates the fields of a query and a form as %s spells them', (when, harmless, forbidden) => {
   for (const place of ['query', 'form']) {
     const judged = (fields) => verdict(when.replaceAll('query', place), { [place]: fields })
     expect(judged(harmless)).toBe('allowed')
@@ -437,7 +437,7 @@ it("does not take JSON for a form on a node whose file lacks the server's entry"
   }
 })
 
-it('lets several policies judge thousands of JSON lines', () => {
+it('lets several policies evaluate thousands of JSON lines', () => {
   function effects(when, lineAt) {
     const policy = { name: 'p', tools: ['*'], when, deny: 'denied', approval: null, check: null, mode: 'enforce' }
     const rules = { ...new PolicySet([policy, policy, policy]).forTool('pay', 'post', undefined), api: entry() }

@@ -28,7 +28,7 @@ it.each([
   [-1, 31, ['the certificate of node n1 expired on 2029-12-31; run "quorate init DIR --renew"']],
   [99, -1, ['the CA "Quorate CA 1" of node n1 expired on 2029-12-31; run "quorate init DIR --renew --new-ca"']],
   [1, 7, [expect.stringMatching(/^the CA .* expires on 2030-01-08/), expect.stringMatching(/^the certificate /)]],
-])('judges a certificate with %i days under a CA with %i', async (nodeDays, caDays, expected) => {
+])('checks a certificate with %i days under a CA with %i', async (nodeDays, caDays, expected) => {
   expect(warningsOf((await chain(nodeDays, caDays)).cert)).toEqual(expected)
 })
 

@@ -54,7 +54,7 @@ it('tells each earlier client once, also after several replacements, and no clie
   expect([call('new', 'p3'), call('editor', 'p3'), call('editor', 'p3')]).toEqual([true, true, false])
 })
 
-it('repeats a notice until it was read, also if the client returns to the process before', () => {
+it('repeats a lost-state notification until it was read, also if the client returns to the process before', () => {
   const { call } = cluster().node('a')
   call('api', 'p1')
   const unread = { isRead: false }

@@ -40,7 +40,7 @@ it.each([
   ['a repeated key', approved.replace('{', '{"annotations":"other",')],
   ['a __proto__ key', approved.replace('{', '{"__proto__":{"description":"other"},')],
   ['deep nesting', approved.replace('2', '['.repeat(20_000) + ']'.repeat(20_000))],
-])('withholds %s and reports it once', async (_, tools) => {
+])('blocks %s and reports it once', async (_, tools) => {
   const { filter, reports } = await pinned()
   filter.observeShared(`[${tools}]`)
   filter.observeShared(`[${tools}]`)

@@ -4,7 +4,7 @@ import { sessionBinding } from '../../../../src/mcp/upstream/connection/lost-sta
 const bindingOf = (isPinnedElsewhere) =>
   sessionBinding({ isContinued: false, isPinnedElsewhere, appliesTo: () => true, onUse: () => undefined })
 
-it('owes a notice to a call that was routed as the first, if the session turns out to have another node', () => {
+it('owes a lost-state notification to a call that was routed as the first, if the session turns out to have another node', () => {
   const binding = bindingOf(() => true)
   expect(binding.follow('p1')).toBe(true)
   binding.told('p1')

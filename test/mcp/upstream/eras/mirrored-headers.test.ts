@@ -18,7 +18,7 @@ it.each([
   [object({ a: { type: 'array', items: marked('A') } }), 'lead to'],
   [{ type: 'object', anyOf: [object({ a: marked('A') })] }, 'lead to'],
   [{ type: 'object', $defs: { a: marked('A') } }, 'lead to'],
-])('judges the annotations of %j', (inputSchema, problem) => {
+])('checks the annotations of %j', (inputSchema, problem) => {
   expect(headerParamProblem(JSON.stringify({ inputSchema })) ?? 'no problem').toContain(problem)
 })
 

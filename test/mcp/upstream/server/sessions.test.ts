@@ -272,7 +272,7 @@ describe('a per-session process', () => {
     expect(pids()).toHaveLength(4)
   })
 
-  it("is opened for a session's subscriptions as soon as there is room", async () => {
+  it("is opened for a session's subscriptions as soon as there is capacity", async () => {
     const test = await start({ isolation: 'session', isolatedMax: 1 }, { limits: { isolatedRetryAfterMs: 20 } })
     const a = addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
     const b = addSession(test, 'b')

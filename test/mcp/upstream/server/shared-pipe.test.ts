@@ -51,7 +51,7 @@ it('keeps an event stream open while heartbeats come, and gives nobody else its 
   expect(call.heard).toEqual([])
 })
 
-it("limits a caller's streams, and leaves room for calls and for others", async () => {
+it("limits a caller's streams, and leaves headroom for calls and for others", async () => {
   const { connection, traffic, send } = start()
   const streams = Array.from({ length: 1024 }, () => send('events/stream', 'ann'))
   expect((await streams.at(-1).outcome).error.details.limit).toBe('eventStreams')

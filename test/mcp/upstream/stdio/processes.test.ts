@@ -89,7 +89,7 @@ describe('the processes of a server', () => {
       await nextTurn()
     }
     await child.end(0)
-    // Node alone would read 2 MiB per turn. One turn of the test may span several of the reader's.
+    // Node alone would read 2 MiB per tick. One tick of the test may span several of the reader's.
     expect(read.mostInTurn).toBeLessThan(1024 * 1024)
   })
 
@@ -182,7 +182,7 @@ describe('the processes of a server', () => {
     expect(startedBy(test)).toBe(started)
   })
 
-  it('start one per event loop turn, because each spawn blocks the thread', async () => {
+  it('start one per event loop tick, because each spawn blocks the thread', async () => {
     const names = ['echo', 'chatty', 'failing', 'leaking', 'slow']
     const test = await startUpstreams(
       names.map((name) => stdioServer(name)),

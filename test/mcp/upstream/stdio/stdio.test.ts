@@ -216,7 +216,7 @@ describe('a stdio server', () => {
     await waitFor('the cancel', () => readFileSync(record, 'utf8').includes('cancelled x'))
   })
 
-  it('receives the requests of one event loop turn in a single write', async () => {
+  it('receives the requests of one event loop tick in a single write', async () => {
     const test = await start([stdioServer('chunks')])
     await test.ready('chunks')
     await Promise.all(Array.from({ length: 20 }, () => test.call('chunks', 'quiet')))

@@ -11,7 +11,7 @@ export const sessionSettingsState = defineModule({
   tables: {
     roots: table<readonly ClientRoot[]>({ holderOf: (id) => id }),
     unmounted: table<readonly string[]>({ holderOf: (id) => id }),
-    /** Level 5. */
+    /** Since feature level 5. */
     holders: table<string>(),
   },
   commandLevels: { setHolders: levelOf.holders },

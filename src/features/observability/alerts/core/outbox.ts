@@ -20,7 +20,7 @@ export class Outbox {
     return { queue: this.queue, announced: [...this.#announced.values()] }
   }
 
-  /** Returns how many notifications were added, and how many old ones were dropped to make room. */
+  /** Returns how many notifications were added, and how many old ones were dropped to free space. */
   update({ open, resolved, isSender, isWarm, repeatMs, now }: OutboxInput): { added: number; dropped: number } {
     const before = this.queue.length
     const openKeys = new Set(open.map(alertKey))

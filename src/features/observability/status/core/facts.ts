@@ -6,7 +6,7 @@ import type { Alert } from '../../alerts/operations.ts'
 export type MemberFacts = {
   readonly id: string
   /**
-   * - `up`: this node has a link to it, and gossip has no doubt.
+   * - `up`: this node has a link to it, and gossip does not suspect it.
    * - `silent`: the link or gossip has lost it, but not both. It may just have failed, or be slow or cut off.
    * - `down`: both have lost it.
    * - `connecting`: this node has just started, and is still opening its link.

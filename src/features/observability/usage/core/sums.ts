@@ -2,8 +2,8 @@
  * One day of usage on one node: sums by user and target. A user is a credential with its principal's name, and a target
  * is a tool, or a server's resources and prompts.
  *
- * A cell for each pair says who used what. Where that takes too much room, a pair is condensed into two cells: one with
- * only its user, and one with only its target. The sums by user, server and tool stay exact.
+ * A cell for each pair says who used what. Where that takes too much space, a pair is condensed into two cells: one
+ * with only its user, and one with only its target. The sums by user, server and tool stay exact.
  */
 export type Sums = { calls: number; failures: number; durationMs: number; resultBytes: number }
 

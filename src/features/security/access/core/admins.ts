@@ -2,7 +2,7 @@
  * Says who is an admin under a policy. Every guard against losing the last admin asks here.
  *
  * A key's roles are known. A user's roles come with each token, so the cluster has only what their last token showed,
- * and judges that again by the policy's mapping.
+ * and checks that again with the policy's mapping.
  */
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
 import { isInRealm } from '../../../../model/identity/realm.ts'

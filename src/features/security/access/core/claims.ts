@@ -9,7 +9,7 @@ export type JwtClaims = Readonly<Record<string, unknown>>
 /** What the list of people shows. It gives no right, and does not travel with calls. */
 export type Profile = { readonly name: string | null; readonly issuedAt: number; readonly grounds?: RoleGrounds }
 
-/** The values of a token's claim of roles that counted, and how the token was read. Another mapping can judge them. */
+/** The values of a token's claim of roles that counted, and how the token was read. Another mapping can check them. */
 export type RoleGrounds = { readonly reading: string; readonly values: readonly string[] }
 
 const usualNameClaims = ['name', 'email', 'preferred_username']

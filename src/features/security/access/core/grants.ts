@@ -69,7 +69,8 @@ export function resolveRoles(declared: Iterable<readonly [string, Role]>): Reado
 }
 
 /**
- * The union of a principal's roles. A role that is held to groups adds its operations here, and the rest in `within`.
+ * The union of a principal's roles. A role that is restricted to groups adds its operations here, and the rest in
+ * `within`.
  */
 export class Grants {
   readonly role: Role
@@ -77,7 +78,7 @@ export class Grants {
   readonly signature: string
   /** Whether every tool, prompt and resource is allowed. Built-in tools still need their operation. */
   readonly isUnrestricted: boolean
-  /** The groups that one of the roles is held to. */
+  /** The groups that one of the roles is restricted to. */
   readonly groups: readonly string[]
   readonly #roles: readonly Role[]
   readonly #byGroup = new Map<string, Grants>()
@@ -99,8 +100,8 @@ export class Grants {
   }
 
   /**
-   * The rights at a group's endpoint, where the roles that are held to it apply too. Undefined if there is no such
-   * role.
+   * The rights at a group's endpoint, where the roles that are restricted to it apply too. Undefined if there is no
+   * such role.
    */
   within(group: string | undefined): Grants | undefined {
     if (group === undefined || !this.groups.includes(group)) return undefined

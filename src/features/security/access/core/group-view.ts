@@ -5,9 +5,9 @@ import type { ServerName } from '../../../../model/ids.ts'
 import { sessionMethods, subjectOf, type CatalogView } from './catalog-view.ts'
 
 /**
- * One group as a role that is held to it sees it. The gateway has already applied the group's names and arguments to a
- * call. This view checks that the group serves the real tool, prompt or resource, which also stops a link to another
- * resource of the same server, and a call that was held while the group changed.
+ * One group as a role that is restricted to it sees it. The gateway has already applied the group's names and arguments
+ * to a call. This view checks that the group serves the real tool, prompt or resource, which also stops a link to
+ * another resource of the same server, and a call that was held while the group changed.
  */
 export class GroupView {
   /** It has only this group and its servers. */

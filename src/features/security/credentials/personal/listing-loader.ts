@@ -42,7 +42,7 @@ export class ListingLoader {
   /**
    * Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never
    * rejects. For a server that the request does not name, listings from an earlier start will do. The result is the
-   * refusal of a named server that has never listed its tools for the caller, and has no room to.
+   * refusal of a named server that has never listed its tools for the caller, and has no capacity to do so.
    */
   async load(
     context: RequestContext,
@@ -97,7 +97,7 @@ export class ListingLoader {
     if (!this.lacks(call, outcome.kind === 'result' && jsonScalarAt(outcome.result, 'instance'))) return null
     if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcome
     if (outcome.kind === 'result' && !isRepeat) {
-      // The leader may have been changing, or a version on trial may have stored its listings just after the one that
+      // The leader may have been changing, or a canary version may have stored its listings just after the one that
       // answered.
       await pause(repeatAfterMs, { clock: this.#ports.clock, signal: cancelled })
       return cancelled.aborted ? { kind: 'cancelled' } : this.require(call, cancelled, true)
@@ -134,7 +134,7 @@ export class ListingLoader {
       cancelled,
     }).then((outcome) => {
       if (outcome === 'late' || !isFailure(outcome) || outcome.error.code !== 'overloaded') return null
-      // A refusal for lack of room cost no wait, and may be over in a moment.
+      // A refusal for lack of capacity cost no wait, and may be over in a moment.
       this.#attempts.delete(key)
       return outcome.error
     })

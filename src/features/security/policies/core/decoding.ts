@@ -23,5 +23,5 @@ export type Fields = {
 
 export const unknown = (reason: string): Decoding => ({ kind: 'unknown', reason })
 
-/** The reason for which a call waits until the node has read the document, and is then judged again. */
+/** The reason for which a call waits until the node has read the document, and is then evaluated again. */
 export const unreadDocument = "this node has not read the API's document"

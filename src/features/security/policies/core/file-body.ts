@@ -1,7 +1,7 @@
 /**
  * With `api.files`, a body may also be given as `base64`, `file` or `multipart`. A policy need not know these: its
- * condition also judges the call as if `text` or `form` had that content, or for a document's tool, `body`. The caller's
- * own argument stays beside it, so that a condition can exempt uploads.
+ * condition also evaluates the call as if `text` or `form` had that content, or for a document's tool, `body`. The
+ * caller's own argument stays beside it, so that a condition can exempt uploads.
  */
 import { isFileField } from '../../../../mcp/upstream/api/multipart.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'

@@ -25,7 +25,9 @@ export type Finding = { readonly policy: PolicyConfig } & (
   | { readonly effect: 'deny'; readonly reason: string }
 )
 
-/** One finding per policy. A policy that cannot judge the call denies it, whatever its action. It may take seconds. */
+/**
+ * One finding per policy. A policy that cannot evaluate the call denies it, whatever its action. It may take seconds.
+ */
 export function judge(rules: ToolRules, params: JsonText, principal: Principal | null | undefined): Finding[] {
   return findingsWithin(rules, params, principal, { limits: fullLimits, works: {} })
 }
@@ -119,7 +121,7 @@ export function enforced(findings: readonly Finding[], effect: Finding['effect']
   return findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce').map(({ policy }) => policy)
 }
 
-/** Whether the policy can judge the call only once the node has read the API's document. */
+/** Whether the policy can evaluate the call only once the node has read the API's document. */
 export function lacksDocument(finding: Finding): boolean {
   return finding.effect === 'deny' && finding.reason === unreadDocument
 }
@@ -194,7 +196,7 @@ type Setting = {
   readonly anyShape: SchemaShape
 }
 
-/** Judges the call as the API may read it. */
+/** Evaluates the call as the API may read it. */
 function holdsOnReading(rule: Rule, reading: Reading, { known, rules, budget, anyShape }: Setting): boolean | string {
   const { candidates, isOptional, unknown } = reading
   let problem = ''

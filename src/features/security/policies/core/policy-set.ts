@@ -71,7 +71,7 @@ export class PolicySet {
 
   /**
    * The rules for a start of a workflow by another way than its tool. A policy for all tools is left out, because it
-   * judges the run's steps. Where a start cannot do what a policy asks for, the policy denies it.
+   * evaluates the run's steps. Where a start cannot do what a policy asks for, the policy denies it.
    */
   forStart(own: string, listing: Listing | undefined, { canWait, server = workflowServerName }: Start): ToolRules {
     const entry = listing?.find(own)
@@ -142,8 +142,8 @@ export class PolicySet {
   }
 
   /**
-   * The start of the run has been judged, so fetching its result needs no second approval. That result must still pass
-   * the checks of the starting tool. The call that their conditions ask about is gone, so they apply without them.
+   * The start of the run has been evaluated, so fetching its result needs no second approval. That result must still
+   * pass the checks of the starting tool. The call that their conditions ask about is gone, so they apply without them.
    */
   #forResultTool(server: ServerName, own: string, starting: string): Rule[] {
     const ofStart = this.#naming(server, starting)

@@ -1,6 +1,6 @@
 /**
  * A caller can spell one request to an HTTP API in several ways, while a condition usually reads one of them. So the
- * condition also judges what the API will receive, and the policy applies if any reading says so.
+ * condition also evaluates what the API will receive, and the policy applies if any reading says so.
  */
 import { ValueError } from '../../../../expressions/budget.ts'
 import type { Arguments } from '../../../../mcp/upstream/api/tool.ts'

@@ -3,7 +3,7 @@
  * module finds.
  *
  * A mistyped grant fails closed, and its user notices. A mistyped restriction fails open and nobody does, so only
- * restrictions are examined: policies, roles that are held to groups, a group's exclusions and fixed arguments, a
+ * restrictions are examined: policies, roles that are restricted to groups, a group's exclusions and fixed arguments, a
  * server's `deny`, and a sandbox's hidden paths. The exception is a role that is gone, whose holders cannot tell why.
  * Each finding is a warning and never an error, because servers, tools and keys come and go.
  */

@@ -14,7 +14,7 @@ export type Version = { readonly entry: Entry; readonly policy: ServerPolicy }
 export type AccessChange = {
   readonly before: Version
   readonly after: Version
-  /** A role that is held to the group, if there is one. */
+  /** A role that is restricted to the group, if there is one. */
   readonly roleHeldTo: (group: string) => string | undefined
 }
 
@@ -35,7 +35,7 @@ export function widening(change: AccessChange): { readonly key: string; readonly
   return effects.find(isWritten) ?? effects[0]
 }
 
-/** `disabled` is stored apart from the versions, so the trust rule judges it by itself. */
+/** `disabled` is stored apart from the versions, so the trust rule checks it by itself. */
 const effectsOf: Readonly<Record<Exclude<ReachKey, 'disabled'>, (change: AccessChange) => Effect>> = {
   deny: offersMore,
   allow: offersMore,

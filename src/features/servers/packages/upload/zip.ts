@@ -73,7 +73,7 @@ const damaged = (cause: unknown): OperatingError =>
     : invalidPackage(`its zip data is damaged, incomplete or of an unsupported kind (${(cause as Error).message})`)
 
 const endRecord = { mark: Buffer.from('PK\x05\x06', 'latin1'), bytes: 22 }
-/** Room for the longest comment, and for a signature after it. */
+/** Space for the longest comment, and for a signature after it. */
 const tailBytesMax = 2 ** 18
 const pieceBytes = 2 ** 16
 

@@ -3,7 +3,7 @@
  * what it will do.
  *
  * The invariant is that a node does not close while that would take down a server which another member may run. The
- * planner moves the replicas, and this module only judges the result, from replicated records and node statuses. So the
+ * planner moves the replicas, and this module only checks the result, from replicated records and node statuses. So the
  * draining node, which obeys the holds, and any node that reports them come to the same answer. A server that no other
  * member may run holds nothing, because no wait could save it; the forecast lists it as unavailable.
  */

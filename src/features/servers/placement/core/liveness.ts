@@ -1,6 +1,6 @@
 import type { PlanNode } from './model.ts'
 
-/** The leader's judgement of which nodes can run replicas. It uses Raft contact and peer links, which beat gossip. */
+/** The leader's assessment of which nodes can run replicas. It uses Raft contact and peer links, which beat gossip. */
 export class Liveness {
   #seen = new Map<string, { readonly isHeard: boolean; readonly since: number }>()
 

@@ -61,7 +61,7 @@ export function isVerified({ state }: Step): boolean {
   return state === 'draining' || state === 'done'
 }
 
-/** What a node runs during an active rollout: the previous version, the new one on trial, or the new one. */
+/** What a node runs during an active rollout: the previous version, the new one as a canary, or the new one. */
 export type Turn = 'previous' | 'trial' | 'next'
 
 export function turnOf(rollout: Rollout, node: string, { stopsFirst }: { readonly stopsFirst: boolean }): Turn {

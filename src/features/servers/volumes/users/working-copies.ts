@@ -97,7 +97,7 @@ export class WorkingCopies {
         if (entry.holds === 0 && entry.removal === null) this.#entries.delete(name)
       } catch (error) {
         log.debug('volume-directory-not-removed', { server: readUserVolumeKey(name).server, error })
-        // Changes that do not fit stay until the user's next process makes room for them.
+        // Changes that do not fit stay until the user's next process frees space for them.
         if (entry.holds === 0 && !isLocal(error)) this.#removeAfter(retryMs, name)
       }
     }
