@@ -142,7 +142,7 @@ it('refuses a masked key only if the items of two servers could share it', () =>
       body: [1, 2].map((id) => ({ ...record, id, zone: request.path.includes(other) ? other : zone })),
     })
     const both = { read, more: { tool: 't__get' }, write: poll('steps.read.output.body + steps.more.output.body') }
-    expect((await run({ steps: both })).error?.message).toMatch(/key of "once".*api\.public/)
+    expect((await run({ steps: both })).error?.message).toMatch(/deduplication key.*api\.public/)
     await run({ steps: { read, write: { ...poll(), tool: 't__post', concurrencyMax: 1 } } })
     expect(writesOf(api)).toEqual([1, 2])
   }))
@@ -174,7 +174,7 @@ it.each([
     await cluster.admin('PUT /workflows/each', each)
     const from = (server) => run({ steps: { read: { tool: `${server}__get` }, write } })
     for (const server of ['s', 's']) expect((await from(server)).status).toBe('succeeded')
-    expect((await from('t')).error?.message).toMatch(/key of "once".*api\.public/)
+    expect((await from('t')).error?.message).toMatch(/deduplication key.*api\.public/)
     await unmask()
     await from('s')
     expect(writesOf(api)).toEqual([1, 2])
@@ -210,7 +210,7 @@ it("follows a child's outputs to the servers that they come from", () =>
       return run({ steps: { read: { workflow: 'list' }, write: poll('steps.read.output.items') } })
     }
     const both = '${{ steps.read.output.body + steps.more.output.body }}'
-    expect((await listing(both)).error?.message).toMatch(/key of "once"/)
+    expect((await listing(both)).error?.message).toMatch(/deduplication key/)
     expect((await listing('${{ steps.read.output.body }}')).status).toBe('succeeded')
     await unmask()
     await listing('${{ steps.read.output.body }}')

@@ -86,7 +86,7 @@ describe.each([
     expect(requests[2].messages.at(-3).text).toContain('is not repeated')
   })
 
-  it('is undone, also if the result of the compensation is withheld', async () => {
+  it('is undone, also if the result of the compensation is blocked', async () => {
     const cluster = await guarded()
     const { status } = await cluster.run({ steps: { a: { tool: 'pay', compensate: { tool: 'pay' } } } })
     expect([status, callsOf(cluster, 'pay').length]).toEqual(['compensated', 2])
@@ -103,7 +103,7 @@ describe.each([
   })
 })
 
-it('keeps the key of a call in doubt whose fallback has answered with an error', async () => {
+it('keeps the key of a call with an unknown outcome whose fallback has answered with an error', async () => {
   const s = { command: 'tools', fallback: ['spare'], tools: { pay: { idempotent: true } } }
   const cluster = await startWorkflows({ config: { mcp: {}, mcpServers: { s, spare: { command: 'tools' } } } })
   cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })
@@ -139,7 +139,7 @@ it.each([
   expect(failed.map(({ task }) => task)).toContain('each[0]')
 })
 
-it('keeps the doubt of an attempt from level 8 when a later one fails at level 9', async () => {
+it('keeps the unknown outcome of an attempt from level 8 when a later one fails at level 9', async () => {
   const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 8 } } })
   cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })
   const a = { tool: 'pay', once: '"k"', idempotent: true, retry: { maxAttempts: 2, delayMs: 20_000 } }

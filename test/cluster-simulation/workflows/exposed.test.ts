@@ -74,7 +74,7 @@ it('serves the result tool with the first in a group, but no real workflow of it
     expect((await send('ana', 'PUT /workflows/w', slow)).status).toBe(409)
   }))
 
-it("checks a fetched result as the first tool's, and does not judge the start again", () => {
+it("checks a fetched result as the first tool's, and does not evaluate the start again", () => {
   const policies = [
     { name: 'words', tools: ['workflows__*'], when: 'arguments.word == "no"', deny: 'not this word' },
     { name: 'scan', tools: ['workflows__w'], when: 'arguments.word != ""', check: { tool: 's__guard', on: 'result' } },

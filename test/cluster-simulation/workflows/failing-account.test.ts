@@ -37,7 +37,7 @@ it("moves a user's steps on from a node on which their account's process does no
   })
 })
 
-it('refuses a one-off run as overloaded, not as invalid, while there is no room to list its tools', () => {
+it('refuses a one-off run as overloaded, not as invalid, while there is no capacity to list its tools', () => {
   const notes = (process) => ({ tools: { wait: () => process.sleep(10_000).then(() => 'ok') } })
   return simulate({ nodes: 1, scripts: { notes } }, async (cluster) => {
     const entry = { command: 'notes', isolation: 'principal', isolatedMax: 1, env: { TOKEN: '${personal:token}' } }

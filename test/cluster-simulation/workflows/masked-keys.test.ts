@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { both, poll, post, reads, withZones, zones } from './with-zones.ts'
 
-const confused = /key of "once" equals one from server.*api\.public/
+const confused = /deduplication key equals one from server.*api\.public/
 const inputs = { properties: { given: {} } }
 const atLevel8 = { config: { cluster: { featureLevelMax: 8 } } }
 
@@ -87,7 +87,7 @@ it('takes the items of two servers for the same if both mask the same values', (
 
 it.each([
   ['items that the other server has too', poll('steps.s.output.body.filter(x, x in steps.t.output.body)')],
-  ["the other server's marker", poll('steps.s.output.body', '[steps.t.output.body[0].zone, item.group]')],
+  ["the other server's placeholder", poll('steps.s.output.body', '[steps.t.output.body[0].zone, item.group]')],
   [
     "the other server's answer about each item",
     {
@@ -113,7 +113,7 @@ it.each([
 it.each([
   ['a finally step', { ...poll('steps.read.output.body'), ...post('item.zone') }],
   ['its child', passing('cleaner', 'steps.read.output.body')],
-])("lets %s write the marker, and does not skip it for another server's key", (_, write) =>
+])("lets %s write the placeholder, and does not skip it for another server's key", (_, write) =>
   withZones({}, async ({ cluster, list, outcome, writes }) => {
     await cluster.admin('PUT /workflows/cleaner', {
       inputs,
@@ -154,7 +154,7 @@ it('records the server of a key that a retry claims again', () =>
     expect(await outcome({ steps: { ...steps, s: reads.t } })).toMatch(confused)
   }))
 
-it('writes a marker that no masked result can have supplied', () =>
+it('writes a placeholder that no masked result can have supplied', () =>
   withZones({}, async ({ list, outcome, writes }) => {
     list({ s: [1] })
     const write = { ...post('"[redacted]"'), forEach: 'steps.s.output.body' }
@@ -162,7 +162,7 @@ it('writes a marker that no masked result can have supplied', () =>
     expect(writes()).toEqual(['[redacted]'])
   }))
 
-it('refuses a read only for a remembered marker, whatever its tool is called', () =>
+it('refuses a read only for a remembered placeholder, whatever its tool is called', () =>
   withZones({ config: { mcp: { naming: 'never' } } }, async ({ cluster, list, outcome }) => {
     await cluster.admin('DELETE /servers/t')
     await cluster.time.sleep(3000)

@@ -67,7 +67,7 @@ it.each(Object.entries(disruptions))('knows the masked tasks, inputs, keys and v
     await cluster.admin(`POST /runs/${child}/signal`, { step: 'go' })
     for (const id of [child, parent]) expect((await settled(id)).steps.write.error.message).toMatch(/api\.public/)
     expect(await recalling()).toMatch(/not sent.*api\.public/)
-    expect(await polling(reads.t)).toMatch(/key of "once" equals one from server s/)
+    expect(await polling(reads.t)).toMatch(/deduplication key equals one from server s/)
     await unmask()
     expect(await polling(reads.s)).toBe('succeeded')
     expect(writes()).toEqual([1])

@@ -22,7 +22,7 @@ async function notices(cluster, rule) {
     .map(({ event, fields }) => (event === 'alert-firing' ? fields.message : 'resolved'))
 }
 
-it('gives one notice for a burst of failed runs between successes, until each is retried', () =>
+it('sends one notification for a burst of failed runs between successes, until each is retried', () =>
   withTeam({}, async (team) => {
     const { cluster, must, reach } = team
     await define(team, { webhook, steps })
@@ -40,7 +40,7 @@ it('gives one notice for a burst of failed runs between successes, until each is
     expect((await recordOf(cluster)).undone).toMatchObject([{ kind: 'webhook-run', count: 2, settled: 2 }])
   }))
 
-it('gives one notice for each burst of lost deliveries, and writes nothing for others', () =>
+it('sends one notification for each burst of lost deliveries, and writes nothing for others', () =>
   withTeam({}, async (team) => {
     const { cluster, must } = team
     let commits = 0

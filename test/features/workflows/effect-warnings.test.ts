@@ -33,7 +33,7 @@ it.each([
     { steps: chain(insert, insert), finally: { rm: { tool: 'sh__rm', arguments: { path: '${{ steps.s0.text }}' } } } },
     /"finally" step "rm"/,
   ],
-])('judges the retry of the child %j, whichever is applied last', (sections, expected) => {
+])('checks the retry of the child %j, whichever is applied last', (sections, expected) => {
   const child = { name: 'child', ...sections }
   const parent = { name: 'w', steps: { a: { workflow: 'child', retry: {} } } }
   expect(warningsOf(parent, child)).toMatch(expected)

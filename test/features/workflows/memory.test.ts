@@ -57,7 +57,10 @@ describe('once', () => {
 
   it.each([[null], [''], [' '], [[]], [[1, null]], [true]])('refuses the key %j', async (key) => {
     const { poll, done } = await start(poller())
-    expect([(await poll([key])).error.message, done()]).toEqual([expect.stringContaining('the key of "once"'), []])
+    expect([(await poll([key])).error.message, done()]).toEqual([
+      expect.stringContaining('the deduplication key in "once"'),
+      [],
+    ])
   })
 
   it('refuses a null inside a text', async () => {
@@ -114,7 +117,7 @@ describe('once', () => {
     expect(done()).toEqual([1, 2, 2])
   })
 
-  it('frees more keys than one turn takes, and stores no record for 1,000 known ones', async () => {
+  it('frees more keys than fit into one iteration, and stores no record for 1,000 known ones', async () => {
     const { cluster, begin, memory } = await start({
       steps: { post: { ...each, value: '${{ inputs.x }}', continueOnError: true } },
     })
@@ -413,7 +416,7 @@ describe('remember', () => {
     expect(JSON.stringify(shown)).not.toContain('first-secret')
   })
 
-  it('withholds what came from a private server, also in a run that does not call it', async () => {
+  it('hides what came from a private server, also in a run that does not call it', async () => {
     const options = { roles: { eve: 'viewer' }, server: { isolation: 'principal' } }
     const { cluster, poll, memory } = await start(counting(), options)
     await poll([1])

@@ -89,11 +89,11 @@ it.each([
   '```json\n{"n":2}\n```\nSee [1].',
   'Here you go {"n":2}',
   '{"n":2}<|im_end|>',
-])('needs neither a further turn nor a further result for %j', (text) => {
+])('needs neither a further model request nor a further result for %j', (text) => {
   expect(failuresOf([text], { n: 2 }, { schema, turnsMax: 1 })).toEqual([])
 })
 
-it('lets the model take back the value of its last turn, once', () => {
+it('lets the model take back the value of its last answer, once', () => {
   const texts = ['{"n":1}\nWait, it is 2.', '{"n":2}']
   expect(failuresOf(texts, { n: 2 }, { schema, turnsMax: 1 })).toEqual([])
   expect(failuresOf(['{"n":0}\nOr 1.', ...texts], { n: 2 }, { schema, turnsMax: 1 }).join()).toContain(

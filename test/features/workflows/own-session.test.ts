@@ -51,7 +51,7 @@ it.each([
   ['failed', { tool: 'read', retry: { ...retry, when: '!error.message.contains("404")' } }],
   ['failed', { model: { prompt: 'Read', tools: ['read'] }, retry }],
   ['succeeded', { tool: 'read', retry: { ...retry, when: 'error.message.contains("lost this session")' } }],
-])('ends as %s if the notice of lost state reaches %j', async (status, read) => {
+])('ends as %s if the notification of lost state reaches %j', async (status, read) => {
   const { cluster, used } = await startBrowser(null)
   cluster.useModel(({ messages }) => (messages.length === 1 ? { toolCalls: [{ name: 'read' }] } : 'done'))
   const id = await cluster.start({ ownSession: true, steps: { ...steps, read: { ...read, dependsOn: 'nap' } } })

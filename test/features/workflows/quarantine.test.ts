@@ -78,7 +78,7 @@ describe('a run that kills its owner', () => {
   })
 })
 
-describe('a power cut within a turn', () => {
+describe('a power cut within an iteration', () => {
   const cutPower = (returning) => () => {
     harm = null
     for (const { id } of cluster.nodes) cluster.kill(id)
@@ -144,7 +144,7 @@ describe('an ordinary fail-over', () => {
     expect((await cluster.reach(id)).status).toBe('succeeded')
   })
 
-  it('continues a run whose owner was killed just before a turn', async () => {
+  it('continues a run whose owner was killed just before an iteration', async () => {
     const id = await cluster.start({ steps: { nap: { sleepMs: 20_000 } } })
     crash(runOf(id).owner.node)
     await cluster.advance(10_000)
@@ -156,7 +156,7 @@ describe('an ordinary fail-over', () => {
     expect((await cluster.reach(id)).status).toBe('succeeded')
   })
 
-  it('never quarantines a run whose owners were paused within its turns', async () => {
+  it('never quarantines a run whose owners were paused within its iterations', async () => {
     harm = (id) => {
       if (victims.length === 2) harm = null
       const { clock } = cluster.node(id).process
@@ -170,7 +170,7 @@ describe('an ordinary fail-over', () => {
     expect([runOf(id).progress.status, victims.length]).toEqual(['succeeded', 2])
   })
 
-  it('continues a run whose owner was cut off for long within a turn', async () => {
+  it('continues a run whose owner was cut off for long within an iteration', async () => {
     harm = (id) => {
       if (victims.length === 2) harm = null
       cluster.cut(id)

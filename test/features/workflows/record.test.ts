@@ -87,7 +87,7 @@ describe('the record of a workflow', () => {
     expect(undone[0].lastAt - undone[0].firstAt).toBe((minutes - 2) * 60_000)
   })
 
-  it('reports a schedule that finds the cluster full, until it has room', async () => {
+  it('reports a schedule that finds the cluster full, until it has capacity', async () => {
     const { unfinishedRuns } = limits
     onTestFinished(() => void Object.assign(limits, { unfinishedRuns }))
     Object.assign(limits, { unfinishedRuns: 1 })
@@ -96,7 +96,7 @@ describe('the record of a workflow', () => {
     await cluster.apply({ schedule: '*/5 * * * * *', steps })
     expect(await cluster.alerts()).toEqual({})
     await cluster.skip(16 * 60_000)
-    expect((await cluster.alerts()).schedule_skipped).toContain('no room')
+    expect((await cluster.alerts()).schedule_skipped).toContain('no capacity')
     await cluster.call('run.cancel', { id })
     expect(await cluster.alerts()).toEqual({})
     expect((await cluster.record()).undone).toMatchObject([{ kind: 'missed' }])

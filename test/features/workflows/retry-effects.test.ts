@@ -131,7 +131,7 @@ describe('an input that reads the clock', () => {
   })
 
   it.each([
-    ['is judged again', stamp, 1],
+    ['is evaluated again', stamp, 1],
     ['is called again if its arguments were edited', { other: 1 }, 2],
   ])('in a compensation, which %s', async (_, edited, calls) => {
     const { cluster, retry, count } = await start()

@@ -32,7 +32,7 @@ describe('a server that asks to wait', () => {
     expect(cluster.effects).toHaveLength(calls)
   })
 
-  it('gets no item that waits for its turn on another node', async () => {
+  it('gets no item that is queued on another node', async () => {
     function behavior(process) {
       const late = () => process.sleep(1500).then(() => ({ tools: [{ name: 't', inputSchema: { type: 'object' } }] }))
       return { methods: { ping: late, 'tools/list': late } }

@@ -28,7 +28,7 @@ export const limits = {
   unfinishedRuns: 50_000,
   /** Idempotency keys that outlive their run. */
   expiredRunKeys: 250_000,
-  /** Keys of `once` in the cluster. The heap decides between these, and one workflow may take nine tenths. */
+  /** Deduplication keys in the cluster. The heap decides between these, and one workflow may take nine tenths. */
   onceKeys: { min: 120_000, max: 500_000 },
   /** The values of `remember`, as JSON. */
   memoryBytes: 16 * KiB,

@@ -1,9 +1,9 @@
 /**
  * Task keys: `upload`, `upload[3]`, `upload:compensate` and `upload[3]:compensate`.
  *
- * From level 7 a task can have parts: the steps of a block, pages, or a model's turns and calls. Their keys extend its
- * own, as in `each[2].save[0]`. There, `each[2].save` is the step's path in the run, and `each.save` its name in the
- * definition.
+ * From level 7 a task can have parts: the steps of a block, pages, or a model's requests and tool calls. Their keys
+ * extend its own, as in `each[2].save[0]`. There, `each[2].save` is the step's path in the run, and `each.save` its
+ * name in the definition.
  */
 export type TaskId = { readonly step: string; readonly item: number | null; readonly isCompensation: boolean }
 

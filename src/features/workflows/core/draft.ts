@@ -1,4 +1,4 @@
-/** The owner's working copy of a run. It collects the changes and effects of one turn. */
+/** The owner's working copy of a run. It collects the changes and effects of one iteration. */
 import { assert } from '../../../std/assert.ts'
 import type { Action, Step } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
@@ -43,7 +43,7 @@ export class Draft {
   readonly tasks: Map<string, Task>
   /** When this owner took the run over. */
   readonly adoptedAt: number
-  /** The committed record, as of the start of the turn. */
+  /** The committed record, as of the start of the iteration. */
   run: Run
   now: number
   progress: Progress
@@ -55,13 +55,15 @@ export class Draft {
   readonly abandoned = new Set<string>()
   readonly itemQueues = new ItemQueues()
   readonly serverWaits: ServerWaits
-  /** Tasks that go on in the next turn: it finds the verdict on their claim, or has room to renew more keys. */
+  /**
+   * Tasks that go on in the next iteration: it finds the verdict on their claim, or has capacity to renew more keys.
+   */
   readonly deferred = new Set<string>()
   /** The keys of a one-off run, which no other run sees. */
   readonly unsharedKeys = new Map<string, OnceKey>()
   /** For the `maskedBy` of each task, the names of the steps that have it. */
   readonly maskedBy = new Map<string, Set<string>>()
-  /** For each key of `once` with a placeholder, the first task that has met it under this owner. */
+  /** For each deduplication key with a placeholder, the first task that has met it under this owner. */
   readonly maskedKeys = new Map<string, { readonly task: string; readonly maskedBy: readonly string[] }>()
   readonly counts = {
     running: 0,
@@ -76,7 +78,7 @@ export class Draft {
   effects: Effect[] = []
   children: ChildAction[] = []
   keys: KeyChange[] = []
-  /** The approximate size of the update in characters, plus the cost of the turn's expressions. */
+  /** The approximate size of the update in characters, plus the cost of the iteration's expressions. */
   weight = 0
 
   constructor({ spec, run, tasks, workflow, ports, now }: RunSetup) {
@@ -254,7 +256,7 @@ export function isTolerable(error: Failure | undefined): boolean {
   return error?.code !== 'child-compensation-failed'
 }
 
-/** A blob takes no room in the update, but its text stays in memory until the turn is committed. */
+/** A blob takes no space in the update, but its text stays in memory until the iteration is committed. */
 export function weightOf(payload: Payload | undefined): number {
   return typeof payload === 'object' ? payload.bytes / 64 : (payload?.length ?? 0)
 }

@@ -1,6 +1,6 @@
 /**
- * The pure engine of one run. A turn takes the committed record and new events, and returns one update with the effects
- * to perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
+ * The pure engine of one run. An iteration takes the committed record and new events, and returns one update with the
+ * effects to perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../base/limits.ts'
@@ -52,7 +52,7 @@ export class RunEngine {
     this.#events.push(event)
   }
 
-  /** Whether a turn could do anything, given the committed record. */
+  /** Whether an iteration could do anything, given the committed record. */
   hasWork(run: Run): boolean {
     const gotSlot = run.hasSlot && !this.#draft.run.hasSlot
     return this.#events.length > 0 || this.#canGoOn || run.controls.length > 0 || gotSlot
@@ -63,7 +63,7 @@ export class RunEngine {
     return this.#walk.hasWork || this.#draft.deferred.size > 0 || isFreeing
   }
 
-  /** The update of the previous turn must have been committed. */
+  /** The update of the previous iteration must have been committed. */
   turn(now: number, run: Run): Turn {
     const draft = this.#draft
     draft.beginTurn(now, run)
@@ -116,7 +116,7 @@ export class RunEngine {
     return { update: isChanged ? update : null, weight, effects: draft.effects }
   }
 
-  /** Returns how many of the inputs fitted into this turn. */
+  /** Returns how many of the inputs fitted into this iteration. */
   #consume<Input>(inputs: readonly Input[], handle: (input: Input) => void): number {
     let count = 0
     for (const input of inputs) {
@@ -161,7 +161,7 @@ export class RunEngine {
     if (phase !== 'done') this.#walk = new Walk(draft)
   }
 
-  /** Returns false if some must wait for the next turn. */
+  /** Returns false if some must wait for the next iteration. */
   #freeKeys(): boolean {
     const { spec, tasks, ports } = this.#draft
     this.#keysToFree ??= freeableKeys(spec, tasks, ports.memory)

@@ -34,7 +34,7 @@ export function evaluate(draft: Draft, template: Template, ref: TaskRef | null, 
     if (budget.encodedBytes && template === ref?.action.input) refuseBytesAsText(draft, ref, value, budget.encodedBytes)
     return value
   } finally {
-    // Costly expressions end the turn early, so a wide fan-out cannot block the event loop for long.
+    // Costly expressions end the iteration early, so a wide fan-out cannot block the event loop for long.
     draft.weight += budget.spent + draft.ports.takeWork()
   }
 }

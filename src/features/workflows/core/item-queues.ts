@@ -1,9 +1,9 @@
 /**
- * Gives an attempt only to those paced items that are near their turn. When a node dies, nobody can tell which of its
- * attempts were sent, whereas an item without one simply goes to another node.
+ * Gives an attempt only to those paced items that are near the front of the queue. When a node dies, nobody can tell
+ * which of its attempts were sent, whereas an item without one simply goes to another node.
  *
- * Each paced step has a number of places: the sum of what its nodes ask for in their `Pace` (driver/item-pacer.ts). The
- * other items are `delayed`, and queue in the owner's memory. A freed place is refilled in the same commit.
+ * Each paced step has a number of places: the sum of what its nodes ask for in their `Pace` (executor/item-pacer.ts).
+ * The other items are `delayed`, and queue in the owner's memory. A freed place is refilled in the same commit.
  */
 import type { NodeId } from '../../../model/ids.ts'
 import type { Task } from '../state/records.ts'
@@ -21,7 +21,7 @@ export class ItemQueues {
   /** Null: the task is no paced call. */
   of({ step, action, isCompensation }: TaskRef): ItemQueue | null {
     if (!step.isPaced || action.kind !== 'tool') return null
-    // That deadline counts from the start of the item, so a wait for its turn would use it up.
+    // That deadline counts from the start of the item, so a wait in the queue would use it up.
     if (action.until !== null && action.timeoutMs !== null) return null
     const name = `${step.name} ${isCompensation} ${action.tool}`
     const queue = this.#queues.get(name) ?? new ItemQueue()

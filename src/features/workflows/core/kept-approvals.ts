@@ -1,6 +1,6 @@
 /**
- * An approval with `roles` or `allowSelf: false` is _restricted_: whoever retries a run may not be allowed to give it. So
- * `--keep` must neither carry such a decision over to new values, nor make the approver decide on old ones.
+ * An approval with `roles` or `allowSelf: false` is _restricted_: whoever retries a run may not be allowed to give it.
+ * So `--keep` must neither carry such a decision over to new values, nor make the approver decide on old ones.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'

@@ -11,7 +11,7 @@ export type Answer = { readonly value: unknown } | { readonly problem: string }
 /** The problem of a valid value that the text around it may take back. */
 export const unconfirmed = 'there is text around the JSON; give only the final JSON'
 
-/** `previous` is the text of the turn before. */
+/** `previous` is the text of the answer to the previous model request. */
 export function answerIn(text: string, previous: string, action: ModelAction): Answer {
   const { checkAnswer, schema = {}, tools } = action
   const candidate = checkAnswer === null ? undefined : jsonIn(text)
@@ -71,7 +71,7 @@ const closing =
  * - `final`: it stands alone, or follows an introduction.
  * - `remarked`: other text may take it back, so it counts once the model has repeated it.
  * - `mentioned`: it is part of a sentence. It counts like `remarked`, unless the schema allows the sentence itself.
- * - `draft`: its sentence doubts it or takes it back, it is a citation, or another value follows. It never counts.
+ * - `draft`: its sentence questions it or takes it back, it is a citation, or another value follows. It never counts.
  */
 type Standing = 'final' | 'remarked' | 'mentioned' | 'draft'
 

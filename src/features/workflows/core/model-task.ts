@@ -1,5 +1,6 @@
 /**
- * A `model` step: turns of the model, with the tool calls that it chooses between them, until it gives a valid answer.
+ * A `model` step: requests to the model, with the tool calls that it chooses between them, until it gives a valid
+ * answer.
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { isGuardFailure, isLostState } from '../../../model/failure-phrases.ts'
@@ -13,11 +14,11 @@ import { answerIn, unconfirmed } from './model-answer.ts'
 import { endWith, runPart, type Parts } from './parts.ts'
 import { ValueReader } from './value-reader.ts'
 
-/** The input of a turn. The rest of its request is in the records of the earlier parts. */
+/** The input of a model request. The rest of the request is in the records of the earlier parts. */
 export type TurnInput = { readonly isLast: boolean; readonly correction?: string }
 
 export function* converse(draft: Draft, ref: TaskRef<ModelAction>): Parts {
-  // Each retry of the run grants the turns anew.
+  // Each retry of the run grants `turnsMax` requests anew.
   const granted = ref.action.turnsMax * (draft.get(ref.key).attempts ?? 1)
   let turnsMax = granted
   let correction: string | undefined
@@ -27,7 +28,7 @@ export function* converse(draft: Draft, ref: TaskRef<ModelAction>): Parts {
     const turn = yield* runPart(draft, partKey(ref.key, 'turn', turns), input)
     if (turn.status !== 'succeeded') return endWith(draft, ref, turn)
     const reply = draft.output(turn.result ?? 'null') as TurnReply
-    // 0.8.0 accepted fewer confirmations. A conversation that it has continued must not end at an earlier turn.
+    // 0.8.0 accepted fewer confirmations. A conversation that it has continued must not end at an earlier request.
     const wasAskedAgain = draft.get(partKey(ref.key, 'turn', turns + 1)).status !== 'pending'
     if (wasAskedAgain) previous = ''
     const answer = reply.calls.length === 0 ? answerIn(reply.text, previous, ref.action) : undefined

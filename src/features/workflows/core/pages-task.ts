@@ -69,7 +69,7 @@ function* collect(draft: Draft, ref: TaskRef<PagesAction>, pages: readonly TaskR
   for (const page of pages) {
     lists.push(itemsOf(draft, ref.action, page))
     draft.weight += draft.ports.takeWork()
-    // The page has ended, so this only lets a full turn end here.
+    // The page has ended, so this only lets a full iteration end here.
     yield page.key
   }
   draft.finish(ref, 'succeeded', { result: draft.ports.store(lists.flat()) })

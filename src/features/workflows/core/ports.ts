@@ -103,7 +103,7 @@ export type NotSent = {
   readonly kind: 'not-sent'
   readonly error: Failure
   readonly cause: 'unavailable' | 'busy' | 'permanent'
-  /** The call was handed back before its turn. Its wait does not count toward any timeout. */
+  /** The call was handed back while it was queued. Its wait does not count toward any timeout. */
   readonly isWithdrawn?: true
 }
 
@@ -112,7 +112,7 @@ export type StoredFiles = { readonly files: readonly StepFile[]; readonly error?
 
 export type CallFiles = FileRequest & { readonly server: string; readonly isCollecting?: true | undefined }
 
-/** Level 8. What a node has learned about a server from paced calls. */
+/** Since feature level 8. What a node has learned about a server from paced calls. */
 export type Pace = {
   /** The calls that the server gets at once. */
   readonly window: number
@@ -122,7 +122,7 @@ export type Pace = {
   readonly isThrottled?: true | undefined
 }
 
-/** Level 8. What an attempt says about when to make the next ones. */
+/** Since feature level 8. What an attempt says about when to make the next ones. */
 export type Timing = {
   /** The server itself has refused the call. */
   readonly isRefused?: true
@@ -133,9 +133,9 @@ export type Timing = {
   readonly pace?: Pace
 }
 
-/** Level 9. What the executing node knows about a call that has failed. */
+/** Since feature level 9. What the executing node knows about a call that has failed. */
 export type FailureFacts = {
-  /** Set on an error that hides an effect, such as that for a withheld result. */
+  /** Set on an error that hides an effect, such as that for a blocked result. */
   readonly effect?: Exclude<CallEffect, 'none'>
   /** An API has answered with a status that rules out any work. */
   readonly isTurnedDown?: true
@@ -155,9 +155,9 @@ type AttemptEnd =
       readonly result: Payload
       readonly ms: number
       readonly stored?: StoredFiles
-      /** Level 9. See masking/masked-data.ts. */
+      /** Since feature level 9. See masking/masked-data.ts. */
       readonly hasMaskedSetting?: true
-      /** Level 10. See masking/warning.ts. */
+      /** Since feature level 10. See state/masked-read.ts. */
       readonly maskedFrom?: string
     }
   | {
@@ -179,7 +179,10 @@ type AttemptEnd =
 /** Precedes the outcome of an attempt whose server runs the call as a task. */
 export type TaskStarted = { readonly kind: 'task'; readonly toolTask: ToolTask }
 
-/** Level 8. Precedes the outcome of a paced attempt if its server could work on more calls than have an attempt. */
+/**
+ * Since feature level 8. Precedes the outcome of a paced attempt if its server could work on more calls than have an
+ * attempt.
+ */
 export type PaceRaised = { readonly kind: 'pace'; readonly pace: Pace }
 
 export type AttemptReport = AttemptOutcome | TaskStarted | PaceRaised
@@ -211,15 +214,15 @@ export type StepCall = {
   readonly isPolled: boolean
   /** The executing node holds it back while its server is busy with other items. Earlier releases ignore this. */
   readonly isPaced?: true | undefined
-  /** Level 8. What the executing node last reported for this step. */
+  /** Since feature level 8. What the executing node last reported for this step. */
   readonly pace?: Pace | undefined
-  /** Level 7. The attempt is a turn of the model. */
+  /** Since feature level 7. The attempt is a model request. */
   readonly model?: ToolAction['model'] | undefined
   readonly files?: CallFiles | undefined
   readonly toolTask?: ToolTask | undefined
 }
 
-/** The driver performs an effect only after the update of the same turn is committed. */
+/** The driver performs an effect only after the update of the same iteration is committed. */
 export type Effect = { readonly task: string } & (
   | { readonly kind: 'timer'; readonly at: number }
   /** Without a call: an earlier owner committed the attempt, and only its outcome is wanted. */

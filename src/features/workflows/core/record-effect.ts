@@ -34,7 +34,7 @@ export function effectOfAttempt({ action }: ToolRef, outcome: AttemptOutcome): C
       return 'certain'
     case 'error':
       if (outcome.error.code === 'too-large') return 'certain'
-      // Only `failWhen` could have told whether the withheld result was an error.
+      // Only `failWhen` could have told whether the blocked result was an error.
       return outcome.effect === 'certain' && action.failWhen !== null ? 'possible' : (outcome.effect ?? 'none')
     case 'unknown':
     case 'lost':
@@ -55,7 +55,7 @@ export function settleEffect(draft: Draft, ref: TaskRef, latest: CallEffect): vo
   draft.weight = weight
 }
 
-/** A person has found that the calls in doubt did nothing. */
+/** A person has found that the calls with an unknown outcome did nothing. */
 export function withoutDoubt({ effect }: Task): Partial<Task> {
   return { isInDoubt: undefined, ...(effect === 'possible' && { effect: 'none', earlierEffect: undefined }) }
 }

@@ -216,7 +216,7 @@ function planRollback({ tasks, before, after, keep, isExact }: RetrySetup): Plan
       )
     if (parseTaskKey(key).isCompensation && task.status === 'failed' && !isGroup(task)) rerun.push(key)
   }
-  // A result that is still to be judged says nothing about a call that has changed.
+  // A result that is still to be evaluated says nothing about a call that has changed.
   const stale = rerun.filter((key) => {
     const [old, latest] = [before, after].map(({ definition }) => sourceOf(definition, stepNameOf(key))?.compensate)
     return tasks.get(key)?.isUnjudged === true && !hasSameEffect(old, latest)

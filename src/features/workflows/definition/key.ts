@@ -1,4 +1,4 @@
-/** An expression that identifies an item or an event: the key of `once`, and `webhook.key`. */
+/** An expression that identifies an item or an event: the deduplication key in `once`, and `webhook.key`. */
 import { canonicalize } from 'json-canonicalize'
 import { isInterpolated, splitTemplate } from '../../../expressions/template-syntax.ts'
 import { printExact } from '../../../std/json/exact-json.ts'

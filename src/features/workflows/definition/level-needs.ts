@@ -1,6 +1,6 @@
 /**
- * The feature levels that a definition needs. Functions declare theirs in `define`, keys in key-levels.ts, and variables
- * here. The compiler notes each use, and the cluster accepts the definition once it has reached the highest.
+ * The feature levels that a definition needs. Functions declare theirs in `define`, keys in key-levels.ts, and
+ * variables here. The compiler notes each use, and the cluster accepts the definition once it has reached the highest.
  */
 import type { SyntaxLevel } from '../../../expressions/functions/definition.ts'
 

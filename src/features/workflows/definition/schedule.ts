@@ -95,7 +95,9 @@ const cronFields = [
   { unit: 'day', period: 'week', first: 0, count: 7, outer: [3] },
 ] as const
 
-/** A step is no interval: it starts again in each period, so the last gap differs unless the step divides the period. */
+/**
+ * A step is no interval: it starts again in each period, so the last gap differs unless the step divides the period.
+ */
 function unevenStepWarning(fields: readonly string[]): string | null {
   const hasAdjacentPeriods = (at: number): boolean => /^[*?]$|^[*\d]\/1$|^[^/]*-[^/]*$/.test(fields[at] ?? '*')
   for (const [at, { unit, period, first, count, outer }] of cronFields.entries()) {

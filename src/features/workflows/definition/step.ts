@@ -47,7 +47,7 @@ export type Common = { readonly input: Template; readonly timeoutMs: number | nu
 
 export type ToolAction = Common & {
   readonly kind: 'tool'
-  /** Empty in a model's turn, and in a model's call until its task names the tool. */
+  /** Empty in a model request, and in a model's tool call until its task names the tool. */
   readonly tool: string
   readonly resources: Readonly<Record<string, number>> | undefined
   /** Undefined: the tool's policy decides. */

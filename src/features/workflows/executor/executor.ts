@@ -254,7 +254,7 @@ export class Executor {
       )
   }
 
-  /** Whether the run has been paused or stopped, or this node has begun to drain, while an item waited for its turn. */
+  /** Whether the run has been paused or stopped, or this node has begun to drain, while an item waited in the queue. */
   #takesNoItems(run: string, task: string, index: number): boolean {
     const { state, self, isDraining, refusesSteps = isDraining } = this.#options
     return (state.appliedIndex >= index && holdsCallsBack(state.tables, run, task)) || refusesSteps(self.node)

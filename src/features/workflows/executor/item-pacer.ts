@@ -6,7 +6,7 @@
  * - The server answers pings while it works on a call. It then works in parallel, and the lane stops pacing.
  * - Calls finish quickly. The window then holds as many calls as the server finishes within `backlogMs`.
  *
- * A tool that blocks its server therefore has a short backlog, behind which other callers get their turn. A server that
+ * A tool that blocks its server therefore has a short backlog, so other callers do not wait long. A server that
  * asks to wait gets the smallest window again, which then only doubles, and no more pings.
  *
  * Each outcome tells the run's owner the lane's `Pace`, so that it commits few more attempts than the window holds
@@ -20,7 +20,7 @@ import type { Pace } from '../core/ports.ts'
 import type { CallEnd, PacedTarget } from '../runtime/options.ts'
 
 export type Slot = {
-  /** False: the call is far from its turn, and goes back to the run's owner. */
+  /** False: the call is far from the front of the queue, and goes back to the run's owner. */
   readonly isGranted: boolean
   /** How many calls the server could work on now. */
   capacity(): number
@@ -51,7 +51,7 @@ export class ItemPacer {
     this.#clock = clock
   }
 
-  /** Resolves when it is the call's turn. The caller must release the slot. */
+  /** Resolves when the call reaches the front of the queue. The caller must release the slot. */
   acquire(target: PacedTarget, known: Pace | undefined): Promise<Slot> {
     const lane =
       this.#lanes.get(target.key) ?? new Lane(target, known, this.#clock, () => this.#lanes.delete(target.key))
@@ -74,7 +74,7 @@ class Lane {
   readonly #inFlight = new Set<SentCall>()
   #granted = 0
   #window: number
-  /** The calls that the server would finish within `backlogMs`, judged by the latest one. */
+  /** The calls that the server would finish within `backlogMs`, estimated from the latest one. */
   #backlog: number
   #throttledAt: number | null
   #isProbing = false
@@ -179,7 +179,7 @@ class Lane {
     this.#isWatching = false
   }
 
-  /** Calls have become slower, so attempts that were committed at an earlier pace are now far from their turn. */
+  /** Calls have become slower, so attempts that were committed at an earlier pace are now far back in the queue. */
   #handBackSurplus(): void {
     const keptMax = 2 * this.#pace.attempts
     for (const waiter of this.#waiting.splice(keptMax)) {
@@ -190,7 +190,7 @@ class Lane {
 
   #windowAfter({ sentAt, depth }: SentCall): number {
     const { timeoutMs, windowMin } = this.#target
-    // Such a server cannot show that it works on slow calls in parallel, so it gets the benefit of the doubt.
+    // Such a server cannot show that it works on slow calls in parallel, so assume that it does.
     const ignoresPings = sentAt > this.#unansweredSince + backlogMs && depth === 1
     if (ignoresPings || this.#window === unpaced.window) return unpaced.window
     const durationMs = Math.max(1, this.#clock.monotonic() - sentAt)

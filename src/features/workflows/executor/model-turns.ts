@@ -35,7 +35,7 @@ export async function takeModelTurn(ports: Ports, turn: Turn, cancelled: Signal)
   }
 }
 
-/** A model sees a withheld result as an error, and may try again although the write has happened. */
+/** A model sees a blocked result as an error, and may try again although the write has happened. */
 function unlessRepeated(chosen: ChosenCall, withheldWrites: readonly ToolChoice[]): ChosenCall {
   if ('refusal' in chosen) return chosen
   const { id, name, tool, arguments: given } = chosen

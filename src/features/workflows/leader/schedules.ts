@@ -50,7 +50,7 @@ export class Schedules {
     return at
   }
 
-  /** Whether a firing is due, but the cluster has no room for another run. */
+  /** Whether a firing is due, but the cluster has no capacity for another run. */
   isDeferred(name: string, record: ScheduleState): boolean {
     const { room, options } = this.#services
     const isFull = room.refusalOfStart(holderOf(record.context)) !== null

@@ -31,7 +31,7 @@ export const withholding: ViewMask = {
 }
 
 /**
- * Whether the values are withheld from a reader without `operate`. A later key of the name does not own a one-off
+ * Whether the values are hidden from a reader without `operate`. A later key of the name does not own a one-off
  * run's.
  */
 export function isPrivateFrom(ports: Ports, spec: RunSpec, reader: Principal): boolean {

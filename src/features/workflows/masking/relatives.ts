@@ -1,4 +1,4 @@
-/** The parent and child runs in which a run looks for the server of a masked item (item-sources.ts). */
+/** The parent and child runs in which a run looks for the server of a masked item (core/masking/item-sources.ts). */
 import { maskingIn, type MaskedRun } from '../core/masking/sources.ts'
 import { tasksOf, type Task, type WorkflowTables } from '../state/records.ts'
 import type { Definitions } from '../runtime/definitions.ts'

@@ -1,4 +1,7 @@
-/** Collects the secrets of a run: its secret inputs and remembered secrets, and those of its ancestors, which may pass them on. */
+/**
+ * Collects the secrets of a run: its secret inputs and remembered secrets, and those of its ancestors, which may pass
+ * them on.
+ */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { Mask } from './secret-mask.ts'
 import { ValueReader } from '../core/value-reader.ts'

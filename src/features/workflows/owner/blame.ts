@@ -1,8 +1,8 @@
 /**
- * Decides whether a run ended an earlier process of this node. The node leaves a mark on its disk during each turn on
- * probation. A mark that outlives the process shows that it died within the turn, but not why. A run ends only the
- * process that advances it, so the mark lists the other nodes' processes as witnesses: if none of them survived, the
- * whole cluster lost power.
+ * Decides whether a run ended an earlier process of this node. The node leaves a mark on its disk during each iteration
+ * on probation. A mark that outlives the process shows that it died within the iteration, but not why. A run ends only
+ * the process that advances it, so the mark lists the other nodes' processes as witnesses: if none of them survived,
+ * the whole cluster lost power.
  *
  * Several harmful runs at once can look like a power cut, so a node excuses each run only once.
  */

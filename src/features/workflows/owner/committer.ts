@@ -51,7 +51,7 @@ export class Committer {
     return !this.#isBusy && this.#pause === undefined
   }
 
-  /** Set while the queue is full, and no turn may start. Check it again after it has resolved. */
+  /** Set while the queue is full, and no iteration may start. Check it again after it has resolved. */
   get backlog(): Promise<void> | undefined {
     return this.#queuedWeight < queuedWeightMax ? undefined : (this.#shortened ??= deferred()).promise
   }

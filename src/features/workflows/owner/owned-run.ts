@@ -1,4 +1,4 @@
-/** Drives the engine of one run for one epoch: take a turn, commit its update, perform its effects. */
+/** Drives the engine of one run for one epoch: take an iteration, commit its update, perform its effects. */
 import { holderOf } from '../../../model/identity/caller.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { ValueError } from '../../../expressions/budget.ts'
@@ -70,7 +70,8 @@ export type RunServices = {
 }
 
 /**
- * Probation ends when a step finishes, or after this many turns. After a quarantine it always lasts for all of them.
+ * Probation ends when a step finishes, or after this many iterations. After a quarantine it always lasts for all of
+ * them.
  */
 const probationTurns = 20
 /** A change of status or a short step. */
@@ -92,7 +93,7 @@ export class OwnedRun {
   #probationTurns: number
   #wasQuarantined = false
   #hasReadClock = false
-  /** Whether errors must not show values. It is found once per turn, at the first error. */
+  /** Whether errors must not show values. It is found once per iteration, at the first error. */
   #hidesValues: boolean | undefined
   #isUnderParentKey: boolean | undefined
   #firstTurn: Turn | undefined
@@ -111,9 +112,10 @@ export class OwnedRun {
   }
 
   /**
-   * Takes the first turn before the run is committed, as if it got a slot, so that one commit accepts it and starts its
-   * first attempts. `drive` then continues from that commit. Returns null, after which this object must be dropped, if
-   * the turn does anything else: before the commit, this node's catalog and log time may be out of date.
+   * Performs the first iteration before the run is committed, as if it got a slot, so that one commit accepts it and
+   * starts its first attempts. `drive` then continues from that commit. Returns null, after which this object must be
+   * dropped, if the iteration does anything else: before the commit, this node's catalog and log time may be out of
+   * date.
    */
   takeFirstTurn(): RunUpdate | null {
     const { options, pacer } = this.#services

@@ -1,5 +1,5 @@
 /**
- * Takes the turns of runs that are on probation, each between the opening and the closing of a probe. See
+ * Performs the iterations of runs that are on probation, each between the opening and the closing of a probe. See
  * state/probation.ts.
  */
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -14,10 +14,10 @@ import type { TurnPacer } from './turn-pacer.ts'
 
 type Waiting = ProbeTarget & { readonly isSuspect: boolean; readonly settle: (round: number | null) => void }
 
-/** More turns than this share a probe, so that a large fail-over does not cost a commit per run. */
+/** More iterations than this share a probe, so that a large fail-over does not cost a commit per run. */
 const aloneMax = 16
 const batchMax = 5000
-/** A turn within the limits takes well under a second of processor time. */
+/** An iteration within the limits takes well under a second of processor time. */
 const stallMs = 2000
 const retryMs = 100
 /** How long a suspect waits for its earlier owner to clear it: in all, and once that node is back. */
@@ -58,7 +58,7 @@ export class Probation {
         } catch (error) {
           reject(error)
         }
-        // A turn during which the machine paused or starved this process is not the run's fault.
+        // An iteration during which the machine paused or starved this process is not the run's fault.
         const isStalled = Math.min(clock.monotonic() - startedAt, cpuMs() - cpuBefore) >= stallMs
         this.#blame.turnEnded(target.run, isStalled)
         this.#ended.push({ ...target, round, isStalled })
@@ -121,7 +121,7 @@ export class Probation {
         while (this.#pacer.resting !== undefined) await this.#pacer.resting
         const run = state.tables.runs.get(id)
         const isOpen = run?.probe?.epoch === epoch && run.probe.round === round
-        // The run moved on before its turn began. Left open, the probe would blame the run for it.
+        // The run moved on before its iteration began. Left open, the probe would blame the run for it.
         if (isOpen && run.epoch !== epoch) this.#ended.push({ run: id, epoch, round, isStalled: false })
         settle(isOpen && run.epoch === epoch ? round : null)
       }
@@ -129,7 +129,7 @@ export class Probation {
     this.#isBusy = false
   }
 
-  /** Suspects go last and one at a time, so that the others get their turn and only the culprit is blamed. */
+  /** Suspects go last and one at a time, so that the others make progress and only the culprit is blamed. */
   #nextBatch(): Waiting[] {
     const others = this.#waiting.filter(({ isSuspect }) => !isSuspect)
     const batch = others.length > aloneMax ? others.slice(0, batchMax) : [others[0] ?? this.#waiting[0] ?? []].flat()

@@ -50,7 +50,7 @@ export function runMemory(services: RunServices, spec: RunSpec, mask: () => Mask
       const hasRoomForNames = maskedBy === undefined || bytes.admits(workflow, heapBytes(maskedBy), limit * keyBytesMax)
       if (records.admits(workflow, 1, limit) && hasRoomForNames) return null
       const advice = `lower once.keepMs, or drop keys with ${forget}${limit < max ? `, or ${largerHeap}` : ''}`
-      return `the cluster's limit of ${limit} keys of "once" leaves no room for a workflow that has ${records.heldBy(workflow)}; ${advice}`
+      return `the cluster's limit of ${limit} deduplication keys leaves no capacity for a workflow that has ${records.heldBy(workflow)}; ${advice}`
     },
     // The listings also know the reads whose tasks are from below level 9.
     hasWrites: (tasks, task) =>

@@ -1,9 +1,9 @@
 /**
- * Shares the cluster's room for runs between principals: the memory of their records, and the number that may be
+ * Shares the cluster's capacity for runs between principals: the memory of their records, and the number that may be
  * unfinished.
  *
- * When memory is short, finished runs give way first. Then the largest holders can start no run. Runs that have started
- * may grow well beyond that point, and fail only where the next step could cost a node its heap.
+ * When memory is short, finished runs give way first. Then the principals that use the most can start no run. Runs that
+ * have started may grow well beyond that point, and fail only where the next step could cost a node its heap.
  */
 import { holderOf } from '../../../model/identity/caller.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
@@ -32,7 +32,7 @@ export class RunRoom {
   readonly #bytes = new Budget()
   readonly #unfinished = new Budget()
   readonly #charges = new Map<string, Charge>()
-  /** When a search may follow one that found nothing, by holder. */
+  /** When a search may follow one that found nothing, by quota owner. */
   readonly #nextSearch = new Map<string, number>()
   #deleting: Promise<void> | undefined
 
@@ -85,19 +85,19 @@ export class RunRoom {
     this.#charge(id, { holder, bytes, unfinished: 1 })
   }
 
-  /** A child run belongs to work that was admitted, so it may use the room for growth. */
+  /** A child run belongs to work that was admitted, so it may use the headroom for growth. */
   refusalOfStart(holder: string, bytes = runBytes, kind: 'runs' | 'growingRuns' = 'runs'): OperatingError | null {
     if (!this.#unfinished.admits(holder, 1, limits.unfinishedRuns)) {
       const held = this.#unfinished.heldBy(holder)
-      const message = `the limit of ${limits.unfinishedRuns} unfinished runs leaves no room for a caller that has ${held}; finish or cancel some`
+      const message = `the limit of ${limits.unfinishedRuns} unfinished runs leaves no capacity for a caller that has ${held}; finish or cancel some`
       return overShare(message, { limit: 'unfinishedRuns', holder, held })
     }
     return this.#refusalOfBytes(holder, bytes, this.#isCrowdedOut(holder, bytes) ? 'growingRuns' : kind)
   }
 
   /**
-   * The runs of a large holder may grow into the room that is held back for newcomers. Small holders then use the room
-   * for growth.
+   * The runs of a large quota owner may grow into the capacity that is reserved for newcomers. Small quota owners then
+   * use the headroom for growth.
    */
   #isCrowdedOut(holder: string, bytes: number): boolean {
     const limit = this.#options.storedLimits('runs')
@@ -110,8 +110,8 @@ export class RunRoom {
   }
 
   /**
-   * Deletes finished runs if the holder is short of memory. Returns nothing to wait for if there is room, or none to be
-   * made.
+   * Deletes finished runs if the quota owner is short of memory. Returns nothing to wait for if there is enough, or if
+   * none can be freed.
    */
   makeRoom(holder: string, bytes = 0): Promise<void> | undefined {
     const { state, storedLimits, retention, clock, log } = this.#options
@@ -135,7 +135,7 @@ export class RunRoom {
   }
 
   /**
-   * Finished runs of the largest holder, or else the caller's own. One whose rollback failed needs an
+   * Finished runs of the largest quota owner, or else the caller's own. One whose rollback failed needs an
    * operator, and stays.
    */
   #dispensable(holder: string, { wantedBytes, neededBytes }: { wantedBytes: number; neededBytes: number }): string[] {
@@ -174,7 +174,7 @@ export class RunRoom {
     const limit = this.#options.storedLimits(kind)
     if (this.#bytes.admits(holder, bytes, limit)) return null
     const held = this.#bytes.heldBy(holder)
-    const message = `the limit of ${mebibytes(limit)} for the records of runs leaves no room for a caller that has ${mebibytes(held)}; retry in a minute, cancel runs, or have an operator delete some or ${largerHeap}`
+    const message = `the limit of ${mebibytes(limit)} for the records of runs leaves no capacity for a caller that has ${mebibytes(held)}; retry in a minute, cancel runs, or have an operator delete some or ${largerHeap}`
     return overShare(message, { limit: 'runBytes', holder, held }, { retry: 'after', retryAfterMs: 10_000 })
   }
 

@@ -19,7 +19,9 @@ type Shared = { readonly blobs: RunBlobs; readonly values: ValueCache<unknown>; 
 const bytesPerValue = 64
 
 export class RunValues {
-  /** A blob that is missing or damaged here, but may be sound elsewhere. The turn that read it must be discarded. */
+  /**
+   * A blob that is missing or damaged here, but may be sound elsewhere. The iteration that read it must be discarded.
+   */
   unreadable: BlobKey | null = null
   readonly #run: string
   readonly #shared: Shared

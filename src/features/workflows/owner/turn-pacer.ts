@@ -1,13 +1,13 @@
 /**
- * Lets the event loop run between costly turns. One commit can wake thousands of runs, whose turns would otherwise add
- * up.
+ * Lets the event loop run between costly iterations. One commit can wake thousands of runs, whose iterations would
+ * otherwise add up.
  */
 import type { RuntimeOptions } from '../runtime/options.ts'
 
 const sliceMs = 20
 
 export class TurnPacer {
-  /** Set while no turn may start. Check it again after it has resolved. */
+  /** Set while no iteration may start. Check it again after it has resolved. */
   resting: Promise<void> | undefined
   readonly #options: Pick<RuntimeOptions, 'clock' | 'defer'>
   #spentMs = 0
@@ -16,7 +16,7 @@ export class TurnPacer {
     this.#options = options
   }
 
-  /** Does one costly piece of work when it is its turn. */
+  /** Does one costly piece of work, after the pieces that wait before it. */
   async run<Result>(work: () => Result): Promise<Result> {
     while (this.resting !== undefined) await this.resting
     return this.measure(work)

@@ -139,7 +139,7 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   latencyOf(tool: string): number | null
   /** Lets this node's load balancing and breakers see an attempt on another node. Null: it was abandoned. */
   track(node: NodeId, call: StepCall): (outcome: AttemptOutcome | null) => void
-  /** Whether the step belongs on no particular node, and one that is not in doubt can take it. */
+  /** Whether the step belongs on no particular node, and one that is responding can take it. */
   canAvoidDoubt(step: ToolCall, run: string): boolean
   /** Null: the call needs no pacing. */
   pacedTarget(call: ToolCall): PacedTarget | null

@@ -126,7 +126,7 @@ export async function toAttemptOutcome(
     }
     case 'not-sent':
     case 'rejected':
-      // A model's turn has failed, which `retry` decides on.
+      // A model request has failed, which `retry` decides on.
       if (outcome.error.code === 'generation-failed')
         return {
           kind: 'error',

@@ -1,4 +1,4 @@
-/** Small files that tell a restarted node whether it died within a turn. See blame.ts. */
+/** Small files that tell a restarted node whether it died within an iteration. See owner/blame.ts. */
 import path from 'node:path'
 import type { Files } from '../../../std/os/files.ts'
 

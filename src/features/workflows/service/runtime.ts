@@ -53,7 +53,7 @@ export class WorkflowRuntime implements RunServices {
   readonly #assignments: Assignments
   readonly #jobs: Record<'tick' | 'assignments' | 'schedules' | 'retention' | 'revocations', Job>
   readonly #owned = new ChurningMap<string, OwnedRun>()
-  /** Runs whose first turn is being committed together with their start. */
+  /** Runs whose first iteration is being committed together with their start. */
   readonly #prepared = new ChurningMap<string, OwnedRun>()
   #starting = 0
   readonly #stopped = new LightSignal()

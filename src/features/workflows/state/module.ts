@@ -97,17 +97,17 @@ export type WorkflowState = ModuleHandle<typeof workflowState>
 export type Define = {
   readonly workflow: Omit<Workflow, 'version' | 'updatedAt'>
   readonly text: string
-  /** Level 7. */
+  /** Since feature level 7. */
   readonly history?: HistoryChange | undefined
   /** Whose permissions scheduled runs have. Null: there is no schedule. */
   readonly scheduledBy: RequestContext | null
-  /** Level 7. */
+  /** Since feature level 7. */
   readonly webhook?: DeclaredWebhook | undefined
-  /** Level 8. */
+  /** Since feature level 8. */
   readonly hasRecord?: true | undefined
-  /** Level 9. The `keepMs` of each step with `once`. */
+  /** Since feature level 9. The `keepMs` of each step with `once`. */
   readonly keepTimes?: readonly (readonly [step: string, keepMs: number])[] | undefined
-  /** Level 10. A scheduled time that is due stays due, if the schedule's times are unchanged. */
+  /** Since feature level 10. A scheduled time that is due stays due, if the schedule's times are unchanged. */
   readonly keepsDueFiring?: true | undefined
 }
 
@@ -207,7 +207,7 @@ type Firing = {
   readonly name: string
   readonly at: number
   readonly run: NewRun | null
-  /** Level 8. */
+  /** Since feature level 8. */
   readonly report?: FiringReport | undefined
 }
 

@@ -19,7 +19,7 @@ export function startOnce(context: Context, { text, keyTtlMs, ...run }: StartOnc
   if ('refused' in result) return result
   tables.definitions.set(digest, text)
   if (account !== undefined) tables.quotaRuns.set(`${account}/${id}`, id)
-  // The runs that ended first make room. A failed rollback still needs an operator, so such a run goes last.
+  // The runs that ended first are deleted first. A failed rollback still needs an operator, so such a run goes last.
   const rank = (other: string): number => {
     const record = tables.runs.get(other)
     return record?.progress.status === 'compensation-failed' ? Number.MAX_SAFE_INTEGER : (record?.updatedAt ?? 0)

@@ -1,7 +1,8 @@
 /**
  * Contains a run that kills or stalls the node that advances it. A run that has changed owner is on probation: the
- * owner commits a probe before each turn, and closes it afterwards. A later owner that finds the probe open knows that
- * the turn never ended. If no other run shared that probe, it quarantines the run instead of taking the turn itself.
+ * owner commits a probe before each iteration, and closes it afterwards. A later owner that finds the probe open knows
+ * that the iteration never ended. If no other run shared that probe, it quarantines the run instead of repeating the
+ * iteration itself.
  */
 import { isFinished, type Context, type Run, type RunRequest } from './records.ts'
 import { saveRun } from './runs.ts'
@@ -11,13 +12,13 @@ export type ProbeTarget = { readonly run: string; readonly epoch: number }
 export type ProbeCommand = {
   /** Increases with each command of one process, so that a repeat that is applied late changes nothing. */
   readonly round: number
-  /** Turns that ended or never began, with the round that opened their probe. */
+  /** Iterations that ended or never began, with the round that opened their probe. */
   readonly close: readonly (ProbeTarget & { readonly round: number; readonly isStalled: boolean })[]
-  /** Turns that are about to start. */
+  /** Iterations that are about to start. */
   readonly open: readonly ProbeTarget[]
 }
 
-/** An earlier owner began a turn, and neither ended it nor committed anything. */
+/** An earlier owner began an iteration, and neither ended it nor committed anything. */
 export function hasAbandonedProbe({ probe, epoch, sequence }: Run): boolean {
   return probe?.isOpen === true && probe.epoch < epoch && probe.sequence === sequence
 }
@@ -25,7 +26,7 @@ export function hasAbandonedProbe({ probe, epoch, sequence }: Run): boolean {
 export const endsQuarantine = ({ kind }: RunRequest): boolean =>
   kind === 'resume' || kind === 'cancel' || kind === 'abort'
 
-/** No turn may be taken until somebody resumes or cancels the run. */
+/** No iteration may start until somebody resumes or cancels the run. */
 export function isQuarantined({ quarantine, controls }: Run): boolean {
   return quarantine !== undefined && !controls.slice(quarantine.controls).some(endsQuarantine)
 }
@@ -39,7 +40,8 @@ export function probeRuns(context: Context, { round, close, open }: ProbeCommand
   for (const { run: id, epoch, round: opened, isStalled } of close) {
     const run = tables.runs.get(id)
     if (run?.probe?.epoch !== epoch || run.probe.round !== opened || !run.probe.isOpen) continue
-    // An owner that was lost outside the turn clears the run, also of a quarantine. One that lost it by stalling does
+    // An owner that was lost outside the iteration clears the run, also of a quarantine. One that lost it by stalling
+    // does
     // not.
     if (isStalled && run.epoch !== epoch) continue
     tables.runs.set(id, { ...run, probe: { ...run.probe, isOpen: false }, quarantine: undefined })

@@ -18,10 +18,10 @@ export const tables = {
   /** JSON text by digest. A definition lives as long as a workflow or a run uses it. */
   definitions: table<string>({ holderOf: (digest) => digest }),
   definitionUses: table<number>(),
-  /** Level 7. By `WORKFLOW/VERSION`, oldest first. */
+  /** Since feature level 7. By `WORKFLOW/VERSION`, oldest first. */
   versions: table<Version>({ holderOf: (key) => key.slice(0, key.indexOf('/')) }),
   schedules: table<ScheduleState>(),
-  /** Level 7. By workflow. */
+  /** Since feature level 7. By workflow. */
   webhooks: table<WebhookState>(),
   specs: table<RunSpec>(ofRun),
   runs: table<Run>(ofRun),
@@ -40,17 +40,17 @@ export const tables = {
   finished: table<string>(),
   /** Child run ids by `PARENT/CHILD`. */
   children: table<string>(),
-  /** Level 3. The sizes of steps' output files, by blob key. */
+  /** Since feature level 3. The sizes of steps' output files, by blob key. */
   files: table<number>(ofRun),
-  /** Level 3. The number of admitted runs, by concurrency group. */
+  /** Since feature level 3. The number of admitted runs, by concurrency group. */
   groupSizes: table<number>(),
-  /** Level 3. Ids of runs that wait for a place in their group, by `GROUP/RUN`. */
+  /** Since feature level 3. Ids of runs that wait for a place in their group, by `GROUP/RUN`. */
   groupQueue: table<string>(),
-  /** Level 3. Runs that retention deleted while their key still holds, by hashed idempotency key. */
+  /** Since feature level 3. Runs that retention deleted while their key still holds, by hashed idempotency key. */
   expiredRuns: table<ExpiredRun>({ expiresAt: ({ until }) => until, holderOf: (_, { holder = '' }) => holder }),
-  /** Level 4. Ids of the runs that count against a quota, by `QUOTA/RUN`. */
+  /** Since feature level 4. Ids of the runs that count against a quota, by `QUOTA/RUN`. */
   quotaRuns: table<string>(),
-  /** Level 8. By workflow. */
+  /** Since feature level 8. By workflow. */
   records: table<WorkflowRecord>(),
   ...memoryTables,
 }
@@ -67,7 +67,7 @@ export type Workflow = {
   readonly steps: number
   readonly concurrencyMax: number
   readonly expose: boolean
-  /** Level 7. Its `expose.waitMs`. */
+  /** Since feature level 7. Its `expose.waitMs`. */
   readonly waitMs?: number
 }
 
@@ -77,7 +77,7 @@ export type Version = Pick<Workflow, 'version' | 'digest'> & {
   readonly by: string | null
   /** The definition as JSON. Absent while the version is current, because `definitions` has it. */
   readonly text?: string
-  /** Level 8. Whether it was last applied with `schedule.paused: true`, which is no part of `text`. */
+  /** Since feature level 8. Whether it was last applied with `schedule.paused: true`, which is no part of `text`. */
   readonly declaresPause?: boolean
 }
 
@@ -128,7 +128,7 @@ export type ExpiredRun = Pick<RunSpec, 'id' | 'version' | 'createdAt'> & {
   readonly status: RunStatus
   readonly finishedAt: number
   readonly until: number
-  /** Level 5. */
+  /** Since feature level 5. */
   readonly holder?: string | undefined
 }
 
@@ -146,28 +146,33 @@ export type RunSpec = {
   readonly isReversible: boolean
   readonly finallySteps: readonly string[]
   readonly parent?: { readonly run: string; readonly depth: number }
-  /** Level 9. Its inputs hold the placeholder of a value that one of these servers has masked. */
+  /** Since feature level 9. Its inputs hold the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
-  /** Level 9. It has got that placeholder from a `finally` step, and so may write it. */
+  /** Since feature level 9. It has got that placeholder from a `finally` step, and so may write it. */
   readonly isCleanup?: true
   /** From level 5, `holder` is whom the key is charged to once the run is deleted. */
   readonly idempotency?: { readonly key: string; readonly inputsHash: string; readonly holder?: string }
   readonly scheduledAt?: number
-  /** Level 7. */
+  /** Since feature level 7. */
   readonly isFromWebhook?: true
-  /** Level 3. The run or an ancestor has secret inputs, so its values are stored encrypted. */
+  /** Since feature level 3. The run or an ancestor has secret inputs, so its values are stored encrypted. */
   readonly isSealed?: true | undefined
-  /** Level 3. `group` is a hash of the workflow's name and the key. */
+  /** Since feature level 3. `group` is a hash of the workflow's name and the key. */
   readonly concurrency?: { readonly group: string; readonly max: number } | undefined
-  /** Level 4. Set on a one-off run of a principal that may not store workflows: a hash of that principal. */
+  /**
+   * Since feature level 4. Set on a one-off run of a principal that may not store workflows: a hash of that principal.
+   */
   readonly quota?: string | undefined
-  /** Level 7. The run has its own process of each server with `isolation: session`. */
+  /** Since feature level 7. The run has its own process of each server with `isolation: session`. */
   readonly hasOwnSession?: true | undefined
-  /** Level 8. What the run uses of its workflow's memory: only keys, or values too. */
+  /** Since feature level 8. What the run uses of its workflow's memory: only keys, or values too. */
   readonly memory?: 'keys' | 'values' | undefined
 }
 
-/** Level 4. Starts the workflow name of a run whose definition is not stored. A stored workflow's name has no colon. */
+/**
+ * Since feature level 4. Starts the workflow name of a run whose definition is not stored. A stored workflow's name has
+ * no colon.
+ */
 export const oneOffPrefix = 'once:'
 
 export const isOneOff = ({ workflow }: Pick<RunSpec, 'workflow'>): boolean => workflow.startsWith(oneOffPrefix)
@@ -201,13 +206,15 @@ export type Progress = {
   readonly stop?: 'failed' | 'cancelled' | undefined
   readonly error?: (Failure & { readonly step?: string }) | undefined
   readonly outputs?: Payload | undefined
-  /** Level 8. What the run stores if it succeeds, or the task whose failure prevents that. */
+  /** Since feature level 8. What the run stores if it succeeds, or the task whose failure prevents that. */
   readonly remembered?: RememberedValues | { readonly failed: string } | undefined
-  /** Level 8. By the owner's clock, like the times of its tasks. Log time can be a Raft tick behind those. */
+  /**
+   * Since feature level 8. By the owner's clock, like the times of its tasks. Log time can be a Raft tick behind those.
+   */
   readonly finishedAt?: number | undefined
-  /** Level 9. Its error is that of a task with `isChildRejected`. */
+  /** Since feature level 9. Its error is that of a task with `isChildRejected`. */
   readonly isChildRejected?: true | undefined
-  /** Level 3. */
+  /** Since feature level 3. */
   readonly isTerminated?: true | undefined
 }
 
@@ -223,35 +230,38 @@ export type Run = {
   readonly controls: readonly Control[]
   readonly updatedAt: number
   readonly retriedAt?: number
-  /** Level 8. The remembered values, as of its first admission. */
+  /** Since feature level 8. The remembered values, as of its first admission. */
   readonly recalled?: Memory | undefined
-  /** Level 8. Its `remembered` values became those of the workflow. */
+  /** Since feature level 8. Its `remembered` values became those of the workflow. */
   readonly hasStored?: true | undefined
-  /** Level 8. Its workflow was deleted, and the memory with it. */
+  /** Since feature level 8. Its workflow was deleted, and the memory with it. */
   readonly hasLostMemory?: true | undefined
-  /** Level 8. When its workflow's record counted it as undone work. */
+  /** Since feature level 8. When its workflow's record counted it as undone work. */
   readonly undoneAt?: number | undefined
-  /** Level 3. It holds a place in its concurrency group. */
+  /** Since feature level 3. It holds a place in its concurrency group. */
   readonly isAdmitted?: true | undefined
-  /** Level 3. Its latest retry asked for the latest definition, so the retries of its children do too. */
+  /** Since feature level 3. Its latest retry asked for the latest definition, so the retries of its children do too. */
   readonly followsLatest?: true | undefined
-  /** Level 3. The latest turn that was taken on probation. */
+  /** Since feature level 3. The latest iteration that ran on probation. */
   readonly probe?: Probe | undefined
-  /** Level 3. `node` was lost in a turn. `controls` counts the requests that were pending then, which do not end it. */
+  /**
+   * Since feature level 3. `node` was lost in an iteration. `controls` counts the requests that were pending then,
+   * which do not end it.
+   */
   readonly quarantine?: { readonly node: NodeId; readonly controls: number } | undefined
 }
 
 export type Probe = Incarnation & {
   readonly epoch: number
   readonly round: number
-  /** The run's sequence when the turn began. */
+  /** The run's sequence when the iteration began. */
   readonly sequence: number
-  /** No other run took its turn under this probe. */
+  /** No other run had an iteration under this probe. */
   readonly isAlone: boolean
   readonly isOpen: boolean
 }
 
-/** Level 3. The data for a `signal` step. */
+/** Since feature level 3. The data for a `signal` step. */
 export type Signal = { readonly kind: 'signal'; readonly task: string; readonly result: Payload }
 
 export type Control =
@@ -260,7 +270,7 @@ export type Control =
   | {
       readonly kind: 'pause' | 'resume' | 'cancel' | 'abort'
       readonly isOverdue?: true | undefined
-      /** Level 7. The client has cancelled the tool call that started the run. */
+      /** Since feature level 7. The client has cancelled the tool call that started the run. */
       readonly isOfCall?: true | undefined
     }
   | { readonly kind: 'approve'; readonly task: string; readonly result: Payload }
@@ -275,7 +285,7 @@ export type Control =
 /** `retry` and `rollback` reopen a finished run. A parent sends `rollback` to undo a child. */
 export type RunRequest = Control | { readonly kind: 'retry'; readonly plan?: RetryPlan } | { readonly kind: 'rollback' }
 
-/** Level 3. What a retry does beyond repeating the steps that failed or were undone. */
+/** Since feature level 3. What a retry does beyond repeating the steps that failed or were undone. */
 export type RetryPlan = {
   /** The epoch of the finished run that the plan was made for. */
   readonly epoch: number
@@ -284,11 +294,17 @@ export type RetryPlan = {
   /** Steps that stay as they are, although they failed or are `finally` steps. */
   readonly settled: readonly string[]
   readonly removed: readonly string[]
-  /** Level 7. Blocks that had succeeded, and in which something runs again. Their other steps keep their results. */
+  /**
+   * Since feature level 7. Blocks that had succeeded, and in which something runs again. Their other steps keep their
+   * results.
+   */
   readonly reopened?: readonly string[] | undefined
-  /** Level 8. Unfinished steps that keep their finished items and parts, although the block around them is stale. */
+  /**
+   * Since feature level 8. Unfinished steps that keep their finished items and parts, although the block around them is
+   * stale.
+   */
   readonly continued?: readonly string[] | undefined
-  /** Level 8. Tasks that stay as they are, with their parts, because their key of `once` is done. */
+  /** Since feature level 8. Tasks that stay as they are, with their parts, because their deduplication key is done. */
   readonly done?: readonly string[] | undefined
   readonly followsLatest?: true | undefined
   readonly definition?: Omit<RunSpec, 'context'> | undefined
@@ -327,13 +343,13 @@ export type FileRequest = { readonly in: readonly Omit<StepFile, 'bytes'>[]; rea
 type TaskFields = {
   input: Payload
   result: Payload
-  /** Level 3. A signal that arrived before its step started. */
+  /** Since feature level 3. A signal that arrived before its step started. */
   signal: Payload
-  /** Level 3. Set on a step with a directory or a URL for files. */
+  /** Since feature level 3. Set on a step with a directory or a URL for files. */
   fileRequest: FileRequest
-  /** Level 3. The output files that were stored after the call had succeeded. */
+  /** Since feature level 3. The output files that were stored after the call had succeeded. */
   files: readonly StepFile[]
-  /** Level 3. The polls are over, and the next attempt only stores the output files. */
+  /** Since feature level 3. The polls are over, and the next attempt only stores the output files. */
   isCollecting: true
   error: Failure
   startedAt: number
@@ -341,16 +357,19 @@ type TaskFields = {
   wakeAt: number
   /** The attempt in flight, or the one whose outcome is unknown. Only this process may execute it. */
   attempt: Incarnation & { readonly id: string }
-  /** Level 3. An attempt that replaces a lost one follows this task instead of calling the tool again. */
+  /** Since feature level 3. An attempt that replaces a lost one follows this task instead of calling the tool again. */
   toolTask: ToolTask
   /** Where the latest attempt went. */
   node: NodeId
   server: string
-  /** Level 5. An attempt went to a server that did not answer everybody alike at the time. */
+  /** Since feature level 5. An attempt went to a server that did not answer everybody alike at the time. */
   isPrivate: true
-  /** Level 9. The servers that have masked a value of its result that may be no secret. */
+  /** Since feature level 9. The servers that have masked a value of its result that may be no secret. */
   maskedBy: readonly string[]
-  /** Level 10. The settings of `server` whose values were masked in its result, as in `url, headers.X-Tenant`. */
+  /**
+   * Since feature level 10. The settings of `server` whose values were masked in its result, as in `url,
+   * headers.X-Tenant`.
+   */
   maskedFrom: string
   attempts: number
   polls: number
@@ -358,27 +377,35 @@ type TaskFields = {
   failures: number
   /** Attempts that were lost with their node. */
   losses: number
-  /** Level 9. What its attempts have done since it was last undone. Read it with `effectOf`. */
+  /** Since feature level 9. What its attempts have done since it was last undone. Read it with `effectOf`. */
   effect: CallEffect
-  /** Level 9. The effect before the latest attempt, if there was any. */
+  /** Since feature level 9. The effect before the latest attempt, if there was any. */
   earlierEffect: Exclude<CallEffect, 'none'>
-  /** Level 9. Another run may repeat its call: the tool is read-only, or it is an idempotent PUT or DELETE. */
+  /**
+   * Since feature level 9. Another run may repeat its call: the tool is read-only, or it is an idempotent PUT or
+   * DELETE.
+   */
   harmlessAs: 'read' | 'overwrite'
-  /** Level 9. The attempts under its idempotency key, except those that were unsent or that an API turned down. */
+  /**
+   * Since feature level 9. The attempts under its idempotency key, except those that were unsent or that an API turned
+   * down.
+   */
   keyUses: number
-  /** Level 9. The retries of the run that found no such attempt. It is part of an API's `Idempotency-Key`. */
+  /**
+   * Since feature level 9. The retries of the run that found no such attempt. It is part of an API's `Idempotency-Key`.
+   */
   refusedRounds: number
   /** An earlier attempt may have taken effect. */
   isInDoubt: true
-  /** Level 8. A cancellation ended it while its call was in flight. */
+  /** Since feature level 8. A cancellation ended it while its call was in flight. */
   isInterrupted: true
   /** It failed, but repeating it could duplicate an effect. Only an operator may retry it. */
   isUnrepeatable: true
   blockedSince: number
   blockedBy: 'unavailable' | 'busy'
-  /** Level 8. The server itself has refused the latest call that reached it. */
+  /** Since feature level 8. The server itself has refused the latest call that reached it. */
   isRefused: true
-  /** Level 8. In answer to this task, the server asked for no calls before this time. */
+  /** Since feature level 8. In answer to this task, the server asked for no calls before this time. */
   serverWaitUntil: number
   /** How often a retry of the run made this task start afresh. It is part of the idempotency key. */
   round: number
@@ -388,31 +415,38 @@ type TaskFields = {
   bytesReceived: number
   /** Set on a `forEach` step, whose `input` is the list. */
   items: number
-  /** Level 7. Set on a block, a step with `pages` and a `model` step. Other tasks do its work; see task-key.ts. */
+  /**
+   * Since feature level 7. Set on a block, a step with `pages` and a `model` step. Other tasks do its work; see
+   * base/task-key.ts.
+   */
   hasParts: true
-  /** Level 7. The tool that a model has chosen for this call. */
+  /** Since feature level 7. The tool that a model has chosen for this call. */
   tool: string
-  /** Level 7. That tool is not read-only. */
+  /** Since feature level 7. That tool is not read-only. */
   mayWrite: true
-  /** Level 7. What the model called under this key, and may have written, before a retry started its step anew. */
+  /**
+   * Since feature level 7. What the model called under this key, and may have written, before a retry started its step
+   * anew.
+   */
   earlierWrites: readonly { readonly tool: string; readonly hasSucceeded: boolean }[]
   /**
-   * Level 7. `failWhen` could not be evaluated. A retry of the run judges `result` again instead of calling the tool.
+   * Since feature level 7. `failWhen` could not be evaluated. A retry of the run evaluates `result` again instead of
+   * calling the tool.
    */
   isUnjudged: true
-  /** Level 8. The id of the key that it has claimed. */
+  /** Since feature level 8. The id of the key that it has claimed. */
   onceKey: string
-  /** Level 8. It was skipped, because another task has its key. */
+  /** Since feature level 8. It was skipped, because another task has its key. */
   isKnown: true
-  /** Level 8. The items that were skipped in that way; see known-items.ts. */
+  /** Since feature level 8. The items that were skipped in that way; see memory/known-items.ts. */
   knownItems: string
   child: string
   isChildStopped: true
-  /** Level 9. Its child has failed, because an approver has rejected it or a descendant. */
+  /** Since feature level 9. Its child has failed, because an approver has rejected it or a descendant. */
   isChildRejected: true
 }
 
-/** What one turn of an owner changed in a run. It is applied atomically. */
+/** What one iteration of an owner changed in a run. It is applied atomically. */
 export type RunUpdate = {
   readonly run: string
   readonly epoch: number
@@ -422,7 +456,7 @@ export type RunUpdate = {
   readonly controlsHandled: number
   readonly tasks: readonly (readonly [key: string, task: Task])[]
   readonly children: readonly ChildAction[]
-  /** Level 8. */
+  /** Since feature level 8. */
   readonly keys?: readonly KeyChange[]
 }
 

@@ -83,7 +83,7 @@ function resetStale(task: Task, isRepeated: boolean): Task {
   return { ...reset(task), input: undefined, round: (task.round ?? 0) + 1, child: undefined }
 }
 
-/** The call has had its effect, and only its result is still to be judged. */
+/** The call has had its effect, and only its result is still to be evaluated. */
 function resetKeepingResult(task: Task): Task {
   return task.isUnjudged ? { ...reset(task), result: task.result, isUnjudged: true } : reset(task)
 }

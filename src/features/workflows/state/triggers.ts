@@ -1,6 +1,7 @@
 /**
  * A schedule and a webhook start runs that nobody has asked for in person. Both act as the principal that last applied
- * the workflow. The secret of a webhook lends those rights to its holder, so it never passes to another principal.
+ * the workflow. The secret of a webhook lends those rights to whoever knows it, so it never passes to another
+ * principal.
  */
 import { callerKeys } from '../../../model/identity/caller.ts'
 import type { Principal, RequestContext } from '../../../model/identity/principal.ts'

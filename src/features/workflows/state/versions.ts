@@ -5,7 +5,7 @@ export type HistoryChange = {
   readonly by: string | null
   /** How many earlier versions stay. The proposer decides, because a command may not read the use of memory. */
   readonly keep: number
-  /** Level 8. */
+  /** Since feature level 8. */
   readonly declaresPause?: boolean
 }
 

@@ -10,7 +10,7 @@ export function actionOf({ steps }: CompiledWorkflow, key: string): Action | und
   return step?.compensate ?? (step?.action.kind === 'workflow' ? step.action : undefined)
 }
 
-/** Pages and a model's turns are successive calls of their step. The tool calls of a model are those of `STEP.call`. */
+/** Pages and model requests are successive calls of their step. The tool calls of a model are those of `STEP.call`. */
 export function addressOf({ steps }: CompiledWorkflow, key: string): string {
   const name = stepNameOf(key)
   if (steps.get(name)?.isGenerated !== true) return key

@@ -1,4 +1,4 @@
-/** Runs one test of a workflow, and judges the run by the test's `expect`. */
+/** Runs one test of a workflow, and checks the run against the test's `expect`. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { compileSchema, mapSchemas } from '../../../expressions/json-schema.ts'
 import { redacted } from '../../../model/secrets.ts'

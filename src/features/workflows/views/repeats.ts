@@ -19,7 +19,7 @@ export function repeatsOf(setup: RetrySetup, ports: WritePorts): Repeat[] {
   const groups = groupsKeeping([]) ?? new Map<string, RepeatedWrite[]>()
   const finished = [...groups.values()].flat().filter(({ effect }) => effect === 'certain')
   const candidates = [...new Set(finished.map(({ step }) => step))]
-  // Advice is given only after a trial has shown that it works.
+  // Advice is given only after a dry run has shown that it works.
   let remaining = candidates.length === 0 ? groups : groupsKeeping(candidates)
   const accepted = remaining === null ? [] : candidates
   for (const step of remaining === null ? candidates.slice(0, singleTrialsMax) : []) {

@@ -155,7 +155,8 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
 }
 
 /**
- * The task keys, in order, of each step that runs once per item of a block, per page, or per turn or call of a model.
+ * The task keys, in order, of each step that runs once per item of a block, per page, or per request or tool call of a
+ * model.
  */
 function repeatedParts({ tasks }: RunSnapshot): Map<string, string[]> {
   const byStep = new Map<string, string[]>()

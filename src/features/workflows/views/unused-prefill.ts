@@ -1,4 +1,6 @@
-/** Only submitted values count. This tells an approver where those differ from a prefill that they have not overridden. */
+/**
+ * Only submitted values count. This tells an approver where those differ from a prefill that they have not overridden.
+ */
 import { stringifyExact } from '../../../std/json/exact-json.ts'
 import { isObject } from '../../../std/is-object.ts'
 

@@ -1,4 +1,7 @@
-/** Finds the approval steps that wait or have waited, for the inbox, the alerts and the decisions. It does not load the engine. */
+/**
+ * Finds the approval steps that wait or have waited, for the inbox, the alerts and the decisions. It does not load the
+ * engine.
+ */
 import { nameOf } from '../../../model/identity/caller.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { stepsOf } from '../definition/uses.ts'

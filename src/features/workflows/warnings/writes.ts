@@ -39,7 +39,10 @@ export class Writes {
     return isRolledBack || calls.some(({ compensate }) => compensate !== undefined)
   }
 
-  /** Whether a `finally` step reads the other step, or may call the same server. A notice elsewhere undoes nothing. */
+  /**
+   * Whether a `finally` step reads the other step, or may call the same server. A notification to another server undoes
+   * nothing.
+   */
   mayUndo(cleanup: Step, step: Step): boolean {
     const reads = lineageOf(cleanup.name).flatMap((name) => [...(this.#workflow.steps.get(name) as Step).reads])
     if (lineageOf(step.name).some((name) => reads.includes(name))) return true

@@ -1,4 +1,6 @@
-/** The table of senders: how each proves that it has the secret, names a repeat, tests the URL and expects an answer. */
+/**
+ * The table of senders: how each proves that it has the secret, names a repeat, tests the URL and expects an answer.
+ */
 import { hashOf } from '../../../blobs/keys.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
 import { isJson } from '../../../std/json/json-syntax.ts'
@@ -181,7 +183,9 @@ export function problemOfSecret(verify: Verification, secret: string): string | 
   return schemeOf(verify).problemOfSecret?.(secret) ?? null
 }
 
-/** The idempotency key of a delivery's run. Those of other starts are hashes of three parts, so no caller can take it. */
+/**
+ * The idempotency key of a delivery's run. Those of other starts are hashes of three parts, so no caller can take it.
+ */
 export function deliveryKey(workflow: string, identity: Proof['identity']): string | undefined {
   return identity === null ? undefined : hashOf(JSON.stringify([workflow, identity]))
 }

@@ -1,6 +1,6 @@
 /**
- * The keys of `once` that hold a masked value, or held one when they were stored. Two items must not be taken for one
- * because of the placeholder, and an item must still be found once results show the value.
+ * The deduplication keys that hold a masked value, or held one when they were stored. Two items must not be taken for
+ * one because of the placeholder, and an item must still be found once results show the value.
  */
 import { ValueError } from '../../../../expressions/budget.ts'
 import { redacted } from '../../../../model/secrets.ts'
@@ -136,7 +136,7 @@ function isAmong({ ports }: Draft, servers: readonly string[], all: readonly str
 }
 
 function confusionOf(draft: Draft, own: readonly string[], other: readonly string[]): ValueError {
-  return maskedValueError(draft, `the key of "once" equals one from server ${other.join(' or ')}, and`, own)
+  return maskedValueError(draft, `the deduplication key equals one from server ${other.join(' or ')}, and`, own)
 }
 
 /** A stored key stands for one item. So it keeps the first unmasked key that matches it, and a second one fails. */
@@ -147,7 +147,7 @@ function checkUnmaskedKey(draft: Draft, listed: ListedKey, id: string, shownAs: 
     if (draft.ports.supports?.('maskedSettings')) draft.changeKey({ kind: 'show', id, shownAs: hashIn(shownAs) })
   } else if (![shownAs, ...maskedIds(draft, listed)].some((each) => hashIn(each) === first))
     throw new ValueError(
-      `the key of "once" and another item's both match a key that was stored with ${redacted} in it, so only one of the two was handled; check which, and leave that one out with "when"; then forget the stored key with "quorate workflow memory ${draft.spec.workflow} --forget --key KEY", with ${redacted} in KEY`,
+      `the deduplication key and another item's both match a key that was stored with ${redacted} in it, so only one of the two was handled; check which, and leave that one out with "when"; then forget the stored key with "quorate workflow memory ${draft.spec.workflow} --forget --key KEY", with ${redacted} in KEY`,
     )
 }
 

@@ -1,4 +1,4 @@
-/** Keeps a retry from repeating the work under a key of `once` that its own run has done. */
+/** Keeps a retry from repeating the work under a deduplication key that its own run has done. */
 import { needsRestrictedApproval } from '../kept-approvals.ts'
 import type { RetrySetup } from '../retry-plan.ts'
 import { isSameShape, withParts, type Step } from '../../definition/step.ts'

@@ -1,4 +1,6 @@
-/** How long the keys of `once` last. A key must outlive the wait for the next scheduled run, even if one run fails. */
+/**
+ * How long the deduplication keys last. A key must outlive the wait for the next scheduled run, even if one run fails.
+ */
 import type { CompiledWorkflow } from '../../definition/compile.ts'
 import { longestGapMs, scheduleOf } from '../../definition/schedule.ts'
 import type { Definition } from '../../definition/schema.ts'

@@ -1,4 +1,4 @@
-/** The engine's part of `once`. state/tables.ts has the design. */
+/** The engine's part of `once`. state/memory/tables.ts has the design. */
 import { ValueError } from '../../../../expressions/budget.ts'
 import type { Draft, TaskRef } from '../draft.ts'
 import { evaluate, evaluateCondition, unexpected } from '../evaluate.ts'
@@ -10,7 +10,9 @@ import { withKnownItem } from '../../state/memory/known-items.ts'
 import type { OnceKey } from '../../state/memory/tables.ts'
 import { checkKnownKey, checkListedKey, storedIdOf, type ListedKey } from '../masking/masked-keys.ts'
 
-/** Whether the task holds its key, and may start. If not, it has been skipped, or waits for the verdict on its claim. */
+/**
+ * Whether the task holds its key, and may start. If not, it has been skipped, or waits for the verdict on its claim.
+ */
 export function holdsKey(draft: Draft, ref: TaskRef, once: Once): boolean {
   const { memory } = draft.ports
   const keepMs = once.keepMs ?? memory.defaultKeepMs()
@@ -77,7 +79,7 @@ const isOwnKey = (draft: Draft, task: string, key: OnceKey): boolean => key.run 
 /** Throws ValueError. */
 export function keyOf(draft: Draft, ref: TaskRef, once: Once): unknown {
   const { value, isValid } = evaluateKey(once, (template) => evaluate(draft, template, ref))
-  if (!isValid) throw unexpected(draft, 'the key of "once"', keyExpectation, value)
+  if (!isValid) throw unexpected(draft, 'the deduplication key in "once"', keyExpectation, value)
   return value
 }
 

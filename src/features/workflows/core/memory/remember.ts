@@ -1,4 +1,4 @@
-/** The engine's part of `remember`. state/tables.ts has the design. */
+/** The engine's part of `remember`. state/memory/tables.ts has the design. */
 import { ValueError } from '../../../../expressions/budget.ts'
 import { stringifyExact } from '../../../../std/json/exact-json.ts'
 import type { Draft } from '../draft.ts'

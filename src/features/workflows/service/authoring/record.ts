@@ -62,7 +62,7 @@ async function testOf({ runtime }: WorkflowServices, masked: MaskedRun): Promise
     // The order in which steps ended decides what a stopped run had begun.
     const timed = ms >= (stop === undefined ? notableMs : 1) ? { ...result, afterMs: ms } : result
     const address = addressOf(workflow, key)
-    // Pages and turns share a list, in which each attempt takes one entry.
+    // Pages and model requests share a list, in which each attempt takes one entry.
     const copies = address !== key && task.status === 'failed' ? (task.failures ?? 0) + 1 : 1
     append(
       results,

@@ -35,7 +35,9 @@ export class LostDeliveries {
     return this.#pending.has(workflow) || (this.#ports.state.tables.records.get(workflow)?.lostKeys?.length ?? 0) > 0
   }
 
-  /** The start of a run settles its own key. This covers a repeat that `when` ignores, or that `webhook.key` renames. */
+  /**
+   * The start of a run settles its own key. This covers a repeat that `when` ignores, or that `webhook.key` renames.
+   */
   accepted(workflow: string, key: string): void {
     const losses = this.#pendingOf(workflow)
     const wasLost =

@@ -8,7 +8,7 @@
  *    The identity of the delivery is the run's idempotency key, so the log decides between repeats.
  *
  * An unverified request leaves only a count and an entry in memory. It gets no audit record, because the audit log
- * commits checkpoints. Such requests share one read of the cluster, and api/http/unverified-requests.ts paces them.
+ * commits checkpoints. Such requests share one read of the cluster, and src/api/http/unverified-requests.ts paces them.
  */
 import { nameOf } from '../../../../model/identity/caller.ts'
 import { httpStatus } from '../../../../model/http-status.ts'

@@ -1,4 +1,6 @@
-/** Decides which keys of `once` a run gives back. Its owner asks at its end, and the state machine at a termination. */
+/**
+ * Decides which deduplication keys a run gives back. Its owner asks at its end, and the state machine at a termination.
+ */
 import { effectOf, isHarmless, mayBeInPlace } from '../effect.ts'
 import { tasksOf, type RunSpec, type Task, type WorkflowTables } from '../records.ts'
 import { enclosingOf, lineageWithSteps, parseTaskKey, taskKey } from '../../base/task-key.ts'

@@ -1,4 +1,4 @@
-/** Claims, settles and forgets the keys of `once`. */
+/** Claims, settles and forgets the deduplication keys. */
 import { unreachable } from '../../../../std/assert.ts'
 import type { Context, RunSpec } from '../records.ts'
 import { parseTaskKey, taskKey } from '../../base/task-key.ts'

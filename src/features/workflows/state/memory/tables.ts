@@ -3,8 +3,8 @@
  * stored workflow share it, and it outlives them.
  *
  * A task claims its key in its first commit, and the state machine gives the key to the first claim. The task acts only
- * after its owner has read that verdict (core/once.ts). The commit that ends a run settles its keys: each is freed,
- * done, or kept as failed (keys.ts).
+ * after its owner has read that verdict (core/memory/once.ts). The commit that ends a run settles its keys: each is
+ * freed, done, or kept as failed (keys.ts).
  *
  * A run gets a copy of the values when it is admitted. The commit that makes it succeed stores the new ones, unless the
  * stored ones have changed since that copy (values.ts).
@@ -30,9 +30,12 @@ export type OnceKey = {
   readonly isOpen?: true | undefined
   /** A retry has started the task anew, so its record no longer shows all that was done under the key. */
   readonly isRepeated?: true | undefined
-  /** Level 9. Its text holds the placeholder of a value that one of these servers has masked. */
+  /** Since feature level 9. Its text holds the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
-  /** Level 9. The hash of the first key that has matched it with the masked value in place of the placeholder. */
+  /**
+   * Since feature level 9. The hash of the first key that has matched it with the masked value in place of the
+   * placeholder.
+   */
   readonly shownAs?: string
   /** Set once the key is done. */
   readonly until?: number | undefined
@@ -40,7 +43,7 @@ export type OnceKey = {
 
 export type FailedKey = { readonly run: string; readonly task: string; readonly at: number }
 
-/** What one turn does with keys. */
+/** What one iteration does with keys. */
 export type KeyChange =
   | ({ readonly kind: 'claim'; readonly id: string } & Pick<OnceKey, 'task' | 'keepMs' | 'maskedBy'>)
   | { readonly kind: 'renew'; readonly id: string; readonly keepMs: number }
@@ -52,7 +55,7 @@ export type RememberedValues = {
   readonly text: string
   /** The names whose values contain a secret input. */
   readonly secretNames?: readonly string[] | undefined
-  /** Level 9. They hold the placeholder of a value that one of these servers has masked. */
+  /** Since feature level 9. They hold the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
   /** Set if the run's values were private: whose they are, or null without authentication. */
   readonly privateTo?: string | null | undefined

@@ -3,7 +3,9 @@ import type { Context, Run, RunSpec } from '../records.ts'
 import { forgetKeys } from './keys.ts'
 import { emptyMemory, keyPrefix } from './tables.ts'
 
-/** Call it when a run is admitted. A retry keeps what the run read at first, because its finished steps have used it. */
+/**
+ * Call it when a run is admitted. A retry keeps what the run read at first, because its finished steps have used it.
+ */
 export function withRecalledValues({ tables }: Context, spec: RunSpec, run: Run): Run {
   if (spec.memory !== 'values' || run.recalled !== undefined || run.hasLostMemory) return run
   return { ...run, recalled: tables.memories.get(spec.workflow) ?? emptyMemory }

@@ -56,7 +56,9 @@ export function seedRecords({ tables }: Context): void {
   for (const [name, record] of recordsFromRuns(tables)) tables.records.set(name, record)
 }
 
-/** What the retained runs say of the workflows without a record. It counts no undone work, which may be long settled. */
+/**
+ * What the retained runs say of the workflows without a record. It counts no undone work, which may be long settled.
+ */
 export function recordsFromRuns({
   workflows,
   records,

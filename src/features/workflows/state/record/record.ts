@@ -2,9 +2,10 @@
  * The record of a workflow, from level 8: how its runs last ended, and the work that its triggers have not done. It is
  * one bounded row that outlives the runs, so deleting a run changes no alert.
  *
- * The commits that end a run (endings.ts) and fire a schedule (triggers.ts) update it. Only lost deliveries need commits
- * of their own. A command updates only a record that exists, so it behaves as released below level 8. A new workflow
- * gets its record when it is defined. After an upgrade, the leader has the others seeded from the retained runs.
+ * The commits that end a run (endings.ts) and fire a schedule (triggers.ts) update it. Only lost deliveries need
+ * commits of their own. A command updates only a record that exists, so it behaves as released below level 8. A new
+ * workflow gets its record when it is defined. After an upgrade, the leader has the others seeded from the retained
+ * runs.
  *
  * A record holds codes, ids and times. It holds no message, because a message can quote a run's data.
  */
@@ -20,7 +21,7 @@ export type WorkflowRecord = {
   readonly incomplete?: Ending | undefined
   /** Why the schedule has started no run, until it starts one or is paused. */
   readonly stall?: Stall | undefined
-  /** Level 10. The latest run that has read a masked result. */
+  /** Since feature level 10. The latest run that has read a masked result. */
   readonly masked?: (MaskedRead & Pick<Ending, 'run' | 'at' | 'isRestricted'>) | undefined
   /** Oldest first. */
   readonly undone?: { readonly [Kind in UndoneKind]?: readonly Burst[] }

@@ -25,7 +25,7 @@ export function recordFiring(context: Context, name: string, at: number, { skip,
 export const withoutStall = (record: WorkflowRecord): WorkflowRecord =>
   record.stall === undefined ? record : { ...record, stall: undefined }
 
-/** `firedUntil` and `principal` are those of the schedule that the leader has judged. */
+/** `firedUntil` and `principal` are those of the schedule that the leader has evaluated. */
 type StallReport = Pick<RequestContext, 'principal'> & {
   readonly name: string
   readonly reason: Exclude<Stall['reason'], SkipReason>
@@ -47,7 +47,7 @@ export type Losses = {
   readonly workflow: string
   /** The idempotency keys that their runs would have had. */
   readonly keys: readonly string[]
-  /** Level 9. By key, what identifies a repeat for which `webhook.key` is not evaluated. */
+  /** Since feature level 9. By key, what identifies a repeat for which `webhook.key` is not evaluated. */
   readonly aliases?: Readonly<Record<string, string>>
   /** How many further deliveries were lost. */
   readonly others: number

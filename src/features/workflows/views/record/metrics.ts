@@ -23,7 +23,7 @@ export function registerRecordMetrics(metrics: Metrics, { records, failedKeys }:
   )
   metrics.gauge(
     'quorate_workflow_failed_keys',
-    'Keys of `once` that a failure has kept.',
+    'Deduplication keys that a failure has kept.',
     ['workflow'],
     rows((_, name) => failedKeys.usage.records.heldBy(name)),
   )

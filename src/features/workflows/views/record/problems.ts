@@ -92,7 +92,7 @@ function stalledSchedule(
       if (!hasLasted || !tables.unfinished.has(schedule.lastRun ?? '')) return null
       return because(`its last run has not ended; see "quorate run show ${schedule.lastRun}"`)
     case 'no-room':
-      return hasLasted ? because('the cluster has no room for one; finish or cancel other runs') : null
+      return hasLasted ? because('the cluster has no capacity for one; finish or cancel other runs') : null
     case 'denied':
       return because(`its start is denied; see "schedule-skipped" in the leader's log`)
     case 'invalid':
