@@ -1,7 +1,16 @@
 /**
- * The sections that are not replicated from files: `alerts` and `llm`. A file's section applies on its node alone, and
- * the stored one on all others. A file has a section if that differs from the defaults. Gossip tells the other nodes
- * which it has.
+ * Decides which `alerts` and `llm` settings apply on this node: those of its configuration file, or those that the
+ * cluster stores.
+ *
+ * These two sections are not replicated from one node's file to the others. If a node's file has the section, that
+ * applies as a whole, and on that node alone. Otherwise the stored section applies, and without one the defaults do.
+ * For example, n1's file names a model on localhost, and the cluster stores a hosted one. Then n1 uses its local model,
+ * and n2 and n3 use the hosted one.
+ *
+ * A parsed file has all defaults filled in. So a file "has" a section if that differs from the defaults.
+ *
+ * An operator who changes the stored section needs to know that n1 will ignore it. So each node gossips a `LocalUse`
+ * for each section. That holds no values, because they may be secrets. node-files.ts asks a node for those.
  */
 import type { Config } from '../../config/schema.ts'
 import { alertsSection } from '../../config/sections/alerts.ts'
@@ -16,8 +25,15 @@ type Values = Pick<Config, LocalSection>
 
 /** What a node gossips about one section. */
 export type LocalUse = {
+  /**
+   * How the section in the node's file compares with the stored one:
+   *
+   * - `none`: the file does not have the section.
+   * - `not-stored`: only the file has it.
+   * - `same`, `different`: both have it, and the file's applies.
+   */
   readonly file: 'none' | 'not-stored' | 'same' | 'different'
-  /** Whether the node has a webhook, or a model. */
+  /** Whether the section in force is usable: alerts are enabled and have a webhook, or there is a model. */
   readonly works: boolean
 }
 
@@ -29,6 +45,7 @@ export const defaultsOf = (section: LocalSection): unknown =>
 
 export class LocalSections {
   readonly #stored: StoredSettings
+  /** The program that embeds the node has supplied a model as a function, so `llm` needs no URL. */
   readonly #hasModelFunction: boolean
   readonly #listeners: { readonly section: LocalSection; readonly listener: () => void }[] = []
   #file: Values
@@ -46,12 +63,16 @@ export class LocalSections {
     return this.#declared
   }
 
-  /** What is in force on this node. `guard` is set if that is the stored section. */
+  /**
+   * What is in force on this node. `guard` is set if that is the stored section. It was written through the API, and
+   * not by whoever runs this host, so the caller must check its addresses with the guard.
+   */
   get<Section extends LocalSection>(section: Section): { value: Values[Section]; guard?: AddressGuard } {
     const stored = section in this.#declared ? undefined : (this.#stored.get(section) as Values[Section] | undefined)
     return stored === undefined ? { value: this.#file[section] } : { value: stored, guard: this.#stored.guard }
   }
 
+  /** What this node gossips under `localUseKey`. */
   get uses(): Record<LocalSection, LocalUse> {
     const { enabled, webhook } = this.get('alerts').value
     return {
@@ -67,6 +88,7 @@ export class LocalSections {
     for (const { section, listener } of this.#listeners) if (changed.includes(section)) listener()
   }
 
+  /** Calls the listener when the section changes in the file or in the cluster, even if the other one is in force. */
   onChanged(section: LocalSection, listener: () => void): void {
     this.#listeners.push({ section, listener })
     this.#stored.onChanged([section], listener)

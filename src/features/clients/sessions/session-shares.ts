@@ -1,9 +1,17 @@
 /**
- * Shares the cluster's sessions between principals. At `mcp.sessionsMax`, a session of the largest quota owner ends to
- * free capacity for another principal. What sessions store, such as subscriptions, is refused to the largest quota
- * owners first.
+ * Shares the cluster's capacity for sessions between principals. Without this, one script that opens sessions and never
+ * closes them would lock everybody else out. A session counts against its _quota owner_ (`holder` in the code), which
+ * is the principal that opened it. There are two limits:
  *
- * A session's record does not name its principal, so the node that opened it records that shortly afterwards.
+ * - The number of sessions, `mcp.sessionsMax`. Suppose that it is 1,000, that a script has 990, and that others have
+ *   the rest. When somebody else connects, one of the script's sessions ends (`makeRoomFor`). The script's own next
+ *   session is refused.
+ * - The memory for what sessions store, such as subscriptions. That is never taken away. Instead, the last part of the
+ *   limit is refused to the quota owners that already use the most (`admit`, `admitText`).
+ *
+ * A session's record does not name its principal, so the node that opened it records that in a later command
+ * (`recordHolders`). Until then, the other nodes see the session without its quota owner. Each node counts for itself,
+ * and its count may be a second old, so the shares are approximate.
  */
 import type { SessionOpening, SessionRecord } from '../../../model/client-session.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
@@ -37,6 +45,7 @@ export type SessionSharesOptions = {
   readonly log: Log
 }
 
+/** The sessions and their bytes by quota owner, as counted at the monotonic time `at`. */
 type Tally = { readonly sessions: Budget; readonly bytes: Budget; readonly at: number }
 
 const askUses: RpcMethod<readonly SessionId[], SessionUse[]> = { name: 'sessions.uses' }
@@ -52,7 +61,9 @@ const itemBytes = 100
 
 export class SessionShares {
   readonly #options: SessionSharesOptions
+  /** The quota owners of sessions that this node has opened, until they are committed. */
   readonly #unrecorded = new Map<string, string>()
+  /** Sessions that are being closed. Two newcomers at once must not both count on the end of the same one. */
   readonly #ending = new Set<SessionId>()
   #tally: Tally | undefined
 
@@ -61,7 +72,7 @@ export class SessionShares {
     options.rpc.handle(askUses, (ids) => ids.map((id) => options.useOf(id)))
   }
 
-  /** Throws `overloaded`. */
+  /** Charges the memory of a new session to its quota owner. Throws `overloaded`. */
   admit({ clientInfo, capabilities }: SessionOpening, holder: string): void {
     this.#charge(holder, recordBytes + 2 * (clientInfo.length + capabilities.length))
   }
@@ -89,8 +100,9 @@ export class SessionShares {
   }
 
   /**
-   * Ends the least recently used session of a much larger quota owner. An idle one goes first, and none with a call in
-   * flight.
+   * Ends the least recently used session of the largest quota owner, if that has at least two more than `holder`.
+   * Returns whether it has ended one. A client may use its session through any node, so all are asked what it is doing.
+   * An idle session goes before one that listens for notifications, and one with a call in flight never goes.
    */
   async makeRoomFor(holder: string): Promise<boolean> {
     const { sessions, log } = this.#options
@@ -118,9 +130,9 @@ export class SessionShares {
   }
 
   /**
-   * The sessions by quota owner, or undefined if too many have no known quota owner to find the largest. After a burst
-   * through other nodes, that lasts only until those have recorded the quota owners, so a principal waits for it
-   * instead of being refused.
+   * The sessions by quota owner, or undefined if so many have no known quota owner that the largest could be any. This
+   * happens when a script has just opened hundreds of sessions through another node. That node records their quota
+   * owner within moments, so a newcomer waits for it instead of being refused.
    */
   async #countsWithLargest(holder: string): Promise<Budget | undefined> {
     const { sessions, state, clock } = this.#options
@@ -150,13 +162,15 @@ export class SessionShares {
     throw overShare(message, { limit: 'sessionBytes', holder, held }, { retry: 'after', retryAfterMs: 10_000 })
   }
 
-  /** Empty if it is not known. */
   /** Empty without authentication, and until the node that opened the session has recorded its quota owner. */
   holderOf(id: SessionId): string {
     return this.#options.state.tables.holders.get(id) ?? this.#unrecorded.get(id) ?? ''
   }
 
-  /** Counts all sessions if the last count is that old. In between, this node adds what it admits. */
+  /**
+   * Counting visits every session, which is too slow to do for each request. So a count is used for `ageMaxMs`, and in
+   * between this node adds what it admits.
+   */
   #current(ageMaxMs = tallyMs): Tally {
     const { sessions, clock } = this.#options
     const nowMs = clock.monotonic()

@@ -1,4 +1,10 @@
-/** The operations on workflows and runs. */
+/**
+ * The operations on workflows and runs: their routes, inputs and outputs. schemas.ts has the shapes that they return.
+ *
+ * These are only declarations. The CLI and the dashboard use them without loading the engine, and ../handlers.ts
+ * connects them to service/. A subject with operations of its own, such as memory or files, declares them in its
+ * folder.
+ */
 import { z } from 'zod'
 import { consistency, managingOwner, timeInput } from '../../../operations/fields.ts'
 import { defineOperation, type Operation } from '../../../operations/operation.ts'

@@ -1,6 +1,20 @@
 /**
- * The pure engine of one run. An iteration takes the committed record and new events, and returns one update with the
- * effects to perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
+ * The pure engine of one run. It decides what happens next, and does no I/O.
+ *
+ * A node can die at any moment. If it called a tool first and recorded the call afterwards, its successor could not
+ * know of the call, and might charge a card twice. So the engine works in _iterations_ (the method `turn`). Each takes
+ * the committed run and the new events, and returns one update and a list of effects. The owner commits the update, and
+ * only then performs the effects. With a step `b` that needs `a`:
+ *
+ *     event             update                             effect
+ *     (the run starts)  a has an attempt                   call a's tool
+ *     a's result        a has succeeded, b has an attempt  call b's tool
+ *     b's result        b and the run have succeeded
+ *
+ * A result and the attempts that it unblocks share a commit, so a chain of steps costs one commit for each.
+ *
+ * To follow an iteration, read draft.ts (the working copy), walk.ts (which tasks to visit), task.ts (one task) and
+ * tool-task.ts (its attempts). ports.ts has everything that the engine knows of the world.
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../base/limits.ts'

@@ -1,4 +1,20 @@
-/** What the run engine asks of its driver, and what the two tell each other. All ports are synchronous. */
+/**
+ * The boundary between the pure engine of a run and its _driver_, the code that does the I/O for it. On a node, the
+ * driver is owner/owned-run.ts. In `workflow test`, it is testing/test-run.ts.
+ *
+ * The engine cannot wait for anything, so the two communicate in three ways:
+ *
+ * - A _port_ answers at once, from what the node already knows: "which node should run this tool?"
+ * - An `Effect` asks for work that takes time: "send this call", or "wake this task at noon".
+ * - A `RunEvent` brings the end of that work to a later iteration.
+ *
+ * For one tool step, the engine asks the port `route` for a node, records an attempt on that node, and returns an
+ * `attempt` effect with a `StepCall`. The driver commits the record, and sends the call. The node's answer is an
+ * `AttemptOutcome`, which reaches the engine in an `attempt` event.
+ *
+ * `StepCall` and `AttemptReport` travel between nodes, which may run different releases. A field that is marked with a
+ * feature level may therefore be missing.
+ */
 import type { Host } from '../../../expressions/budget.ts'
 import type { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -22,13 +38,17 @@ import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { MaskedRun } from './masking/sources.ts'
 import type { KeyFacts } from '../state/memory/freeable-keys.ts'
 
-/** Both throw ValueError for a value that is over the budget. */
+/**
+ * Reads the values of a run. A `Payload` is the stored form of one: its JSON text, or a reference to a blob. Both
+ * methods throw ValueError for a value that is over the budget.
+ */
 export type StoredValues = {
   read(payload: Payload): unknown
   /** The `output` of a tool result. */
   output(result: Payload): unknown
 }
 
+/** What the engine may ask during an iteration. A driver without a cluster can leave out the optional ports. */
 export type EnginePorts = StoredValues & {
   readonly host: Host
   readonly memory: MemoryPorts
@@ -37,14 +57,22 @@ export type EnginePorts = StoredValues & {
   supports?(feature: keyof typeof levelOf): boolean
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
   store(value: unknown): Payload
-  /** The work of reading and storing since the last call. What is read between two calls shares one limit. */
+  /**
+   * The work of reading and storing since the last call. The engine adds it to the cost of the iteration, so that large
+   * values cannot block the event loop for long. What is read between two calls shares one limit.
+   */
   takeWork(): number
-  /** Caches the list that a finished `forEach` step yields. Throws ValueError if it is too large. */
+  /**
+   * Caches the list that a finished `forEach` step yields. Without it, each item of a later step that reads the list
+   * would build it again from all the results. Throws ValueError if it is too large.
+   */
   cached(key: string, build: (values: StoredValues) => unknown): unknown
   /**
-   * `mayStay`: the owner's own replica is as good as any, because the call is no repetition and has no parallel ones.
+   * Chooses the node for an attempt, or says why none can take it now. With `mayStay`, the owner's own replica is as
+   * good as any other, because the call is no repetition and has no parallel ones. Staying saves a round trip.
    */
   route(action: ToolAction, preferred: NodeId | undefined, mayStay: boolean): Route
+  /** Whether a call may be repeated although it may already have run. */
   isIdempotent(tool: string): boolean
   isReadOnly?(tool: string): boolean
   textBodiesOf?(tool: string): readonly string[]
@@ -59,13 +87,19 @@ export type EnginePorts = StoredValues & {
   quotaExceeded?(run: Run): string | null
   /** Whether a policy holds the task's call for a decision. */
   awaitsApproval?(task: string): boolean
-  /** If the attempt still waits on this node, it will never be sent, and this is its outcome. Otherwise null. */
+  /**
+   * Takes back an attempt that is still queued on this node. It will then never be sent, and the result is its outcome.
+   * Null: it is not queued here, so it may have been sent.
+   */
   withdraw?(task: string, attempt: string): AttemptOutcome | null
   /** Whether this is a child run within a step that has claimed a deduplication key. */
   isUnderParentKey?(): boolean
-  /** Whether a task that calls the server now must record that its values are private. */
+  /**
+   * Whether a task that calls the server now must record that its values are private. The server may be shared later,
+   * and that must not disclose what it once told one user (masking/private-values.ts).
+   */
   marksPrivate?(server: string): boolean
-  /** Throws ValueError. */
+  /** Builds the record of a child run, which the update of this iteration then creates. Throws ValueError. */
   prepareChild(workflow: string, inputs: unknown): NewRun
   /** The request that makes a finished child go on. Throws ValueError. */
   reopenChild(child: string, kind: 'retry' | 'rollback'): RunRequest
@@ -73,6 +107,7 @@ export type EnginePorts = StoredValues & {
   needsRollback(child: string): boolean
 }
 
+/** What the checks in masking/ need in order to tell which value a `[redacted]` in an API's result stands for. */
 export type MaskingPorts = {
   /** A search for each value that the results of an HTTP API show, and that these servers may have masked before. */
   unmaskedValues(servers?: readonly string[]): readonly KnownSecrets[]
@@ -84,6 +119,7 @@ export type MaskingPorts = {
   read(run: string, payload: Payload): unknown
 }
 
+/** What `once` and `remember` need. state/memory/tables.ts has their design. */
 export type MemoryPorts = KeyFacts & {
   keyId(step: string, text: string): string
   /** For a `once` without `keepMs`. */
@@ -98,7 +134,13 @@ export type MemoryPorts = KeyFacts & {
 /** A request to the model has no server. */
 export type Route = { readonly kind: 'node'; readonly target: Incarnation; readonly server?: string } | NotSent
 
-/** The call certainly did not reach a server. `busy`: a server is there, but has no capacity yet. */
+/**
+ * The call certainly did not reach a server, so it is safe to send it again, even if it writes.
+ *
+ * - `unavailable`: no server can take it now, for example because its node is draining.
+ * - `busy`: a server is there, but has no capacity yet.
+ * - `permanent`: waiting would not help, so the task fails.
+ */
 export type NotSent = {
   readonly kind: 'not-sent'
   readonly error: Failure
@@ -112,7 +154,11 @@ export type StoredFiles = { readonly files: readonly StepFile[]; readonly error?
 
 export type CallFiles = FileRequest & { readonly server: string; readonly isCollecting?: true | undefined }
 
-/** Since feature level 8. What a node has learned about a server from paced calls. */
+/**
+ * What a node has learned about a server from the calls of `forEach` items. If the server works on one call at a time,
+ * 100 calls at once would only time out in its queue. The executing node finds how many it can take
+ * (executor/item-pacer.ts), and the engine starts about that many attempts (item-queues.ts). Since feature level 8.
+ */
 export type Pace = {
   /** The calls that the server gets at once. */
   readonly window: number
@@ -122,18 +168,25 @@ export type Pace = {
   readonly isThrottled?: true | undefined
 }
 
-/** Since feature level 8. What an attempt says about when to make the next ones. */
+/**
+ * What an attempt says about when to make the next ones. For example, an API answers one item with 429 and
+ * `Retry-After: 30`. The other items should then wait too (server-waits.ts). Since feature level 8.
+ */
 export type Timing = {
   /** The server itself has refused the call. */
   readonly isRefused?: true
   /** The server wants no calls for this long. Zero: it has not said for how long. */
   readonly requestedWaitMs?: number
-  /** The node would hand the call back again within this time. */
+  /** The executing node defers calls to this server, and would hand this one back again within this time. */
   readonly withheldMs?: number
   readonly pace?: Pace
 }
 
-/** Since feature level 9. What the executing node knows about a call that has failed. */
+/**
+ * What the executing node knows about a call that has failed. An error alone does not say whether the call has changed
+ * anything: an API may have rejected the request, or a policy may have blocked the result of a write that succeeded.
+ * Retries and rollbacks must tell those apart (record-effect.ts). Since feature level 9.
+ */
 export type FailureFacts = {
   /** Set on an error that hides an effect, such as that for a blocked result. */
   readonly effect?: Exclude<CallEffect, 'none'>
@@ -149,6 +202,10 @@ export type FailureFacts = {
 
 export type AttemptOutcome = AttemptEnd & Timing & FailureFacts
 
+/**
+ * The five ends of an attempt. After `result` and `error`, the answer is known. After `not-sent`, nothing has happened.
+ * After `unknown` and `lost`, the call may or may not have run, so tool-task.ts repeats only an idempotent one.
+ */
 type AttemptEnd =
   | {
       readonly kind: 'result'
@@ -185,6 +242,7 @@ export type TaskStarted = { readonly kind: 'task'; readonly toolTask: ToolTask }
  */
 export type PaceRaised = { readonly kind: 'pace'; readonly pace: Pace }
 
+/** An answer of the executing node. After one that is not an outcome, the owner asks again. */
 export type AttemptReport = AttemptOutcome | TaskStarted | PaceRaised
 
 /** Null: the child was not created, for example because its definition had just been replaced. */
@@ -194,17 +252,20 @@ export type ChildOutcome = {
   readonly outputs: string
   readonly error: Failure | undefined
   readonly hasUnrepeatableTask: boolean
+  /** A call of the child has an unknown outcome. */
   readonly isInDoubt: boolean
   readonly isRejected?: boolean
   readonly maskedBy?: readonly string[]
 } | null
 
+/** The answer to an `Effect` of the same kind. `id` tells a late answer to an earlier attempt from the current one. */
 export type RunEvent = { readonly task: string } & (
   | { readonly kind: 'timer' }
   | { readonly kind: 'attempt'; readonly id: string; readonly outcome: AttemptReport }
   | { readonly kind: 'child'; readonly outcome: ChildOutcome }
 )
 
+/** What the executing node needs in order to make one call. */
 export type StepCall = {
   readonly tool: string
   readonly arguments: Payload
@@ -222,7 +283,10 @@ export type StepCall = {
   readonly toolTask?: ToolTask | undefined
 }
 
-/** The driver performs an effect only after the update of the same iteration is committed. */
+/**
+ * Work that the engine asks for: to set a timer, to get the outcome of an attempt, or to wait for a child run. The
+ * driver performs an effect only after the update of the same iteration is committed.
+ */
 export type Effect = { readonly task: string } & (
   | { readonly kind: 'timer'; readonly at: number }
   /** Without a call: an earlier owner committed the attempt, and only its outcome is wanted. */

@@ -1,4 +1,18 @@
-/** Checks a definition and turns it into steps with compiled expressions and dependencies. */
+/**
+ * Checks a definition, and compiles it into steps with their expressions and dependencies.
+ *
+ * A run may last for days, so a mistake should show when the workflow is applied, and not when a late step reaches it.
+ * A file therefore passes three stages:
+ *
+ * 1. parse.ts reads the YAML or JSON, and gives each problem its line.
+ * 2. schema.ts checks the keys and their types.
+ * 3. This file checks what the steps mean together. An expression that reads `steps.list.output` makes its step depend
+ *    on `list`. So `list` must exist, and the dependencies must not form a cycle (graph.ts).
+ *
+ * The cluster stores the definition, and not the compiled steps. Each node compiles it again when it needs them
+ * (runtime/definitions.ts), so a definition that one release has accepted must compile in all later ones. Something
+ * that is valid but probably wrong belongs in warnings/.
+ */
 import { ValueError } from '../../../expressions/budget.ts'
 import type { SyntaxLevel } from '../../../expressions/functions/definition.ts'
 import type { SchemaCheck } from '../../../expressions/json-schema.ts'

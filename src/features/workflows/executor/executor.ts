@@ -1,7 +1,17 @@
 /**
- * Executes the attempts that are addressed to this process, and keeps each outcome until the replicated state has moved
- * past the attempt. A new owner can therefore collect it. Asking about an attempt that has not arrived bars it for
- * good.
+ * Executes the attempts that are addressed to this process. The run's owner may be this node or another one.
+ *
+ * An owner can die between the commit of an attempt and the commit of its outcome. Its successor sees only that the
+ * attempt exists. It must not send the call again, so it asks this process for the outcome. There are three cases:
+ *
+ * - The call has arrived. Each outcome is kept until the replicated state has moved past its attempt, so the new owner
+ *   gets it, and nothing runs twice.
+ * - The call has not arrived, but may still be on its way. The answer is `not-sent`, and it is kept like any outcome. A
+ *   call that arrives later gets the same answer, and does not run. So the owner can safely make another attempt.
+ * - This node has restarted since the attempt was committed. Nobody knows whether the call ran, and the answer is
+ *   `lost`.
+ *
+ * tools.ts makes the call itself, and item-pacer.ts decides when the call of a `forEach` item may leave.
  */
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'

@@ -1,4 +1,13 @@
-/** On the leader: moves runs away from owners that restarted, left, are draining or cannot be reached. */
+/**
+ * On the leader: moves runs away from owners that have restarted, have left, are draining or cannot be reached.
+ *
+ * The leader may be wrong: an owner that it cannot reach may still be working. That is safe, because an assignment
+ * raises the run's epoch, and the state machine then refuses the former owner's updates (state/module.ts).
+ *
+ * The other files here are also work that the cluster needs only once: firing schedules, deleting old runs, and
+ * cancelling those whose principal has lost access. The leader can change at any moment, so each job finds what is due
+ * in the replicated state.
+ */
 import type { Assignment } from '../state/module.ts'
 import { isFinished, isSameIncarnation, type Incarnation, type Run } from '../state/records.ts'
 import type { Liveness } from '../runtime/liveness.ts'

@@ -1,4 +1,17 @@
-/** Hides the secret inputs of a run in its texts and values. */
+/**
+ * Hides the secret inputs of a run in its texts and values.
+ *
+ * A step may pass a secret input to a tool, and the tool may quote it: "invalid token abc123". The run needs the real
+ * values, so its results keep them. They are hidden where somebody reads them, and the reader sees "invalid token
+ * [redacted]". In this folder:
+ *
+ * - run-masks.ts collects the secrets of a run, and masked-views.ts applies their mask to what the API shows.
+ * - error-mask.ts hides the secrets of servers in errors, before those are committed.
+ * - private-values.ts decides whether a reader may see the values of a run at all.
+ *
+ * core/masking/ has the opposite problem: a run has read a result in which something is already masked, and must not
+ * take the placeholder for data. Those checks are part of the engine. Start at state/masked-read.ts.
+ */
 import { redacted, secretLengthMin } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { stringifyExact } from '../../../std/json/exact-json.ts'

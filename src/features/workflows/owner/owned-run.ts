@@ -1,4 +1,17 @@
-/** Drives the engine of one run for one epoch: take an iteration, commit its update, perform its effects. */
+/**
+ * Drives the engine of one run for one epoch. It repeats three things until the run ends or gets another owner:
+ *
+ * 1. Let the engine perform an iteration on the committed run and the new events (core/engine.ts).
+ * 2. Commit the update, in a command that it shares with other runs (committer.ts).
+ * 3. Perform the effects: set timers, send attempts (attempts.ts), and watch child runs. Their ends are the next
+ *    events.
+ *
+ * Nothing here has to survive a crash. A new owner builds a new engine from the records, which then asks again for the
+ * timers and for the outcomes of the open attempts.
+ *
+ * One node owns many runs, so no run may take all of it. turn-pacer.ts shares the event loop, run-room.ts shares the
+ * memory, and probation.ts contains a run that kills its owners.
+ */
 import { holderOf } from '../../../model/identity/caller.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { ValueError } from '../../../expressions/budget.ts'

@@ -1,4 +1,11 @@
-/** What the workflow runtime needs from its node. The simulation supplies its own. */
+/**
+ * What the workflow runtime needs from its node: the replicated state, the other nodes, tools, time and randomness. The
+ * node supplies the real ones, and a simulation supplies its own.
+ *
+ * A node can have three roles at once. It advances some runs (owner/), makes calls for runs of any node (executor/),
+ * and may do the cluster's periodic work (leader/). This folder has what the roles share, such as the requests from an
+ * owner to an executor (messages.ts). service/runtime.ts assembles them.
+ */
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'

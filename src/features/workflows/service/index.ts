@@ -1,4 +1,12 @@
-/** The runtime with the services on top of it. A node loads this module when it first meets a workflow. */
+/**
+ * The runtime with the services on top of it. A node loads this module when it first meets a workflow, so a cluster
+ * without workflows does not pay for the engine.
+ *
+ * Any node serves any operation, whichever node owns the run. A service never calls the owner's engine. To cancel a
+ * run, for example, controls.ts commits a request into the run's record. The owner finds it there in its next
+ * iteration, and the service answers once the records show that the owner has acted. A request therefore survives a
+ * change of owner.
+ */
 import type { RuntimeOptions } from '../runtime/options.ts'
 import { WorkflowRuntime } from './runtime.ts'
 import { Planner } from './planning/planner.ts'

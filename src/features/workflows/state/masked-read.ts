@@ -2,10 +2,10 @@
  * The warning of a run that has read a masked result.
  *
  * Nobody can trace where a `[redacted]` goes: an expression may cut it, a condition may compare it, and a file may take
- * it along. So the run warns about the read itself. The checks in masked-data.ts and masked-keys.ts only stop the two
- * plainest kinds of damage: a write of the placeholder, and a deduplication key that may be another item's.
+ * it along. So the run warns about the read itself. The checks in core/masking/ only stop the two plainest kinds of
+ * damage: a write of the placeholder, and a deduplication key that may be another item's.
  *
- * The other files here hide the run's own secrets in its errors and views.
+ * masking/ has a different job: it hides the run's own secrets in its errors and views.
  */
 import { maskedSecretAdvice } from '../../../model/failure-phrases.ts'
 import { redacted } from '../../../model/secrets.ts'

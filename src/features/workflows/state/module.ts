@@ -1,4 +1,17 @@
-/** The state module of workflows: definitions, triggers, and the fenced updates of runs. */
+/**
+ * The state module of workflows: the commands that change definitions, triggers and runs. records.ts has the tables.
+ *
+ * The state machine does not execute a workflow. One node, the run's _owner_, evaluates the expressions and proposes
+ * the result as a `RunUpdate`. The other nodes only store it. So an expression is evaluated on one node, and the engine
+ * can change between releases, whereas the behaviour of a released command is frozen.
+ *
+ * Two nodes may both believe that they own a run. Suppose that n1 is cut off, and the leader gives its run to n2. That
+ * raises the run's _epoch_ from 1 to 2. When n1 comes back, its update still says 1 and is refused. An owner acts only
+ * after its commit, so n1 makes no call for that update.
+ *
+ * Within an epoch, updates have sequence numbers. An owner that has not heard the result of a command can propose it
+ * again, and the update is still applied once.
+ */
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'

@@ -1,4 +1,13 @@
-/** A run as the API shows it. */
+/**
+ * A run as the API shows it.
+ *
+ * The records suit the engine: a flat table of tasks, with keys such as `upload[3]:compensate` and values that may be
+ * blobs on other nodes. A reader wants steps, each with its items and its compensation. Building that takes three
+ * stages. The caller takes a `RunSnapshot`, so that the run cannot change halfway. `loadValues` fetches the values that
+ * are wanted. `runView` then builds the view without any I/O, which lets `workflow test` use it too.
+ *
+ * These views are not masked yet. The service applies masking/masked-views.ts before it answers.
+ */
 import { ValueError } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
 import type { RunBlobs } from '../runtime/run-blobs.ts'

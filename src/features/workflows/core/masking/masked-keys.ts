@@ -1,6 +1,10 @@
 /**
- * The deduplication keys that hold a masked value, or held one when they were stored. Two items must not be taken for
- * one because of the placeholder, and an item must still be found once results show the value.
+ * Deduplication keys that hold a masked value, or held one when they were stored. There are two problems:
+ *
+ * - Masking turns `a/7` from one server and `b/7` from another into the same key, `[redacted]/7`. The second item must
+ *   not be skipped as a repeat of the first.
+ * - An operator may later declare `a` public. The item then has the key `a/7`, and must still be found under the stored
+ *   `[redacted]/7`, or it would be handled twice.
  */
 import { ValueError } from '../../../../expressions/budget.ts'
 import { redacted } from '../../../../model/secrets.ts'
