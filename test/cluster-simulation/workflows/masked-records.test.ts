@@ -126,6 +126,6 @@ it('holds fewer keys if each names many servers', () =>
     const steps = Object.fromEntries(names.map((name, n) => [`r${n}`, { tool: `${name}__get` }]))
     const key = `[item, ${names.map((_, n) => `steps.r${n}.output.body[0].zone`).join(', ')}]`
     const write = { ...post('item'), forEach: [...Array(36).keys()], once: key, concurrencyMax: 1 }
-    expect(await outcome({ steps: { ...steps, write } })).toMatch(/limit of 40 keys/)
+    expect(await outcome({ steps: { ...steps, write } })).toMatch(/limit of 40 deduplication keys/)
     expect(tablesOf(cluster.machines[0]).onceKeys.usage.bytes.used).toBeLessThan(40 * 1024)
   }))

@@ -190,7 +190,7 @@ describe('once', () => {
     Object.assign(limits, { onceKeys: { min: 10, max: 10 } })
     const { poll, done, forget } = await start(poller({ concurrencyMax: 1 }))
     const ids = [1, 2, 3, 4, 5, 6, 7, 8, 9]
-    expect((await poll([...ids, 10])).error.message).toContain('limit of 10 keys')
+    expect((await poll([...ids, 10])).error.message).toContain('limit of 10 deduplication keys')
     expect((await poll(ids)).status).toBe('succeeded')
     await forget({ key: '1' })
     await poll([10])
