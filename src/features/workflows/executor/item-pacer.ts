@@ -14,7 +14,7 @@
  */
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { LightSignal } from '../../../std/signal.ts'
 import { spareAttempts } from '../core/item-queues.ts'
 import type { Pace } from '../core/ports.ts'
 import type { CallEnd, PacedTarget } from '../runtime/options.ts'
