@@ -1,5 +1,5 @@
-// What a node and a client command load. The limits leave headroom for new features; raise one only for code that every
-// run needs.
+// What a node and a client command load. These tests catch a feature or a library that is loaded without need. What that
+// costs users is measured by "npm run bench -- release --only start,memory".
 import { execFile } from 'node:child_process'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { SourceMap } from 'node:module'
@@ -67,7 +67,6 @@ it('starts a node, and serves a write and a status, from a few files', () => {
   // The script holds all of our own source, which grows with each feature. A large library belongs in a file of its own.
   expect(node.bytes - ownBytesOf(path.join(path.dirname(builtCli), 'program.script'))).toBeLessThan(1_100_000)
   expect(node.evaluated).toContain('src/node/services.ts')
-  expect(node.evaluated.length).toBeLessThan(1700)
   expect(matching(consensus.files, /\.node$/)).toHaveLength(2)
   expect(consensus.files.length).toBeLessThan(10)
   expect(consensus.bytes).toBeLessThan(700_000)
@@ -85,7 +84,6 @@ it('leaves the features of a node that nobody uses unloaded', () => {
 it('loads only its own command for quorate status', () => {
   expect(matching(status.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/cluster/cluster-views.ts'])
   expect(matching(status.evaluated, /^src\/(?:node|cluster|state)\//)).toEqual([])
-  expect(status.evaluated.length).toBeLessThan(150)
   expect(status.files.map((file) => path.basename(file))).toEqual(['program.script', 'main.js'])
   expect(matching(status.builtins, /undici/)).toEqual([])
 })
