@@ -1,4 +1,4 @@
-/** Idempotency keys are never dropped early, so their tables hold a reserve back from the largest holders. */
+/** Idempotency keys are never dropped early, so their tables hold a reserve back from the largest quota owners. */
 import type { OperatingError } from '../model/operating-error.ts'
 import { overShare } from '../model/over-share.ts'
 import { largerHeap, mebibytes } from '../model/cluster/stored-limits.ts'
@@ -6,7 +6,7 @@ import type { Usage } from './machine/module.ts'
 
 type KeyLimits = { readonly what: string; readonly keysMax: number; readonly bytesMax: number }
 
-/** Null if the holder may store another key. */
+/** Null if the quota owner may store another key. */
 export function refusalOfKey({ records, bytes }: Usage, holder: string, limits: KeyLimits): OperatingError | null {
   const { what, keysMax, bytesMax } = limits
   const isWithinCount = records.admits(holder, 1, keysMax)

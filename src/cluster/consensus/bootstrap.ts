@@ -374,7 +374,7 @@ export type BootstrapNotice = { readonly event: string; readonly fields: Readonl
 /** What every initial voter writes, identical to the byte. */
 export type InitialLog = { readonly hardState: HardState; readonly entry: Entry }
 
-/** Exceeds the number of initial voters in any cluster. Further peers are ignored with a notice. */
+/** Exceeds the number of initial voters in any cluster. Further peers are ignored, which is logged. */
 const bootstrapPeersMax = 64
 
 type BootstrapPeer = {

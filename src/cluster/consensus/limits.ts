@@ -1,6 +1,6 @@
 /**
  * Limits of the consensus loop. An append request that exceeds one is treated as lost, and a proposal is refused. Input
- * between two turns of the loop is bounded by the socket buffers and the thread port's limits.
+ * between two event loop ticks is bounded by the socket buffers and the thread port's limits.
  */
 import { windowPartBytes } from '../../net/flow/delay-window.ts'
 

@@ -130,7 +130,7 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     case frameTypes['heartbeat-request']:
       return isIndex(a) && isIndex(b) && isIndex(c) ? { kind: 'heartbeat-request', commit: a, read: b, match: c } : null
     case frameTypes['heartbeat-response']:
-      // A missing disk flag means that the disk has room.
+      // A missing disk flag means that the disk has space.
       if (!isIndex(a) || !(b === undefined || typeof b === 'boolean')) return null
       return {
         kind: 'heartbeat-response',

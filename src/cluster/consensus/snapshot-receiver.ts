@@ -123,7 +123,7 @@ export type SnapshotReceiverOptions = {
   readonly term: () => Term
   readonly commitIndex: () => Index
   readonly received: (received: { from: NodeId; term: Term; snapshot: SnapshotMeta }) => void
-  /** Whether the disk has room for this many bytes. */
+  /** Whether the disk has space for this many bytes. */
   readonly hasRoomFor: (bytes: number) => boolean
   readonly failed: (error: unknown) => void
   readonly counters: MutableCounters

@@ -137,7 +137,7 @@ export class SnapshotSender {
     this.#sendChunk(outbound, flow)
   }
 
-  /** Sends the next chunk if there is room for it, and then goes on. */
+  /** Sends the next chunk if there is space for it, and then goes on. */
   #sendChunk(outbound: Outbound, flow: Flow): void {
     const { store, clock, send, queuesChunks } = this.#options
     const { peer, snapshot, size, transfer } = outbound

@@ -33,7 +33,7 @@ export class Snapshots {
   #current: SnapshotMeta | null
   /** A corrupt snapshot to be replaced, possibly at the same index. `isRequested`: the replacement was requested. */
   #damaged: { readonly snapshot: SnapshotMeta; isRequested: boolean } | null = null
-  /** Size of the last snapshot if the disk had no room for it. */
+  /** Size of the last snapshot if the disk had no space for it. */
   #bytesWithoutRoom: number | null = null
   /** Snapshots older than this are to be deleted. Up to `#prunedUpTo`, only those being sent remain. */
   #toPrune: SnapshotMeta | null = null
@@ -207,7 +207,7 @@ export class Snapshots {
   }
 }
 
-/** Leaves room for the snapshot's header and configuration. */
+/** Leaves space for the snapshot's header and configuration. */
 const stateBytesMax = snapshotBytesMax - 2 * 1024 * 1024
 
 export type SnapshotsOptions = Pick<ConsensusOptions, 'snapshotEntries' | 'logBytesMax'> & {
@@ -217,7 +217,7 @@ export type SnapshotsOptions = Pick<ConsensusOptions, 'snapshotEntries' | 'logBy
   readonly clock: Clock
   readonly raft: Raft
   readonly counters: MutableCounters
-  /** Whether the disk has room for a file of this size. */
+  /** Whether the disk has space for a file of this size. */
   readonly hasRoomFor: (bytes: number) => boolean
   readonly electionTicks: number
   readonly events: Pick<ConsensusEvents, 'restore' | 'committed' | 'snapshotWanted' | 'log'>

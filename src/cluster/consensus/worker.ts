@@ -101,7 +101,7 @@ function receive(consensus: Consensus, message: ToThread): void {
   }
 }
 
-/** Batched, because a separate message would wake the main thread on every turn. */
+/** Batched, because a separate message would wake the main thread on every tick. */
 function took(count: number, bytes: number): void {
   taken = { count: taken.count + count, bytes: taken.bytes + bytes }
   if (taken.count >= takenProposalsMax || taken.bytes >= takenBytesMax) post({ kind: 'taken', taken: takeTaken() })

@@ -95,7 +95,7 @@ export class Admission {
     }
   }
 
-  /** Resolves with null once the turn is granted. */
+  /** Resolves with null once the slot is granted. */
   #awaitTurn(call: Call, turn: Turn, untilMs: number, cancelled: Signal): Promise<Outcome | null> {
     if (cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const { clock } = this.#options

@@ -217,7 +217,7 @@ function rankOf({ kind, error }: Failure): number {
 
 function noRoom({ error }: Failure, nodes: readonly NodeId[]): Failure {
   const tried = [...new Set(nodes)].sort().join(', ')
-  const message = `no node has room for another user's process (tried ${tried}): ${error.message}, or share one process with --stateless if the server keeps no state`
+  const message = `no node has capacity for another user's process (tried ${tried}): ${error.message}, or share one process with --stateless if the server keeps no state`
   const { retryAfterMs = 1000, details } = error
   return {
     kind: 'rejected',

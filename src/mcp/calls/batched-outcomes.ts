@@ -3,7 +3,7 @@ import type { Stage } from '../../std/stage.ts'
 import type { Execute } from './stages.ts'
 
 /**
- * Passes on the outcomes of one event-loop turn together, which costs less CPU than answering after each socket read.
+ * Passes on the outcomes of one event loop tick together, which costs less CPU than answering after each socket read.
  */
 export function batchOutcomes(): Stage<Execute> {
   const turnEnd = new TurnEnd()

@@ -47,7 +47,7 @@ export type Call = {
    * gets.
    */
   readonly isMediated?: true
-  /** Level 8. The receiving node has authorized it by rules that are not replicated yet. */
+  /** Since feature level 8. The receiving node has authorized it by rules that are not replicated yet. */
   readonly hasLocalRules?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true
@@ -72,14 +72,14 @@ export type Call = {
   readonly isUnresumable?: true
   /** Set by dispatch: refuse instead of queueing, because another replica may have a free slot. */
   readonly skipsQueue?: true
-  /** Set by dispatch: refuse a new process instead of evicting another, because another node may have room. */
+  /** Set by dispatch: refuse a new process instead of evicting another, because another node may have capacity. */
   readonly skipsEviction?: true
   /**
    * Set by dispatch: the principal is served by another node, so refuse the call unless its session has a connection of
    * its own.
    */
   readonly isApart?: true
-  /** Set by dispatch: a notice of lost state counts as given only when the receiving node says so. */
+  /** Set by dispatch: a notification of lost state counts as given only when the receiving node says so. */
   readonly awaitsReceipt?: true
   /** Set if the client is stateless (MCP 2026-07-28). `params` do not contain the envelope. */
   readonly client?: ClientEnvelope
@@ -208,7 +208,10 @@ export type Resumable = {
 export type Peers = {
   call(node: NodeId, call: Call, caller: Caller): Promise<Outcome>
   readonly ask?: Doubts['ask']
-  /** Waits for a node that is in doubt, and sends nothing. The call counts in the link's limits, which may refuse it. */
+  /**
+   * Waits for a node that is not responding, and sends nothing. The call counts in the link's limits, which may refuse
+   * it.
+   */
   delay(node: NodeId, call: Call, wait: DoubtWait): Promise<DoubtWaitEnd | OperatingError>
   resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome>
 }

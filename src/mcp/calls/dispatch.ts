@@ -70,8 +70,8 @@ const noAffinity = { affinity: 'none', isolation: 'auto' } as const
 /**
  * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that
  * node, and repeats it where `Attempts` allows. A call hops at most once. Every attempt feeds the replica's latency
- * average and breaker. A call whose node is in doubt waits unsent and is then routed afresh, which is no attempt. One
- * whose node is only quiet waits for a ping, and keeps its replica.
+ * average and breaker. A call whose node is not responding waits unsent. It is then routed again, which does not count
+ * as an attempt. One whose node is only quiet waits for a ping, and keeps its replica.
  */
 export class Dispatch implements Calls {
   readonly router: Router
@@ -143,7 +143,7 @@ export class Dispatch implements Calls {
     return target.node
   }
 
-  /** Whether a call of this workflow run has no affinity, and `choose` now finds it a node that is not in doubt. */
+  /** Whether a call of this workflow run has no affinity, and `choose` now finds it a node that is responding. */
   canAvoidDoubt(call: Call, run: string): boolean {
     const { router, view, principals } = this.#options
     const ports = { run: { key: run, pin: undefined }, principals, view }
@@ -306,7 +306,7 @@ export class Dispatch implements Calls {
     return outcome ?? (isAnswered ? null : 'silent')
   }
 
-  /** Waits for a node that is in doubt. Returns the call's outcome, or null if routing may proceed. */
+  /** Waits for a node that is not responding. Returns the call's outcome, or null if routing may proceed. */
   async #delay(node: NodeId, call: Call, { affinity, only }: Attempts, wait: DoubtWait): Promise<Outcome | null> {
     const { view, peers } = this.#options
     const alternatives = affinity === null && only === null ? view.replicasOf(call.server).map((each) => each.node) : []
@@ -346,7 +346,7 @@ export class Dispatch implements Calls {
   }
 
   #begin(target: NodeTarget, call: Call, attempts: Attempts, caller?: Caller): (outcome: Outcome) => void {
-    // A stream is no load, and would never end its turn as the probe of a breaker.
+    // A stream is no load, and would never finish as the probe of a breaker.
     if (isEventStream(call)) return () => undefined
     const { clock, view } = this.#options
     const { route, policy, tool, configuredMs, isGuarded } = attempts

@@ -7,10 +7,10 @@ export type Doubts = {
   isDoubted(peer: NodeId): boolean
   /**
    * Null if the peer has just been heard, or has no link. Otherwise pings it, and resolves with true when it answers, or
-   * with false when it comes into doubt or its link closes.
+   * with false when it stops responding or its link closes.
    */
   ask(peer: NodeId): Promise<boolean> | null
-  /** Only for a peer that is in doubt. */
+  /** Only for a peer that is not responding. */
   wait(peer: NodeId, wait: DoubtWait): Promise<DoubtWaitEnd>
 }
 

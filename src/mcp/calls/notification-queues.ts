@@ -8,7 +8,7 @@ import { lossNotice } from './loss-notice.ts'
  * Per-session queues of the messages that this node's servers send outside calls. A message is retained, within limits,
  * until the client is known to have it or it expires. A queue has one reader at a time: the one that the client opened
  * last. A reader gets each message once, in order. One that opens at a position gets every retained message after it,
- * and a loss notice if any were dropped.
+ * and a notification of the loss if any were dropped.
  */
 export class NotificationQueues {
   readonly #options: NotificationQueuesOptions
@@ -17,7 +17,9 @@ export class NotificationQueues {
   readonly #queues = new Map<SessionId, Queue>()
   /** The entries of all queues, oldest first. */
   readonly #entries = new Set<Entry>()
-  /** For each session, a loss notice in place of its last dropped, unacknowledged message. Oldest first. */
+  /**
+   * For each session, a notification of the loss in place of its last dropped, unacknowledged message. Oldest first.
+   */
   readonly #losses = new Map<SessionId, QueuedNotification>()
   #bytes = 0
   #lost = 0

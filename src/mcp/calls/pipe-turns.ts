@@ -15,7 +15,7 @@ export type Turn = {
   /** False while the call must wait for `onGranted`. */
   readonly isGranted: boolean
   onGranted?: () => void
-  /** Call it once, whether or not the turn was granted. */
+  /** Call it once, whether or not the slot was granted. */
   end(resultBytes: number): void
 }
 

@@ -91,7 +91,10 @@ export class ResumableCall implements CallListener {
     this.#attached?.onEvent(event)
   }
 
-  /** Replaces the attached caller. Replays the events after `after`, preceded by a loss notice if some were dropped. */
+  /**
+   * Replaces the attached caller. Replays the events after `after`, preceded by a notification of the loss if some were
+   * dropped.
+   */
   attach(caller: Caller, after: number): Promise<Outcome> {
     this.#settle({ kind: 'left' })
     return new Promise((resolve, reject) => {

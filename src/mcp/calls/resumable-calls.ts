@@ -234,7 +234,7 @@ export type ResumableCallsLimits = {
    * holds the most. Then the growing call's oldest events are dropped.
    */
   readonly bytesMax: number
-  /** The limit of one call's events. Beyond it, the oldest are dropped, and a client that missed them gets a notice. */
+  /** The limit of one call's events. Beyond it, the oldest are dropped, and a client that missed them is told so. */
   readonly callBytesMax: number
 }
 

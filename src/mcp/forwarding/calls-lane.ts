@@ -258,11 +258,11 @@ export type CallsLaneCounters = {
   /** Frames for calls that nobody waits for, such as after a cancellation. */
   readonly framesIgnored: number
   readonly framesMalformed: number
-  /** Events that were too large for a frame, or found no room and could not be resumed. */
+  /** Events that were too large for a frame, or found no capacity and could not be resumed. */
   readonly eventsDropped: number
   /** Notifications that were too large for a frame. */
   readonly notificationsDropped: number
-  /** Control messages that were too large, found no room, or whose peer did not reconnect in time. */
+  /** Control messages that were too large, found no capacity, or whose peer did not reconnect in time. */
   readonly controlMessagesDropped: number
   /** How often a peer had to resume because it consumed events or notifications too slowly. */
   readonly peersBehind: number

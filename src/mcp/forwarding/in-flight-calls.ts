@@ -41,7 +41,7 @@ export class InFlightCalls<T> {
     this.#bytes.release(known.holder, known.bytes)
   }
 
-  /** Counts a call that waits to be sent. Returns the function that frees its room. */
+  /** Counts a call that waits to be sent. Returns the function that frees its capacity. */
   reserve(bytes: number, holder: string): () => void {
     this.#count.charge(holder)
     this.#bytes.charge(holder, bytes)
@@ -61,7 +61,7 @@ export class InFlightCalls<T> {
 
   /**
    * Describes the limit that another call of this size would exceed, or returns null. A lone call may have any size.
-   * `holder` is null for a call that has already started, which may use the room that is held back for newcomers.
+   * `holder` is null for a call that has already started, which may use the capacity that is held back for newcomers.
    */
   limitReached(bytes: number, holder: string | null): string | null {
     const admits = (budget: Budget, amount: number): boolean =>

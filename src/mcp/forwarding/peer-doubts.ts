@@ -1,7 +1,8 @@
 /**
- * Knows which peers are in doubt (see `LinkDoubt`), and keeps the calls and workflow steps that wait for them unsent.
- * The waits for a peer end in the order in which they began. Doubt closes no link, and a wait outlasts a closed link
- * for as long as a call in flight does. So a peer is given up no sooner than `LinkTimeouts` says.
+ * Knows which peers are not responding (see `LinkDoubt`), and keeps the calls and workflow steps that wait for them
+ * unsent. The waits for a peer end in the order in which they began. A lack of response closes no link, and a wait
+ * outlasts a closed link for as long as a call in flight does. So a peer is given up no sooner than `LinkTimeouts`
+ * says.
  */
 import type { NodeId } from '../../model/ids.ts'
 import { callsLane } from '../../net/peers/lane-sender.ts'

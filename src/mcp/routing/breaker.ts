@@ -16,7 +16,7 @@ export class Breaker {
     return nowMs < this.#retryAtMs ? 'open' : 'half-open'
   }
 
-  /** When trial calls are allowed again; null while closed. */
+  /** When test calls are allowed again; null while closed. */
   get retryAtMs(): number | null {
     return this.#retryAtMs
   }

@@ -41,7 +41,9 @@ export function shortfallOf(demand: Amounts, capacity: Amounts): string | null {
   return null
 }
 
-/** Admission and breakers judge these methods. Others, such as lists and `tasks/cancel`, must not wait behind them. */
+/**
+ * Admission and breakers apply to these methods. Others, such as lists and `tasks/cancel`, must not wait behind them.
+ */
 export function isWork(method: string): boolean {
   return method === 'tools/call' || method === 'resources/read' || method === 'prompts/get'
 }

@@ -33,7 +33,7 @@ export type BalancerOptions<T> = {
   readonly random: Random
 }
 
-/** A `tool-error` is a result with `isError`, which the pool judges by the other replicas' results. */
+/** A `tool-error` is a result with `isError`, which the pool compares with the other replicas' results. */
 export type AttemptVerdict = Verdict | 'tool-error'
 
 export type AttemptEnd = {

@@ -243,7 +243,7 @@ export class ServerRoute {
     if (causeOf(replica) !== null && node !== pin) found |= drawback.unhealthy.bit
     if (failed.includes(node) && !(returnsToPin === true && node === pin)) found |= drawback.failed.bit
     if (view.avoids(this.#server, node, pin)) found |= drawback.leaving.bit
-    // Doubt may end in a moment, so it moves no call that belongs on a particular node.
+    // A node may respond again in a moment, so its silence moves no call that belongs on a particular node.
     if (affinity === null && node !== hints?.prefer && view.isDoubted(node)) found |= drawback.silent.bit
     if (view.isStepBack(this.#server, node, pin)) found |= drawback.outdated.bit
     if (full.includes(node)) found |= drawback.full.bit

@@ -52,7 +52,7 @@ export function balance<T extends Balanced>(strategy: BalancingStrategy, replica
   }
 }
 
-/** Chooses for a repeated attempt, which uses up no turn. */
+/** Chooses for a repeated attempt, which does not advance the rotation. */
 export function leastBusy<T extends Balanced>(replicas: readonly T[]): T {
   return replicas.reduce((best, each) =>
     (each.active - best.active || best.credit - each.credit + epsilon) < 0 ? each : best,

@@ -1,15 +1,15 @@
 /**
- * Decides when a link is in doubt. A call that is written to a frozen node has an unknown outcome, while one that was
- * never written can go anywhere. So a sender doubts a link long before it gives the link up, and keeps new calls off it
- * meanwhile. Nodes use this for their peers, and the stdio bridge for its nodes.
+ * Decides when a peer counts as not responding. A call that is written to a frozen node has an unknown outcome, while
+ * one that was never written can go anywhere. So a sender keeps new calls off a silent link long before it closes that
+ * link. Nodes use this for their peers, and the stdio bridge for its nodes.
  *
  * After a request, the other end owes an answer, and anything that it sends will do. If the answer is overdue, it gets
- * a ping, which a node with a slow tool answers at once. If that is overdue too, the link is in doubt until something
- * arrives. Overdue means twice the measured round trip, so a distant or busy node gets more time.
+ * a ping, which a node with a slow tool answers at once. If that is overdue too, the peer counts as not responding
+ * until something arrives. Overdue means twice the measured round trip, so a distant or busy node gets more time.
  *
  * That alone would cost each sender its first call. So a call that must not run twice asks first: unless something has
- * arrived within the same allowance, it waits for the answer to a ping. A busy link never waits. The wait is no doubt,
- * and becomes one no sooner than an unanswered request would.
+ * arrived within the same allowance, it waits for the answer to a ping. A busy link never waits. An unanswered ping
+ * marks the peer as not responding no sooner than an unanswered request would.
  *
  * On a far link, that wait would double the time of most calls. So its owner can keep it warm: each answer to a ping
  * is followed by the next ping, until the link has had no call for `warmMs`. The price is that a call can then be
@@ -29,9 +29,9 @@ export type LinkDoubtOptions = {
   readonly remeasureMs: number
   /** Calls `ended` once, when the ping is answered or has failed. */
   ping(ended: (isAnswered: boolean) => void): void
-  /** The other end has answered, after a doubt or after `ask`. */
+  /** The other end has answered, after it had stopped responding, or after `ask`. */
   cleared(): void
-  /** A doubt has begun. */
+  /** The other end has stopped responding. */
   doubted?(): void
   /** A ping was answered in this time. */
   measured?(roundTripMs: number): void
@@ -174,7 +174,8 @@ export class LinkDoubt {
         this.#measured(roundTripMs)
         this.#options.measured?.(roundTripMs)
       }
-      // After a failed ping, nothing else would end the doubt. The next request finds out what became of the link.
+      // After a failed ping, nothing else would mark the peer as responding. The next request finds out what became of
+      // the link.
       this.heard()
       // A link that has become near needs no warming, and would get thousands of pings a second.
       if (isAnswered && isFar(roundTripMs, 0) && clock.monotonic() < this.#warmUntil) this.#ping()

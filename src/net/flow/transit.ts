@@ -5,7 +5,7 @@
  * 1. A caller that holds more than is free has its arriving messages paused, so they come no faster than it reads.
  * 2. A pause keeps a server's slot busy. So when the caller has finished no message for `stalledMs`, its messages go on
  *    one at a time. After twice that, the oldest may hang, and all go on.
- * 3. Beyond the limit, the largest holder is cut off, one message at a time. This also bounds sources that cannot
+ * 3. Beyond the limit, the largest quota owner is cut off, one message at a time. This also bounds sources that cannot
  *    pause, such as the pipe of a shared process.
  *
  * The bytes are kept in buffers, outside the heap. The heap's size only says how much memory the node was given.

@@ -489,7 +489,7 @@ describe('spread users', () => {
     const { callAs, outcomes, pins } = threeNodes({ isBusy: true })
     await callAs('abcdefg')
     expect(outcomes.at(-1)).toMatchObject({ kind: 'rejected', error: { code: 'overloaded', retry: 'after' } })
-    expect(outcomes.at(-1).error.message).toMatch(/no node has room.*tried n1, n2, n3.*--stateless/)
+    expect(outcomes.at(-1).error.message).toMatch(/no node has capacity.*tried n1, n2, n3.*--stateless/)
     expect(pins.has('by g')).toBe(false)
   })
 })
