@@ -1,7 +1,7 @@
 /**
  * Finds the pruned roles and groups that can wait until the declared servers work. One that could reach a new or
- * changed server cannot wait, because it would let its holders in meanwhile. Patterns are compared as text, so a doubt
- * counts as reach.
+ * changed server cannot wait, because it would let its holders in meanwhile. Patterns are compared as text, so a role
+ * that might reach the server counts as reaching it.
  */
 import { builtinServerName, workflowServerName } from '../../model/server/builtin-server.ts'
 import type { Group, Role, Roles } from './overlap.ts'
