@@ -109,11 +109,10 @@ export function newServerDefaults(
     isAllowed({ placement: spread }, featureLevel)
   // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.
   keys['placement'] = { ...(spreads ? spread : placement), replicas: 1 }
-  notes.push(
-    spreads
-      ? "spreads its users' processes over all eligible nodes; to keep them on N nodes, use --replicas N"
-      : 'gets one replica; for more, use --replicas N or --replicas all',
-  )
+  const isSingle = placement['exclusive'] === true || (Boolean(entry['volume']) && !isOfUsers)
+  if (spreads)
+    notes.push("spreads its users' processes over all eligible nodes; to keep them on N nodes, use --replicas N")
+  else if (!isSingle) notes.push('gets one replica; for more, use --replicas N or --replicas all')
   return { keys, notes, hostNotes }
 }
 

@@ -59,7 +59,9 @@ it('prunes only with consent, and keeps the volume', { timeout: 120_000 }, async
   expect(await apply({}, '--prune')).toMatchObject({ code: 1, stderr: expect.stringContaining('add --yes') })
   expect(await apply({}, '--prune', '--yes')).toMatchObject({
     code: 0,
-    stderr: expect.stringMatching(/in volumes unreachable; the cluster keeps them.*\nremoved server notes\n$/),
+    stderr: expect.stringMatching(
+      /in volumes unreachable; .*"quorate server restore notes" undoes that; the cluster keeps them.*\nremoved server notes\n$/,
+    ),
   })
   expect((await apply({ notes })).stdout).toContain('+ add server notes')
   expect((await run('read', 'return fs.readFileSync(dir + "/note", "utf8")')).stdout).toContain('kept')

@@ -46,3 +46,15 @@ it.each([
 ])('spreads users only where every node is alike: %j', (entry, users) => {
   expect(keysOf({ ...command, ...entry }).placement.users).toBe(users)
 })
+
+it.each([
+  [{}, true],
+  [{ volume: true }, false],
+  [{ placement: { exclusive: true } }, false],
+])('advises more replicas of %j only if it may have them', (keys, isAdvised) => {
+  const { notes } = newServerDefaults({ command: 'notes', ...keys }, 'stateless', {
+    featureLevel: 10,
+    authentication: false,
+  })
+  expect(notes.some((note) => note.includes('--replicas'))).toBe(isAdvised)
+})

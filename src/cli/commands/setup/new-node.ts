@@ -88,7 +88,8 @@ export function startCommand({ self }: Terminal, { isService, configFile }: Plac
 
 /** `voters` counts the running members that may vote. */
 export function redundancyText(voters: number): string {
-  if (voters >= 3) return 'the cluster keeps working if one machine fails'
+  if (voters >= 3)
+    return 'the cluster has enough machines to survive the loss of one, once they vote; that takes a few seconds'
   const missing = 3 - voters
   return `the cluster is not redundant yet: add ${missing} more ${missing === 1 ? 'machine' : 'machines'} to survive the loss of one`
 }

@@ -97,8 +97,10 @@ function serverText({ cause, place, server, items }: Loss, whose: string, { keep
   }
   const lead = `removing server ${server}`
   const users = items.some(({ user }) => user !== null) ? " --user '*'" : ''
-  if (place === 'volume')
-    return `${lead} leaves ${what} unreachable; the cluster keeps them for the next server of that name, until "quorate server volume delete ${server}${users}"`
+  if (place === 'volume') {
+    const undo = keepsRemoved ? `for 7 days, "quorate server restore ${server}" undoes that; ` : ''
+    return `${lead} leaves ${what} unreachable; ${undo}the cluster keeps them for the next server of that name, until "quorate server volume delete ${server}${users}"`
+  }
   if (!keepsRemoved) return `${lead} deletes ${what}; they are kept only once all nodes are upgraded`
   return `${lead} leaves ${what} unreachable; for 7 days, an admin can bring them back with "quorate server restore ${server}"`
 }

@@ -48,8 +48,8 @@ function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {
 function describeReturn({ id, isAwaited, isDrained, hasMissedRotation }: MemberFacts, facts: HealthFacts): string {
   const start = `Start Quorate on ${id}`
   if (isAwaited) {
-    const link = ` If it has no data, it must join with the link from "quorate token create --replace ${id}".`
-    return `It has not started since the cluster admitted it. ${start}.${facts.hasJoinLinks ? link : ''}`
+    const join = `On a new machine, run the command that "quorate token create --replace ${id}" prints. If ${id} has joined already, start it.`
+    return `It has not started since the cluster admitted it. ${facts.hasJoinLinks ? join : `${start}.`}`
   }
   const secret = hasMissedRotation
     ? 'It has missed a rotation of the secret, so copy the new secret file to it, and name that file in its cluster.secretFile. '
