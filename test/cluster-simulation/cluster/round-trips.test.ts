@@ -80,7 +80,8 @@ describe('writes and reads', () => {
   it('a read beside other reads shows a write that was acknowledged just before it', () =>
     acrossRegions(async ({ cluster, front, leader, overlapping, read }) => {
       const others = overlapping(() => read(front), 13)
-      for (const value of ['a', 'b', 'c', 'd']) {
+      for (const value of [0, 50, 100, 150]) {
+        await cluster.time.sleep(value)
         await cluster.admin('PUT /kv/last', { value }, { machine: leader })
         expect(await cluster.admin('GET /kv/last', undefined, { machine: front })).toMatchObject({ value: { value } })
       }

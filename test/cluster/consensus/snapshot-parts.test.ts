@@ -266,12 +266,13 @@ describe('an incoming snapshot', () => {
   })
 
   it('keeps the chunks that arrive during a write, and acknowledges each', async () => {
-    const { receiving, offer, chunk, answers, size, store, snapshot } = await receiver()
+    const { receiving, offer, chunk, answers, sent, size, store, snapshot } = await receiver()
     receiving.offered(n2, offer(1))
     await answers(1)
     for (const each of [chunk(1, 0, 1000), chunk(1, 1000, 3000), chunk(1, 1000, 3000), chunk(1, 3000, size)])
       receiving.chunk(n2, each)
-    expect((await answers(4)).slice(1)).toMatchObject([{ offset: 1000 }, { offset: 3000 }, { kind: 'snapshot-end' }])
+    await waitFor('the end', () => sent.some(({ kind }) => kind !== 'snapshot-resume'))
+    expect(sent.slice(1)).toMatchObject([{ offset: 1000 }, { offset: 3000 }, { kind: 'snapshot-end' }])
     expect(await store.read(snapshot)).toEqual(new Uint8Array(5000).fill(7))
   })
 

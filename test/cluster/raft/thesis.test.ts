@@ -172,6 +172,17 @@ describe('replication', () => {
     expect(lab.node('n1').applied).toHaveLength(7)
   })
 
+  it('entries wait for the answer of a near member, and are sent once a request has outlasted a tick', () => {
+    const lab = ledCluster(3, { inflightMax: 4, inflightNewMax: 2 })
+    const sizes = (): number[] =>
+      sent(lab, 'append-request').flatMap((message) => (message.to === n2 ? [message.entries.length] : []))
+    for (const id of ['a', 'b', 'c', 'd']) lab.propose('n1', { id })
+    expect(sizes()).toEqual([1, 1])
+    lab.tick('n1')
+    for (const id of ['e', 'f']) lab.propose('n1', { id })
+    expect(sizes()).toEqual([1, 1, 2, 1])
+  })
+
   it('a member that responds to heartbeats catches up, whichever messages were lost', () => {
     for (const lost of ['append-request', 'append-accepted', 'append-rejected'] as const) {
       const lab = ledCluster(3, { inflightMax: 2 })

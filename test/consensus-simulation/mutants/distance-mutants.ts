@@ -11,6 +11,14 @@ export const distanceMutants: readonly Mutant[] = [
     file: 'src/state/reads.ts',
     search: '    this.#waiting.add(read)\n',
     replace: '    ;((this.#inFlight.get(this.#lastId)?.reads ?? this.#waiting) as Set<Read>).add(read)\n',
+    within: 'test/state/reads.test.ts',
+  },
+  {
+    name: 'read-takes-the-next-answer',
+    what: 'a read uses the answer to the oldest request in flight',
+    file: 'src/state/reads.ts',
+    search: '    this.#waiting.add(read)\n',
+    replace: '    ;(([...this.#inFlight.values()][0]?.reads ?? this.#waiting) as Set<Read>).add(read)\n',
     within: 'test/cluster-simulation/cluster/round-trips.test.ts#acknowledged just before it',
   },
   {
@@ -44,7 +52,7 @@ export const distanceMutants: readonly Mutant[] = [
     file: 'src/cluster/consensus/snapshot-receiver.ts',
     search: ' || inbound.nextOffset !== offset) return',
     replace: ' || inbound.nextOffset < offset) return',
-    within: 'test/cluster/consensus/snapshot-parts.test.ts',
+    within: 'test/cluster/consensus/snapshot-parts.test.ts#keeps the chunks that arrive',
   },
   {
     name: 'leader-pauses-to-release-memory',
