@@ -96,6 +96,8 @@ export const impersonalTables: readonly string[] = [
   'placement.placements',
   'placement.absences',
   'outages.down',
+  'leader-moves.moves',
+  'leader-moves.choices',
   'processes.servers',
   'audit.chains',
   'audit.closed',

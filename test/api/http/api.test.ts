@@ -96,6 +96,7 @@ const views: Scripted = {
   status: () => status,
   raft: () => raft,
   members: () => [member],
+  topology: () => [],
   servers: () => [server],
   tools: () => [item('files__read', '{"name":"files__read","x":1.0}')],
   resources: () => [item('file:///a', '{"uri":"file:///a"}')],
@@ -109,7 +110,14 @@ describe('the views', () => {
   it.each([
     [
       '/v1/status',
-      { verdict: expect.objectContaining({ state: 'healthy' }), ...status, members: [member], alerts: [], callers: [] },
+      {
+        verdict: expect.objectContaining({ state: 'healthy' }),
+        ...status,
+        members: [member],
+        topology: [],
+        alerts: [],
+        callers: [],
+      },
     ],
     ['/v1/raft', raft],
     ['/v1/members', { members: [member] }],

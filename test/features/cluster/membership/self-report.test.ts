@@ -71,6 +71,7 @@ describe("a node's gossiped report", () => {
       hostLoad: expect.any(Number),
       hostMemoryUsed: expect.any(Number),
       loopDelayMs: expect.any(Number) as number,
+      loopDelayMedianMs: expect.any(Number),
       activeCalls: 5,
       oldestWriteMs: 3,
       syncP99Ms: 12.346,

@@ -75,6 +75,7 @@ function nodeMetrics(raft = leading) {
   addMembershipMetrics(metrics, {
     node: 'n1',
     version: '0.1.0',
+    peers: { linked: () => [{ node: 'n2' }, { node: 'n3' }], distances: { to: (node) => ({ n2: 80 })[node] } },
     gossip: {
       status: () => ({ members: { alive: 2, suspect: 1, dead: 0, left: 3 }, health: 1 }),
       counters: {
@@ -167,6 +168,7 @@ describe('the metrics', () => {
       'quorate_peer_notifications_dropped_total 5',
       'quorate_members{status="alive"} 2',
       'quorate_members{status="left"} 3',
+      'quorate_peer_round_trip_seconds{peer="n2"} 0.08',
       'quorate_join_tokens{status="usable"} 2',
       'quorate_join_tokens{status="used-up"} 4',
       'quorate_join_token_uses 6',

@@ -36,7 +36,11 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
       draining: () => false,
       liveness: (node) => (alive.has(node) ? 'alive' : 'suspect'),
     }),
-    sessions: { pinOf: () => pins.at(-1), pin: (_session, _server, node) => void pins.push(node) },
+    sessions: {
+      distancesOf: () => undefined,
+      pinOf: () => pins.at(-1),
+      pin: (_session, _server, node) => void pins.push(node),
+    },
     isLeader: () => options.isLeader ?? true,
     clock: {
       after(_ms, fire) {
