@@ -59,6 +59,10 @@ it.each(['n1', 'n2'])('keeps the leader that an operator has chosen through %s, 
     await cluster.admin('POST /raft/transfer', { to: 'n1', forward: true })
     expect(await leaderAfter(5 * minute)).toBe('n1')
     expect(await holds()).toEqual([expect.stringContaining('"quorate raft transfer" has chosen the leader')])
+    const headers = { authorization: `Bearer ${adminKey}` }
+    expect((await cluster.fetch('/metrics', { headers }, leaderOf(cluster))).text).toContain(
+      'quorate_autopilot_holds 0\n',
+    )
     await elect(cluster, 'n2')
     await elect(cluster, 'n1')
     expect(await leaderAfter(2 * minute)).not.toBe('n1')

@@ -74,7 +74,7 @@ export function addMembershipMetrics(metrics: Metrics, sources: MembershipSource
   metrics.gauge(
     'quorate_autopilot_holds',
     'Reasons that prevent autopilot from changing the voters.',
-    () => autopilot.verdict?.holds.length ?? 0,
+    () => autopilot.verdict?.holds.filter(({ kind }) => kind !== 'leader-stays').length ?? 0,
   )
   metrics.counter('quorate_autopilot_changes_total', 'Configuration changes made by autopilot.', 'change', () => ({
     promote: autopilot.counters.promotions,
