@@ -217,16 +217,15 @@ export class ServerRoute {
     const preference = best.length > 1 && hints?.strategy === undefined ? this.preference : 'none'
     const usable = hints === undefined || preference === 'none' ? best : withFreeSlots(best, policy)
     const local = preference === 'local' ? usable.find(({ node }) => node === view.self) : undefined
-    if (local !== undefined) {
-      request.hasFurther = true
-      request.reason = fixedReasons.local
-      return local
-    }
-    const candidates = preference === 'none' ? usable : withoutFar(usable, this.#options.distanceTo)
+    const candidates = local ? [local] : preference === 'none' ? usable : withoutFar(usable, this.#options.distanceTo)
     const target = this.pool.pickAmong(candidates, strategy)
     if (target === undefined) return breakerOpenError(this.#server, ready, nowMs)
     request.hasFurther = candidates.length < best.length
-    if (only === null) {
+    // The replicas that are passed over get no test calls, so their breakers would stay half-open for ever.
+    if (request.hasFurther && target.breaker.retryAtMs === null)
+      for (const each of best) if (!candidates.includes(each)) this.pool.readmit(each)
+    if (local !== undefined) request.reason = fixedReasons.local
+    else if (only === null) {
       const isAmongAll = best.length === this.#targets.length
       const skipped = isAmongAll ? [] : [...this.#skipped(request, { target, eligible: admitted }).values()]
       for (let count = candidates.length; count < best.length; count += 1) skipped.push(farCause)

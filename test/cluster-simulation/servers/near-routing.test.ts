@@ -144,6 +144,27 @@ describe('a call without affinity', () => {
       expect(countsOf(nodes)).toEqual({ n1: 1024, n2: 6 })
     }))
 
+  it.each([
+    ['stdio', stdio],
+    ['URL', url],
+  ])(
+    'leaves no breaker of a %s server tripped after an outage, although the far replicas get no more calls',
+    (_, entry) =>
+      withServer({ ...entry, timeoutMs: 1000 }, async ({ cluster, api, shares }) => {
+        const breakers = async () =>
+          (await api('GET /servers/s', undefined, 'n1')).body.replicas.map(({ breaker }) => breaker)
+        const hang = () => api('POST /tools/s__write/call', { arguments: { ms: 5000 } }, 'n1')
+        for (let count = 0; count < 20; count += 1) await hang()
+        expect(await breakers()).toEqual(['open', 'open', 'open'])
+        await cluster.time.sleep(120_000)
+        await hang()
+        expect(await breakers()).not.toContain('closed')
+        await cluster.time.sleep(120_000)
+        expect(await shares('n1')).not.toHaveProperty('n3')
+        expect(await breakers()).toEqual(['closed', 'closed', 'closed'])
+      }),
+  )
+
   it('does not run again on a far replica if the near one dies with it', () =>
     withServer(
       { ...stdio, placement: { where: { runs: 'yes' } } },
