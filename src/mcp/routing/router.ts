@@ -217,14 +217,16 @@ export class ServerRoute {
     const preference = best.length > 1 && hints?.strategy === undefined ? this.preference : 'none'
     const usable = hints === undefined || preference === 'none' ? best : withFreeSlots(best, policy)
     const local = preference === 'local' ? usable.find(({ node }) => node === view.self) : undefined
-    const candidates = local ? [local] : preference === 'none' ? usable : withoutFar(usable, this.#options.distanceTo)
+    const near = local ? [local] : preference === 'none' ? usable : withoutFar(usable, this.#options.distanceTo)
+    // Only the other replicas' results can tell a broken replica from a caller's mistakes.
+    const candidates = near.every(({ toolErrors }) => toolErrors.needsComparison) ? usable : near
     const target = this.pool.pickAmong(candidates, strategy)
     if (target === undefined) return breakerOpenError(this.#server, ready, nowMs)
     request.hasFurther = candidates.length < best.length
     // The replicas that are passed over get no test calls, so their breakers would stay half-open for ever.
     if (request.hasFurther && target.breaker.retryAtMs === null)
       for (const each of best) if (!candidates.includes(each)) this.pool.readmit(each)
-    if (local !== undefined) request.reason = fixedReasons.local
+    if (local !== undefined && candidates === near) request.reason = fixedReasons.local
     else if (only === null) {
       const isAmongAll = best.length === this.#targets.length
       const skipped = isAmongAll ? [] : [...this.#skipped(request, { target, eligible: admitted }).values()]

@@ -16,11 +16,17 @@ export class ToolErrors {
     this.#share += (Number(isError) - this.#share) * Math.max(1 / (this.#results + 1), recentWeight)
   }
 
+  /** Whether the run of errors is so long that other replicas should get calls too. */
+  get needsComparison(): boolean {
+    return this.#run >= comparedRunMin
+  }
+
   isWorseThan(sibling: ToolErrors): boolean {
     return sibling.#results > 0 && sibling.#run === 0 && Math.max(sibling.#share, shareMin) ** this.#run < chanceMax
   }
 }
 
+const comparedRunMin = 5
 const recentWeight = 0.02
 /** Even beside a flawless sibling, a few errors in a row prove nothing. */
 const shareMin = 0.05

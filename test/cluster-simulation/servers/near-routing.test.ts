@@ -12,7 +12,8 @@ function withServer(entry, scenario, { regions = ['eu', 'eu', 'us'], config = {}
   const executions = []
   function script(process) {
     const { id: node } = process.machine
-    async function write({ id, ms = 1 }) {
+    async function write({ id, ms = 1, failsOn = [] }) {
+      if (failsOn.includes(node)) throw new Error('this address is not allowed')
       executions.push({ id, node })
       await process.sleep(ms)
       return { content: [], structuredContent: { node } }
@@ -164,6 +165,31 @@ describe('a call without affinity', () => {
         expect(await breakers()).toEqual(['closed', 'closed', 'closed'])
       }),
   )
+
+  it.each([
+    ['stdio', stdio, ['n1', 'n2']],
+    ['URL', url, ['n1']],
+  ])('leaves the near replicas of a %s server if only they return errors', (_, entry, failsOn) =>
+    withServer(entry, async ({ call }) => {
+      const failed = []
+      while (failed.length < 60)
+        failed.push(
+          await call('n1', { failsOn }).then(
+            () => false,
+            () => true,
+          ),
+        )
+      expect(failed.slice(40)).not.toContain(true)
+    }),
+  )
+
+  it("returns to the receiving node after a caller's mistakes", () =>
+    withServer(url, async ({ api, shares }) => {
+      for (let count = 0; count < 30; count += 1)
+        await api('POST /tools/s__write/call', { arguments: { failsOn: all } }, 'n1')
+      await shares('n1', 3)
+      expect(await shares('n1')).toEqual({ n1: 12 })
+    }))
 
   it('does not run again on a far replica if the near one dies with it', () =>
     withServer(
