@@ -203,6 +203,7 @@ export class WebSocketTransport implements Transport {
       lanes: Object.keys(lanes),
       open: this.#lanes,
       isDialled: (address, lane) => this.#dialers.has(address, lane),
+      ownAddress: () => hello().addresses[kind],
       secrets: () => this.#secrets,
       sharedSecret: (connection) => {
         const authentication = this.#connections.get(connection as LaneConnection)?.authentication

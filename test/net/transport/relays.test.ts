@@ -39,19 +39,23 @@ async function relayedPair({
   dialers = ['a', 'b'],
   level = supportedFeatureLevel,
   hasNat = false,
+  sharesAddress = false,
 } = {}) {
   const firewall = { action, openTo: null }
   // Slower than the direct path, so that frames on a new connection overtake those on the old one.
   const tunnels = { delayMs: 30, isLosing: false }
   const members = { a: ['a', 'b', 'r'], b: ['a', 'b', 'r'], r: ['a', 'b', 'r'] }
   const fronts = {}
+  const advertised = {}
+  /** Behind two routers, both may have the same private address. Each then reaches itself when it dials the other. */
+  const addressOf = (node, other) => (sharesAddress && other !== 'r' ? advertised[node] : fronts[other])
   const start = async (node) => {
     const addresses = { http: '', peer: '', raft: '' }
     const relayPolicy = {
       isEnabled: true,
       featureLevel: () => level,
       members: () => members[node],
-      addressOf: (other) => (dialers.includes(node) ? fronts[other] : undefined),
+      addressOf: (other) => (dialers.includes(node) ? addressOf(node, other) : undefined),
     }
     const started = await station(
       node,
@@ -61,14 +65,15 @@ async function relayedPair({
     addresses.raft = node === 'r' ? await frontOf(started.address, tunnels) : started.address
     fronts[node] = await frontOf(started.address, firewall)
     if (hasNat && node !== 'r') addresses.raft = fronts[node]
+    advertised[node] = addresses.raft
     return started
   }
   const [a, b, r] = await Promise.all(['a', 'b', 'r'].map(start))
   const received = vi.spyOn(a.transport.relays, 'receive')
   for (const end of [a, b]) end.transport.dial(r.address)
   await Promise.all([linked(a, r), linked(b, r)])
-  a.transport.dial(fronts['b'])
-  if (dialers.includes('b')) b.transport.dial(fronts['a'])
+  a.transport.dial(addressOf('a', 'b'))
+  if (dialers.includes('b')) b.transport.dial(addressOf('b', 'a'))
   await linked(a, b)
   const ticket = () => received.mock.calls.find(([, { kind }]) => kind === 'relay-offer')[1].ticket
   const untilTunnels = (count) =>
@@ -94,6 +99,7 @@ const textsOf = ({ recorder }) => recorder.frames.map(({ text }) => text)
 describe('a relayed link', () => {
   it.each([
     ['two nodes that nobody can dial', { hasNat: true, action: 'drop' }],
+    ['two nodes that have the same private address', { sharesAddress: true }],
     ['nodes whose feature level has no callbacks', { level: levelOf.relayCallbacks - 1 }],
   ])('joins %s', async (_, options) => {
     const { a, b, r } = await relayedPair(options)

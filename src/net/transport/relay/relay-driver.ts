@@ -24,6 +24,8 @@ export type LaneDial = {
 export type RelayDriverOptions = Pick<RelayPorts, 'self' | 'policy' | 'clock' | 'lanes' | 'isDialled'> & {
   readonly kind: ListenerKind
   readonly open: Pick<OpenLanes, 'find'>
+  /** What this node advertises for this listener. */
+  ownAddress(): string
   secrets(): readonly [ClusterSecret, ...ClusterSecret[]]
   /** The newest secret that both ends of the connection hold. */
   sharedSecret(connection: Contender): ClusterSecret
@@ -39,7 +41,7 @@ export class RelayDriver {
   readonly #sockets: RelaySockets
 
   constructor(options: RelayDriverOptions) {
-    const { self, open } = options
+    const { open } = options
     this.#options = options
     this.#sockets = new RelaySockets(options.clock)
     this.relays = new Relays({
@@ -47,7 +49,7 @@ export class RelayDriver {
       relayOf: (peer, lane) => open.find(peer, lane)?.path.relay,
       isAccepted: (peer, lane) => open.find(peer, lane)?.role === 'acceptor',
       send: (peer, lane, type, payload) => void open.find(peer, lane)?.send(type, payload),
-      probe: (address, timeoutMs) => this.#sockets.probe(address, memberKey(options.secrets()[0], self), timeoutMs),
+      probe: (address, timeoutMs) => this.#probe(address, timeoutMs),
       tunnel: (offer, lane) => this.#tunnel(offer, lane),
       callBack: (relay, ticket) => void this.#callBack(relay, ticket),
       move: (peer, address, lane) => this.#move(peer, address, lane),
@@ -73,6 +75,13 @@ export class RelayDriver {
   stop(): void {
     this.relays.stop()
     this.#sockets.close()
+  }
+
+  /** Nodes behind different routers can have the same private address. A probe of it would only reach this node. */
+  async #probe(address: string, timeoutMs: number): Promise<boolean> {
+    const options = this.#options
+    if (address === options.ownAddress()) return false
+    return this.#sockets.probe(address, memberKey(options.secrets()[0], options.self), timeoutMs)
   }
 
   async #tunnel(offer: RelayOffer, lane: string): Promise<void> {
