@@ -25,7 +25,8 @@ export function watchStatus(stage: Stage): () => Promise<void> {
       stage.inTransit.has(stage.cluster.machine(id)) ||
       stage.troubles.between(since, Infinity, ['members'], id) ||
       stage.troubles.between(since, Infinity, ['starve']),
-    mayHaveElected: (since) => stage.troubles.between(since, Infinity, moves),
+    // A leader that is told to stop hands over while it still runs.
+    mayHaveElected: (since) => stage.troubles.between(since, Infinity, [...moves, 'down']),
   }
   const watching = (async () => {
     for (; !state.isOver; await stage.cluster.time.sleep(3000)) {
