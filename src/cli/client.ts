@@ -3,7 +3,7 @@ import { isObject } from '../std/is-object.ts'
 import { jsonMember, sliceJson } from '../std/json/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
 import type { NodeAccess } from '../api/client/transport.ts'
-import { isReachableFrom, trustedCa, urlsOf } from './cluster-address.ts'
+import { isReachableFrom, loginPassedOver, trustedCa, urlsOf } from './cluster-address.ts'
 import { savedAccess, withoutUnsaved } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
 import { usesTls, type Destination } from './saved-logins.ts'
@@ -24,7 +24,12 @@ export function makeClient(terminal: Terminal, list?: string, signal = terminal.
     const mayName = (other: string): boolean => isReachableFrom(url, other) && usesTls([other]) === usesTls([url])
     return { ca: saved.ca, token: () => saved.tokens.current(), ...(id && { login: { id, mayName, trustHint } }) }
   }
-  return new ApiClient({ urls, ca, env, connectHint, apiKey: env['QUORATE_API_KEY']?.trim(), accessTo, signal })
+  const passedOver = list === undefined ? loginPassedOver(env) : undefined
+  const hint =
+    passedOver === undefined
+      ? connectHint
+      : `QUORATE_API_KEY is set, so the address of your saved login is not used; if the key is for that cluster, set QUORATE_URL=${passedOver}`
+  return new ApiClient({ urls, ca, env, connectHint: hint, apiKey: env['QUORATE_API_KEY']?.trim(), accessTo, signal })
 }
 
 /** Uses neither the credentials of the environment nor a saved login. */

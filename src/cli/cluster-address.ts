@@ -16,6 +16,13 @@ export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL']): string[] {
   return connected?.urls ?? [defaultUrl]
 }
 
+/** The URL that a command without `--url` would use if the environment had no key. */
+export function loginPassedOver(env: Terminal['env']): string | undefined {
+  if (env['QUORATE_URL'] !== undefined || !env['QUORATE_API_KEY']?.trim()) return undefined
+  const urls = SavedLogins.of(env)?.default?.urls
+  return urls?.includes(defaultUrl) === false ? urls[0] : undefined
+}
+
 /**
  * Whether an address that a node reports means the same here. The loopback address of a remote node is another process.
  */

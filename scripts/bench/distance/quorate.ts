@@ -33,7 +33,9 @@ export async function measureQuorate(cli: string, run: Run): Promise<Figures> {
       remote: { ...stdio, placement: { where: { name: 'n3' } } },
       stored: { ...stdio, volume: true, placement: { where: { name: 'n2' } } },
     },
-    fronted: async (plans) => void (await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))),
+    async fronted(plans) {
+      await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))
+    },
   })
   const setLinks = (faults: Partial<Faults>): void => setWays(links, { from: ids, to: ids, isBothWays: true }, faults)
   try {
@@ -85,7 +87,9 @@ function callRows(node: LocalNode, run: Run): Rows {
     async 'tools/list'() {
       const agent = createAgent(1)
       const session = await openSession(node.mcpUrl, agent)
-      return alone(() => listTools(session), run).finally(() => agent.close())
+      const figure = await alone(() => listTools(session), run)
+      await agent.close()
+      return figure
     },
     'result of 10 MB': () => alone(() => call(node, 'remote__write', tenMegabytes), run, { count: 3 }),
   }

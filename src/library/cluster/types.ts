@@ -183,7 +183,7 @@ export type ConnectOptions = {
 type Declared = { readonly input: z.ZodType; readonly output: z.ZodType }
 type Output<Op extends Declared> = Promise<Result<Op['output']>>
 type Parameters<Input> =
-  Record<never, never> extends Input ? [input?: Input, options?: CallOptions] : [input: Input, options?: CallOptions]
+  Record<string, never> extends Input ? [input?: Input, options?: CallOptions] : [input: Input, options?: CallOptions]
 
 export type Method<Op extends Declared> = (...parameters: Parameters<z.input<Op['input']>>) => Output<Op>
 

@@ -77,7 +77,7 @@ export class LeaderMover {
     const movedAt = state.tables.moves.get(lastKey)?.at ?? -Infinity
     if (this.#isChosen()) return this.#hold(node, '"quorate raft transfer" has chosen the leader')
     if (Math.max(clock.now(), state.logTime) - movedAt < betweenMovesMs)
-      return this.#hold(node, `leadership moves at most once in ${betweenMovesMs / 60_000} minutes`)
+      return this.#hold(node, `autopilot tries to move leadership at most once in ${betweenMovesMs / 60_000} minutes`)
     try {
       await state.propose('moving', null)
       if (this.#isChosen() || this.#betterLeader()?.node !== node) return

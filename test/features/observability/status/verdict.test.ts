@@ -104,7 +104,7 @@ it.each<[string, object, object, RegExp]>([
     'was replaced',
     { ...down(1), isAwaited: true, hasMissedRotation: true },
     { hasJoinLinks: true },
-    /^It has not started since.*On a new machine, run the command that "[^"]*" prints\..* If it is gone for good/,
+    /^It has not started since.*On a new machine, run the command that "[^"]*" prints\..* To do without it/,
   ],
   ['the log does not name yet', { ...down(1), isAwaited: true }, { isCaughtUp: false }, /^Check that Quorate runs/],
 ])('gives advice that works for a member that %s', (_, n3, changes, advice) => {

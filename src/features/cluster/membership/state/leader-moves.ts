@@ -15,7 +15,7 @@ export const leaderMovesState = defineModule({
     choices: table<{ readonly term: number }>(),
   },
   commands: {
-    moving({ tables: { moves }, time }, _: null) {
+    moving({ tables: { moves }, time }) {
       moves.set(lastKey, { at: time })
       return null
     },

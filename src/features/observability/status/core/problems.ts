@@ -38,10 +38,10 @@ function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {
   const isRecordDue = duration === null && facts.featureLevel.current >= levelOf.demotion
   if (isRecordDue || !facts.isCaughtUp) return { message, advice: check }
   const replace = facts.hasJoinLinks ? `quorate token create --replace ${id}` : nodeCommand('replace', member)
-  const lostDisk = member.isAwaited ? '' : ` If its disk is lost, run "${replace}".`
+  const lostDisk = member.isAwaited ? '' : ` To replace its disk or its machine, run "${replace}".`
   return {
     message,
-    advice: `${describeReturn(member, facts)}${lostDisk} If it is gone for good, run "${nodeCommand('remove', member)}".`,
+    advice: `${describeReturn(member, facts)}${lostDisk} To do without it, run "${nodeCommand('remove', member)}".`,
   }
 }
 
