@@ -30,7 +30,11 @@ import { realDisk, type Disk } from './disk.ts'
  * HTTP is bound first, so that its address can be advertised and a node that is waiting to join can say so. Consensus
  * starts next because it locks the data directory. Before that, only a join writes there.
  */
-export async function startNode(config: Config, options: NodeOptions, ports = realPorts(config)): Promise<RunningNode> {
+export async function startNode(
+  config: Config,
+  options: NodeOptions,
+  ports = realPorts(config, options),
+): Promise<RunningNode> {
   const stops = new Stops(ports.log)
   try {
     return await startParts(config, options, { ...ports, stops })
@@ -61,6 +65,8 @@ export type NodeOptions = {
   readonly isNameGiven: boolean
   /** No other program runs in this process, so the node may pause it to release memory. */
   readonly ownsProcess?: boolean
+  /** Only errors reach stderr. `node logs` still shows every line. */
+  readonly isQuiet?: boolean
   /** Without it the node cannot reload its configuration. */
   readonly configSource?: ConfigSource
   /** Lets the library connect to the node's parts, before features and servers start. */
@@ -96,12 +102,12 @@ export type NodePorts = {
   readonly startConsensus: ConsensusHandleOptions['startConsensus']
 }
 
-export function realPorts(config: Config): NodePorts {
+export function realPorts(config: Config, { isQuiet = false }: Pick<NodeOptions, 'isQuiet'> = {}): NodePorts {
   const random = new Random(randomBytes(4).readUInt32LE())
   return {
     clock: realClock,
     random,
-    log: makeLog({ level: config.log.level }),
+    log: makeLog({ level: config.log.level, isQuiet }),
     load: realLoad,
     network: realNetwork,
     programs: async () => (await import('../mcp/upstream/real-programs.ts')).realPrograms(config.node.dataDir),

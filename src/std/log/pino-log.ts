@@ -14,8 +14,8 @@ export type LogLevel = 'debug' | 'info' | 'warn' | 'error'
 /** Maximum bytes buffered for stderr. Further lines are dropped, and counted in `log-lines-lost`. */
 const unreadBytesMax = 256 * 1024
 
-/** `destination` defaults to stderr. */
-export function makeLog(options: { level: LogLevel; destination?: DestinationStream }): Log {
+/** `destination` defaults to stderr. A quiet log writes only errors there, but keeps all of its recent lines. */
+export function makeLog(options: { level: LogLevel; destination?: DestinationStream; isQuiet?: boolean }): Log {
   let lost = 0
   const isJournal = isStderrJournal()
   const stderr: DestinationStream = {
@@ -40,17 +40,21 @@ export function makeLog(options: { level: LogLevel; destination?: DestinationStr
     },
     options.destination ?? stderr,
   )
-  return new PinoLog(logger, {}, new RecentLines())
+  return new PinoLog(logger, {}, { recent: new RecentLines(), isQuiet: options.isQuiet === true })
 }
+
+type Shared = { readonly recent: RecentLines; readonly isQuiet: boolean }
 
 class PinoLog implements Log {
   readonly recent: RecentLines
+  readonly #shared: Shared
   readonly #logger: Logger
   /** The fields of this logger and its parents. A line's own field overrides one with the same name. */
   readonly #fields: Readonly<Record<string, unknown>>
 
-  constructor(logger: Logger, fields: Readonly<Record<string, unknown>>, recent: RecentLines) {
-    this.recent = recent
+  constructor(logger: Logger, fields: Readonly<Record<string, unknown>>, shared: Shared) {
+    this.recent = shared.recent
+    this.#shared = shared
     this.#logger = logger
     this.#fields = fields
   }
@@ -80,13 +84,13 @@ class PinoLog implements Log {
   }
 
   child(fields: LogFields): Log {
-    return new PinoLog(this.#logger, { ...this.#fields, ...lineFields(fields) }, this.recent)
+    return new PinoLog(this.#logger, { ...this.#fields, ...lineFields(fields) }, this.#shared)
   }
 
   #write(level: LogLevel, event: string, fields: LogFields | undefined): void {
     if (!this.#logger.isLevelEnabled(level)) return
     const values = { ...this.#fields, ...(fields === undefined ? {} : lineFields(fields)) }
-    this.#logger[level]({ event, ...values })
+    if (level === 'error' || !this.#shared.isQuiet) this.#logger[level]({ event, ...values })
     this.recent.add(Date.now(), level, event, values)
   }
 }

@@ -106,7 +106,7 @@ export async function launch(context: CommandContext, startNode: StartNode, laun
   }
   // The arguments may hold a link, which other users could read for as long as the node runs.
   process.title = 'quorate start'
-  return runNode(context, { config: place.configFile, logLevel: 'error' }, startNode, async (stopped) => {
+  return runNode(context, { config: place.configFile }, startNode, async (stopped) => {
     if (await announce(terminal, launched, stopped))
       say(terminal, `the node runs until you press Ctrl-C; to start it again: ${startCommand(terminal, place)}`)
   })

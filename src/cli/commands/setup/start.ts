@@ -70,7 +70,7 @@ export function addStart(program: Command, context: CommandContext, startNode: S
     )
 }
 
-/** `announce` replaces the lines that say where the node serves. It runs beside the node, and must not reject. */
+/** `announce` replaces the lines that say where the node serves, and the log except for its errors. It runs beside the node, and must not reject. */
 export async function runNode(
   context: CommandContext,
   options: StartOptions,
@@ -105,6 +105,7 @@ export async function runNode(
   try {
     const node = await startNode(config, {
       version,
+      isQuiet: announce !== undefined,
       isNameGiven: origins.has('cluster.name'),
       ...(configSource && { configSource }),
       stopAsked: stopped.signal,
