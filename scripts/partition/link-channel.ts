@@ -15,6 +15,8 @@ import type { Random } from '../../src/std/random.ts'
 export type Faults = {
   readonly isCut: boolean
   readonly delayMs: number
+  /** The bytes that may be under way in each direction, which limits what crosses in a round trip. */
+  readonly bufferBytes?: number | undefined
   /** The maximum deviation from the delay. */
   readonly jitterMs: number
   /** The probability of losing a chunk, from 0 to 1. */
@@ -94,7 +96,7 @@ export class Channel {
     this.#waiting.push(bytes)
     this.#bytes += bytes.length
     this.#pump()
-    if (this.#bytes > bufferBytesMax && !this.#isSourcePaused) {
+    if (this.#bytes > (this.#link.faults.bufferBytes ?? bufferBytesMax) && !this.#isSourcePaused) {
       this.#isSourcePaused = true
       this.#ends.pauseSource()
     }

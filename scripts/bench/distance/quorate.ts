@@ -14,6 +14,8 @@ import { alone, keyValueRows, measureRows, timeOf, type Figures, type Rows, type
 
 const ids = ['n1', 'n2', 'n3', 'n4']
 const tenMegabytes = { bytes: 10_000_000 }
+/** With the proxy's usual buffer, a large transfer would measure the proxy. */
+const bufferBytes = 32 * 2 ** 20
 const snapshotEntries = 1000
 /** A node's distances follow a longer delay within half a minute. */
 const settleMs = 36_000
@@ -47,15 +49,15 @@ export async function measureQuorate(cli: string, run: Run): Promise<Figures> {
     const write = (node: LocalNode): Promise<unknown> => api(node, 'PUT /v1/kv/a', 1)
     const read = (node: LocalNode): Promise<unknown> => api(node, 'GET /v1/kv/a')
     await write(leader)
-    setLinks({ delayMs: run.roundTripMs / 2 })
+    setLinks({ delayMs: run.roundTripMs / 2, bufferBytes })
     await sleep(run.roundTripMs < 10 ? 0 : settleMs)
     const rows = {
       ...keyValueRows({ leader, follower, write, read }, run),
       ...callRows(follower, run),
       'workflow step, on a node that also has a volume': () => stepOf(follower, run),
       'seconds of a small call beside 10 MB, at 10 Mbit/s': async () => {
-        setLinks({ bytesPerSecond: 1_250_000 })
-        return smallBesideLarge(follower).finally(() => setLinks({ bytesPerSecond: null }))
+        setLinks({ bytesPerSecond: 1_250_000, bufferBytes: undefined })
+        return smallBesideLarge(follower).finally(() => setLinks({ bytesPerSecond: null, bufferBytes }))
       },
       'join with a snapshot of 10 MB': () => joinWithSnapshot(cluster, run),
     }
