@@ -325,8 +325,9 @@ describe('every page', () => {
     expect(await page.evaluate('labels.size')).toBeGreaterThan(1)
   })
 
-  it('is at most 140 kB gzipped', async () => {
-    expect(gzipSync(await (await fetch(url)).text()).length).toBeLessThanOrEqual(140_000)
+  // The page is one file, and shows nothing until all of it has arrived. A person on call may have only a phone.
+  it('is small enough to arrive in two seconds at 1 Mbit/s', async () => {
+    expect(gzipSync(await (await fetch(url)).text()).length).toBeLessThanOrEqual(250_000)
   })
 
   it('filters, opens and verifies audit records', async () => {
