@@ -5,6 +5,7 @@ import { backedUpBlobs, type TableReader } from '../../features/cluster/backup/b
 import { exportBackup, type ExportParts } from '../../features/cluster/backup/export.ts'
 import { handleBackup } from '../../features/cluster/backup/handlers.ts'
 import type { ScheduledBackups } from '../../features/cluster/backup/scheduled-backups.ts'
+import { authorityKey, enrolmentState } from '../../features/cluster/enrolment/state.ts'
 import type { Condition } from '../../features/observability/alerts/core/tracker.ts'
 import { stateModules } from '../../features/state-modules.ts'
 import type { Parts } from '../parts.ts'
@@ -64,6 +65,7 @@ async function startSchedule(parts: Parts<'cluster' | 'consensus' | 'blobs'>, di
       const [secretId = ''] = consensus.secrets.ids
       return clusterId === null ? null : { clusterId, secretId }
     },
+    authority: () => cluster.module(enrolmentState).tables.authority.get(authorityKey)?.cert,
     barrier: () => cluster.barrier(barrierMs),
     export: (signal) => exportBackup(exportParts(parts), { isStale: false, signal }),
     clock,

@@ -1,8 +1,8 @@
 /**
  * Saves a node's backups, and says when they fail.
  *
- * A backup is due if there is none, if a scheduled time has passed since the newest one, or if the cluster secret has
- * changed since. So a node that was off or asleep catches up with one backup, and needs no record of what it missed.
+ * A backup is due if there is none, if a scheduled time has passed since the newest one, or if the cluster secret or
+ * the CA has changed since. So a node that was off or asleep catches up with one backup, and needs no record of what it missed.
  *
  * A fault of the folder or its disk is reported at once. A cluster that cannot be reached is normal after a start or a
  * sleep, so that is reported only when the node has been awake for an hour with a backup due.
@@ -20,6 +20,8 @@ export type ScheduledBackupsOptions = {
   readonly folder: Pick<BackupFolder, 'newest' | 'save'>
   /** Null while the node belongs to no cluster. */
   readonly origin: () => Origin | null
+  /** The certificate of the CA that the cluster stores, if it has one. */
+  readonly authority: () => string | undefined
   /** Waits until this node has every acknowledged write. An outdated backup must not replace a newer one. */
   readonly barrier: () => Promise<unknown>
   readonly export: (signal: AbortSignal) => Promise<ExportedBackup>
@@ -39,6 +41,8 @@ export class ScheduledBackups {
   #timer: Timer
   /** Null until the folder has been read. */
   #newest: { readonly backup: SavedBackup | undefined; readonly nextAt: number } | null = null
+  /** The CA in the last backup since this node started. A new CA follows a new secret, which causes such a backup. */
+  #savedAuthority: string | undefined
   #isSaving = false
   /** Counts checks, and not the time between them, so that a sleep adds nothing. */
   #dueForMs = 0
@@ -81,6 +85,7 @@ export class ScheduledBackups {
 
   #isDue({ secretId }: Origin): boolean {
     if (this.#newest?.backup?.secretId !== secretId) return true
+    if (this.#savedAuthority !== undefined && this.#savedAuthority !== this.#options.authority()) return true
     const now = this.#options.clock.now()
     // The second case is a clock that was set back, which must not put off the next backup.
     return now >= this.#newest.nextAt || this.#newest.backup.time - now > overdueMs
@@ -113,10 +118,12 @@ export class ScheduledBackups {
     const { signal } = this.#stopped
     await barrier()
     const now = clock.now()
+    const authority = this.#options.authority()
     const source = await this.#options.export(signal)
     try {
       const saved = await folder.save(source, origin, now, signal)
       this.#remember(saved)
+      this.#savedAuthority = authority
       log.info('backup-saved', { file: saved.file, bytes: source.bytes })
     } finally {
       source.close()

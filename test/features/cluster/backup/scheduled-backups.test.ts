@@ -17,6 +17,7 @@ afterEach(() => void vi.useRealTimers())
 function start(lastAt?: number) {
   const node = {
     secretId: 'aa',
+    authority: 'first',
     hasQuorum: true,
     isComplete: true,
     /** What writing to the folder does first. */
@@ -46,6 +47,7 @@ function start(lastAt?: number) {
       },
     },
     origin: () => ({ clusterId: 'c', secretId: node.secretId }),
+    authority: () => node.authority,
     barrier: async () => node.hasQuorum || Promise.reject(new OperatingError('no-quorum', 'no quorum')),
     async export() {
       node.openExports += 1
@@ -62,6 +64,15 @@ it('saves a first backup at once, and then one at each scheduled time', async ()
   await node.run(2 * day)
   expect(node).toMatchObject({ saved: ['10T12:00 aa', '11T03:00 aa', '12T03:00 aa'], openExports: 0 })
   expect(node.problems.size).toBe(0)
+})
+
+it('saves another backup if the CA is replaced after the one for a new secret', async () => {
+  const node = start(noon - 9 * hour)
+  node.secretId = 'bb'
+  await node.run(minute)
+  node.authority = 'second'
+  await node.run(2 * hour)
+  expect(node.saved).toEqual(['10T12:00 bb', '10T12:01 bb'])
 })
 
 it('saves nothing after a restart if no time was missed', async () => {
