@@ -1,11 +1,11 @@
 /** One cluster from `quorate create`, through the life of its machines. The tests build on each other. */
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { connect, createServer } from 'node:net'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { parse } from 'yaml'
+import { parse, stringify } from 'yaml'
 import { waitFor } from '../../wait.ts'
 import { spawnCli } from '../built-cli.ts'
 import { CreatedCluster } from '../created-cluster.ts'
@@ -109,6 +109,22 @@ it('a join whose response is lost is repeated without another use of the link', 
   expect((await cluster.join('d', link)).stderr).toContain('has already joined as n4')
 })
 
+it("a repeated join refuses flags that the node's file contradicts, and accepts the others", async () => {
+  const link = await newLink()
+  await cluster.join('h', link, '--label', 'zone=eu', '--node-id', 'spare')
+  await cluster.stop('h')
+  for (const [flags, advice] of [
+    [['--no-vote'], 'set node.voter: false in'],
+    [['--label', 'zone=us'], 'set node.labels.zone: "us" in'],
+    [['--node-id', 'other'], 'a new link and --replace'],
+    [['--host', '127.0.0.2'], 'a new link and --replace'],
+  ])
+    expect(await cluster.join('h', link, ...flags)).toMatchObject({ code: 2, stderr: expect.stringContaining(advice) })
+  expect((await cluster.join('h', link, '--label', 'zone=eu')).stderr).toContain('node spare is ready')
+  await cluster.json('node', 'remove', 'spare', '--force')
+  await cluster.stop('h')
+})
+
 it("no file, log or response shows the CA's key", async () => {
   const snapshot = path.join(cluster.root, 'backup.snap')
   await cluster.json('snapshot', 'save', snapshot)
@@ -206,8 +222,17 @@ it('a rotation that waits says that the CA is not replaced, and a removal leads 
   expect(stderr).toMatch(/to replace it: [^;]*token create/)
 })
 
-it('join does not count a voter that is down when it says what the cluster survives', async () => {
+it('join --replace ignores an outdated secret in the file that it keeps', async () => {
   await until('the end of the rotation', async () => (await cluster.json('secret', 'status')).nextSecretId === null)
+  await cluster.stop('d')
+  const file = fileOf('d')
+  file.cluster.secretFile = cluster.at('a', 'secret')
+  writeFileSync(cluster.at('d', 'cluster.yaml'), stringify(file))
+  const link = await until('its death', () => newLink('--replace', 'n4').catch(() => null))
+  expect((await cluster.join('d', link, '--replace')).stderr).toContain('node n4 is ready')
+})
+
+it('join does not count a voter that is down when it says what the cluster survives', async () => {
   await cluster.stop('c')
   await until('its death', async () =>
     (await cluster.json('node', 'list')).members.some(

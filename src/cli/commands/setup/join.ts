@@ -16,7 +16,7 @@ import { asideName, asidePrefix, moveAside, outlastingNames } from '../../../fea
 import { writeCertificate } from '../../../features/cluster/enrolment/certificate-renewal.ts'
 import { isOfSameCluster, nodeFileText } from '../../../features/cluster/enrolment/node-file.ts'
 import { namesIn } from '../../../features/cluster/membership/data-dir.ts'
-import { readMembership, writeMembership } from '../../../features/cluster/membership/membership-file.ts'
+import { idIfOutdated, readMembership, writeMembership } from '../../../features/cluster/membership/membership-file.ts'
 import { parseAddress, type Address } from '../../../model/addresses.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Enrolment } from '../../../model/cluster/join.ts'
@@ -35,6 +35,7 @@ import {
   portOption,
   redundancyText,
   serviceOption,
+  startCommand,
   writePrivateFile,
   type Place,
 } from './new-node.ts'
@@ -92,7 +93,10 @@ async function join(
   const place = placeOf(terminal, dir, options.service === true)
   const earlier = earlierFile(terminal, place)
   const earlierAddress = earlier && addressOf(earlier)
-  if (earlierAddress && (await hasJoined(place, link))) return startAgain(context, startNode, place, earlier)
+  if (earlierAddress && (await hasJoined(place, link))) {
+    refuseChanges(terminal, place, earlier, { ...chosen, id, labels, vote: options.vote })
+    return startAgain(context, startNode, place, earlier)
+  }
   const oldData = await oldDataIn(place)
   if (options.replace !== true)
     refuseOldNode(place, { hasData: oldData.length > 0, isForeign: earlier === null && existsSync(place.configFile) })
@@ -119,7 +123,7 @@ async function join(
   }
   const { enrolment, ...joined } = answer
   say(terminal, `cluster "${joined.clusterName}" has admitted this machine as ${enrolment.node}`)
-  warnOfDifferences(terminal, enrolment, { host, formerId })
+  warnOfDifferences(terminal, enrolment, { host, formerId, configFile: place.configFile })
 
   const aside = asideName('join', Date.now())
   if (oldData.length > 0) {
@@ -145,7 +149,8 @@ async function join(
     settings,
   }
   writePrivateFile(place.configFile, nodeFileText(file, isKept ? readFileSync(place.configFile, 'utf8') : null))
-  await writeMembership(realFiles, place.dataDir, { node, joined, tokenId: link.token.id })
+  const outdatedSecretId = isKept ? idIfOutdated(earlier.config.cluster.secret, joined) : undefined
+  await writeMembership(realFiles, place.dataDir, { node, joined, tokenId: link.token.id, outdatedSecretId })
   rmSync(path.join(place.dataDir, pendingKeyName))
   say(terminal, `wrote ${place.configFile}`)
   const sayNext = (): void => {
@@ -199,6 +204,35 @@ async function hasJoined({ dataDir }: Place, { token }: Link): Promise<boolean> 
   return (await readMembership(realFiles, dataDir).catch(() => null))?.tokenId === token.id
 }
 
+type Wanted = {
+  readonly host: string | undefined
+  readonly port: number | '' | undefined
+  readonly id: NodeId | null
+  readonly labels: Readonly<Record<string, string>>
+  readonly vote: boolean
+}
+
+/** A repeated `join` only starts the node, so it must not accept flags that the node's file contradicts. */
+function refuseChanges(terminal: Terminal, place: Place, earlier: LoadedConfig, wanted: Wanted): void {
+  const { node } = earlier.config
+  const { host, port } = addressOf(earlier) ?? {}
+  const joined = `this machine has already joined as ${node.id}`
+  // The cluster replaces a name that it cannot certify with an address, so only an address can be compared.
+  const hasOtherHost = isIP(wanted.host ?? '') !== 0 && wanted.host !== host
+  if (hasOtherHost || (wanted.port || port) !== port || (wanted.id ?? node.id) !== node.id)
+    throw badUsage(
+      `${joined}, at ${host} and port ${port}; for another address or id, stop the node, and join with a new link and --replace`,
+    )
+  const edits = Object.entries(wanted.labels)
+    .filter(([name, value]) => node.labels[name] !== value)
+    .map(([name, value]) => `node.labels.${name}: ${JSON.stringify(value)}`)
+  if (!wanted.vote && node.voter) edits.push('node.voter: false')
+  if (edits.length > 0)
+    throw badUsage(
+      `${joined}; stop the node, set ${edits.join(' and ')} in ${place.configFile}, and run: ${startCommand(terminal, place)}`,
+    )
+}
+
 function startAgain(
   context: CommandContext,
   startNode: StartNode,
@@ -239,7 +273,7 @@ function pendingKey({ dataDir }: Place): string {
 function warnOfDifferences(
   terminal: Terminal,
   { node, host, closedPorts }: Enrolment,
-  asked: { readonly host: string; readonly formerId: NodeId | null },
+  asked: { readonly host: string; readonly formerId: NodeId | null; readonly configFile: string },
 ): void {
   if (host !== asked.host)
     warn(
@@ -254,6 +288,6 @@ function warnOfDifferences(
   if (closedPorts.length > 0)
     warn(
       terminal,
-      `the cluster cannot connect to ${host} on port ${closedPorts.join(' and ')}; open it in the firewall; if this machine can only dial out, it still serves, but should not vote: join with --no-vote, or set node.voter: false`,
+      `the cluster cannot connect to ${host} on port ${closedPorts.join(' and ')}; open it in the firewall; if this machine can only dial out, it still serves, but should not vote: set node.voter: false in ${asked.configFile}, and restart the node`,
     )
 }

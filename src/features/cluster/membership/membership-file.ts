@@ -6,6 +6,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { JoinGrant } from '../../../model/cluster/join.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { membershipFileName } from '../../../config/check.ts'
+import { ClusterSecret } from '../../../net/identity/secret.ts'
 import { decodeJoinGrant } from '../../../net/wire/join-codec.ts'
 import { syncFolder, type Files } from '../../../std/os/files.ts'
 
@@ -26,6 +27,11 @@ export type StoredMembership = {
   readonly tokenClusterId?: string | undefined
   /** The token of the link with which `quorate join` wrote this file. */
   readonly tokenId?: string | undefined
+}
+
+/** The value of `outdatedSecretId` for a node that has this secret in its configuration when it joins. */
+export function idIfOutdated(configured: string | null, joined: JoinGrant): string | undefined {
+  return configured === null || configured === joined.secret ? undefined : ClusterSecret.from(configured).id
 }
 
 /** Null if there is no file. Fails with `storage-failed`. */

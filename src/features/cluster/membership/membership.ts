@@ -13,7 +13,7 @@ import { joinCluster, type JoiningOptions } from '../../../net/peers/joining.ts'
 import { settleNodeId } from '../../../cluster/storage/node-id.ts'
 import type { Files } from '../../../std/os/files.ts'
 import { namesIn, refuseUnfinished } from './data-dir.ts'
-import { readMembership, writeMembership } from './membership-file.ts'
+import { idIfOutdated, readMembership, writeMembership } from './membership-file.ts'
 import type { StoredMembership } from './membership-file.ts'
 
 /**
@@ -60,7 +60,7 @@ export async function settleMembership(config: Config, options: SettleOptions): 
     throw error
   })
   if (joined === null) return { ...config, cluster: { ...cluster, bootstrapExpect: null } }
-  const outdatedSecretId = secret === null || secret === joined.secret ? undefined : ClusterSecret.from(secret).id
+  const outdatedSecretId = idIfOutdated(secret, joined)
   await writeMembership(files, dataDir, { node, joined, addresses: { listen, advertise }, outdatedSecretId })
   log.info('let-in', { node, clusterId: joined.clusterId, clusterName: joined.clusterName, peers: joined.peers })
   return asMember(config, { node, joined, outdatedSecretId })
