@@ -65,7 +65,8 @@ describe('a misspelt keyword in a JSON Schema', () => {
     ]))
 
   it('is not confused with an annotation, the name of a property or data', () => {
-    const notes = 'example: 1, note: a, tag: b, unit: kg, label: c, name: d, x-type: e, $comment: f'
+    const notes =
+      'example: 1, note: a, tag: b, unit: kg, label: c, name: d, x-type: e, $comment: f, cost: 1, times: 2, ref: g, Description: h'
     expect(warningsOf('{ value: 1 }', `{ Type: { ${notes} }, item: { default: { Type: 1 } } }`)).toEqual([])
   })
 })

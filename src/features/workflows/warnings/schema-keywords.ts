@@ -6,8 +6,11 @@ import { distance } from 'fastest-levenshtein'
 import { keywordFaults } from '../../../expressions/json-schema-faults.ts'
 import type { Path, Problem } from '../definition/problems.ts'
 
-/** Leaves out `if`, `then`, `else` and `not`, which resemble too many ordinary words. */
-const keywords = `type enum const default format pattern title description example examples deprecated nullable readOnly
+/**
+ * Only keywords that change what a schema does, so not `description`. It leaves out `if`, `then`, `else` and `not`, which
+ * resemble too many ordinary words.
+ */
+const keywords = `type enum const default format pattern nullable
   writeOnly minimum maximum exclusiveMinimum exclusiveMaximum multipleOf minLength maxLength items prefixItems minItems
   maxItems uniqueItems additionalItems unevaluatedItems contains minContains maxContains properties required
   minProperties maxProperties additionalProperties unevaluatedProperties patternProperties propertyNames
@@ -24,9 +27,11 @@ export function checkKeywords(schema: unknown, path: Path): Problem[] {
 function meantBy(name: string): string | undefined {
   if (name.startsWith('x-') || name.length > 40 || keywords.includes(name)) return undefined
   const written = folded(name)
+  const candidates = keywords.filter((keyword) => keyword[0] === written[0])
   return (
-    keywords.find((keyword) => letters(folded(keyword)) === letters(written)) ??
-    keywords.find((keyword) => distance(folded(keyword), written) === 1)
+    candidates.find((keyword) => letters(folded(keyword)) === letters(written)) ??
+    // A short keyword is one letter away from ordinary words, as `const` is from `cost`.
+    candidates.find((keyword) => keyword.length >= 7 && distance(folded(keyword), written) === 1)
   )
 }
 
