@@ -58,7 +58,10 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
     random,
   }
   const nodeUrls = (): string[] => {
-    const addresses = new Set([peers, ...cluster.state.members()].map((member) => member.addresses.http))
+    // A node that may not vote is often a laptop or far away, so only those who already use it get its address.
+    const steady = cluster.state.members().filter(({ node }) => peers.voting.mayVote(node))
+    const listed = config.node.voter ? [peers, ...steady] : [...steady, peers]
+    const addresses = new Set(listed.map((member) => member.addresses.http))
     return [...addresses]
       .map((address) => `${chain() === null ? 'http' : 'https'}://${address}`)
       .filter((url) => URL.canParse(url))

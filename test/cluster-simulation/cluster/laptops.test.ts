@@ -41,6 +41,17 @@ it('relays between them, and reports no problem if neither may vote', () =>
     expect((await call()).status).toBe(200)
   }))
 
+it("does not give a laptop's address to the clients of other nodes", () =>
+  withLaptops({ voter: false }, async ({ cluster }) => {
+    const hostsAt = async (id) => {
+      const { body } = await cluster.send(adminKey, 'GET /client-setup', undefined, { machine: cluster.machine(id) })
+      return body.urls.map((url) => new URL(url).hostname)
+    }
+    const voters = await hostsAt('n1')
+    expect(voters).toHaveLength(3)
+    expect(await hostsAt('n4')).toEqual([...voters, expect.any(String)])
+  }))
+
 it('reports the relayed link if they may vote', () =>
   withLaptops({ voter: true }, async ({ cluster, call, status }) => {
     expect((await call()).status).toBe(200)

@@ -35,7 +35,7 @@ export type InvitationPorts = KeyPorts & {
   readonly publicUrl: string | null
   /** Whether the nodes are the pods of a StatefulSet. */
   readonly isPod: boolean
-  /** The HTTP addresses of the members as URLs, this node's first. */
+  /** The URLs of the nodes that clients should use, this node's among them. A link has the first few. */
   readonly nodeUrls: () => readonly string[]
   /** The PEM chain of this node's listener. Null without TLS. */
   readonly chain: () => string | null
