@@ -4,6 +4,7 @@ import type { Command } from 'commander'
 import { serverShow } from '../../../features/servers/management/operations.ts'
 import { managedOwner } from '../../../model/cluster/managed.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { isGuessWarning } from '../../../model/secrets.ts'
 import type { Plan } from '../../apply/plan.ts'
 import type { CommandContext, NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
@@ -53,7 +54,8 @@ async function applyFiles(invocation: Invocation<Options>, files: readonly strin
   if (strict && !check && !dryRun)
     throw new OperatingError('bad-request', '--strict applies to a plan; add --check or --dry-run')
   const { changes, unmanaged, kept, warnings } = await apply(invocation, files)
-  const hasWarnings = strict && warnings.length > 0
+  // Masking a value that may be a secret is safe, and often right, so the file need not change.
+  const hasWarnings = strict && warnings.some((warning) => !isGuessWarning(warning))
   const hasUndeclared = strict && check && unmanaged.length + kept.length > 0
   if (hasWarnings || hasUndeclared)
     say(
