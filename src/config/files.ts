@@ -1,6 +1,6 @@
 /** Reads the configuration file and the files that it refers to. */
-import { readFileSync, statSync } from 'node:fs'
-import { isAbsolute } from 'node:path'
+import { existsSync, readFileSync, statSync } from 'node:fs'
+import { dirname, isAbsolute, resolve } from 'node:path'
 import { describeError, OperatingError } from '../model/operating-error.ts'
 import { decodeText, encodingOf } from '../std/text/decode-text.ts'
 import { readClientTls } from '../std/os/pem-files.ts'
@@ -51,13 +51,19 @@ export function readSecretFile({ cluster }: Config, source: Source): void {
   } catch (error) {
     const reason = reasonOf(error)
     // Never suggest overwriting a file that may hold the cluster's secret.
-    const remedy =
-      reason === 'ENOENT'
-        ? `copy it from another node, or for a new cluster ${generate}`
-        : 'check the path and its permissions'
+    const ifMissing = adviceIfBeside(file, source) ?? `copy it from another node, or for a new cluster ${generate}`
+    const remedy = reason === 'ENOENT' ? ifMissing : 'check the path and its permissions'
     const where = isAbsolute(file) ? '' : ` in the working directory ${process.cwd()}`
     source.reject(path, `cannot read ${file}${where} (${reason}); ${remedy}`)
   }
+}
+
+/** `quorate init` writes relative paths, so its files work only in their own folder. */
+function adviceIfBeside(file: string, source: Source): string | null {
+  const origin = source.placeOf([])
+  if (origin.kind !== 'file') return null
+  const folder = dirname(resolve(origin.file))
+  return existsSync(resolve(folder, file)) ? `run the command in ${folder}, which has that file` : null
 }
 
 /** Merges each server's `envFile` into its `env`, which takes precedence. */

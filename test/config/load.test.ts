@@ -646,3 +646,10 @@ describe('a file that the first release accepted', () => {
     expect(refusal(`${secretLine}\n${text}`)).toContain(cause)
   })
 })
+
+it('advises another working directory, and no new secret, if the secret lies beside the file', () => {
+  writeFileSync(path.join(folder, 'secret-beside'), secret, { mode: 0o600 })
+  const message = refusal('cluster:\n  secretFile: secret-beside')
+  expect(message).toContain(`run the command in ${folder}, which has that file`)
+  expect(message).not.toContain('openssl')
+})

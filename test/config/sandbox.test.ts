@@ -124,7 +124,9 @@ describe('the remedy for a guard', () => {
   it('gives the command that allows a path', () => {
     const violation = 'sandbox.read: /srv/b c is not under registry.allowPaths'
     expect(remedy(violation, 'dev-secret')).toContain(`"quorate dev --allow-path /srv/a --allow-path '/srv/b c'"`)
-    expect(remedy(violation, 'secret')).toMatch(/set it in cluster\.yaml.*"quorate init --allow-path '\/srv\/b c'"/)
+    expect(remedy(violation, 'secret')).toMatch(
+      /set it in cluster\.yaml.*pass --allow-path '\/srv\/b c' to "quorate create"/,
+    )
   })
 
   it("names the chart's values in a pod, whose file is read-only", () => {

@@ -142,7 +142,7 @@ export class Handshake {
     }
     if (peer.clusterId !== null && own.peer.clusterId !== null && peer.clusterId !== own.peer.clusterId) {
       const ids = `${own.peer.clusterId} (${own.peer.node}) and ${peer.clusterId} (${peer.node})`
-      const message = `two clusters are called "${peer.clusterName}": ${ids}; after a restore or recovery, old nodes must rejoin with an empty data directory`
+      const message = `two clusters are called "${peer.clusterName}": ${ids}; after a restore or recovery, old nodes must join again, with "quorate join LINK --replace" in a cluster from "quorate create", and otherwise with an empty data directory`
       return this.#refuse(new OperatingError('wrong-cluster', message), false)
     }
     if (peer.boot === own.peer.boot) return this.#end({ why: 'self' }, [])

@@ -103,6 +103,7 @@ it('a join whose response is lost is repeated without another use of the link', 
   const { stderr } = await cluster.launch('d', ['join', '-', cluster.at('d'), '--port', port, '--no-vote'], `${link}\n`)
   expect(stderr).toContain('node n4 is ready')
   expect(stderr).not.toContain('"level":"info"')
+  expect(stderr).not.toContain('once they vote')
   expect(JSON.stringify(await cluster.json('node', 'logs', 'n4'))).toContain('"level":"info"')
   expect([await usesOf(link), fileOf('d').node.voter]).toEqual([['n4'], false])
   await cluster.stop('d')

@@ -154,7 +154,8 @@ async function join(
   rmSync(path.join(place.dataDir, pendingKeyName))
   say(terminal, `wrote ${place.configFile}`)
   const sayNext = (): void => {
-    say(terminal, redundancyText(enrolment.possibleVoters + Number(mayVote)))
+    // A cluster that had three machines before this one has nothing to wait for.
+    if (enrolment.possibleVoters < 3) say(terminal, redundancyText(enrolment.possibleVoters + Number(mayVote)))
     say(terminal, `next: run "${terminal.self} status" where you are signed in, such as on the first machine`)
   }
   return launch(context, startNode, { place, node: file, sayNext })

@@ -54,7 +54,7 @@ export function addStart(program: Command, context: CommandContext, startNode: S
   start.option('--config <file>', 'configuration file (default: cluster.yaml)')
   for (const [flag, argument, key, about] of overrides) start.option(`${flag} ${argument}`, `${about} (${key})`)
   start
-    .option('--no-vote', 'never become a Raft voter, as on a laptop (node.voter)')
+    .option('--no-vote', 'do not become a Raft voter, as on a laptop; repeat it at each start (node.voter)')
     .option('--insecure', 'allow a non-loopback listen.http without authentication or TLS')
     .addOption(new Option('--stop-with-stdin', 'stop when stdin closes').hideHelp())
     .addOption(new Option('--reload-socket <file>', 'answer "config reload --socket" at this path').hideHelp())

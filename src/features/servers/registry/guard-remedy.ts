@@ -37,7 +37,7 @@ export function guardRemedy(violation: string, paths: readonly string[], node: G
       : `; set it under "config" in the Helm chart's values, or in the ConfigMap`
   if (configFile === undefined) return '; set it in a file, and restart the node with "quorate start --config FILE"'
   const edit = `; set it in ${configFile} and in the files of the other nodes, then run "quorate config reload --all"`
-  return needsPaths ? `${edit}; a new cluster gets it from "quorate init ${flags(paths)}"` : edit
+  return needsPaths ? `${edit}; for a new cluster, pass ${flags(paths)} to "quorate create" or "quorate init"` : edit
 }
 
 function restartDev(flags: string): string {
