@@ -49,7 +49,7 @@ async function create({ terminal, client, options }: Invocation<CreateOptions>):
   const { answer } = made
   const nodes = answer['usesMax'] === 1 ? 'one new node' : `${fieldText(answer, 'usesMax')} new nodes`
   say(terminal, `token ${fieldText(answer, 'id')} admits ${nodes} until ${timeText(answer['expiresAt'])}`)
-  if (typeof answer['link'] === 'string') return sayLink(terminal, answer['link'])
+  if (typeof answer['link'] === 'string') return sayLink(terminal, answer['link'], replace)
   if (client.url.startsWith('https:'))
     say(
       terminal,
@@ -61,12 +61,14 @@ async function create({ terminal, client, options }: Invocation<CreateOptions>):
   for (const line of rest) say(terminal, line)
 }
 
-function sayLink(terminal: Terminal, link: string): void {
+function sayLink(terminal: Terminal, link: string, replaced: string | undefined): void {
   say(terminal, `run this on the new machine:\n  sudo quorate join ${shellWord(link)} --service`)
   say(
     terminal,
     'without sudo and --service, the node runs in the foreground; the link gives the whole cluster, so keep it secret',
   )
+  if (replaced !== undefined)
+    say(terminal, `keep the old ${replaced} off: if it starts before the new machine has joined, it takes its place back`)
 }
 
 type Made = { readonly token: string; readonly answer: Row }
