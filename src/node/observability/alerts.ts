@@ -20,6 +20,7 @@ import { dataAtRisk } from '../../features/observability/alerts/core/data-at-ris
 import type { WorkflowProblems } from '../../features/observability/alerts/core/workflow-problems.ts'
 import { StuckRuns } from '../../features/observability/alerts/core/stuck-runs.ts'
 import type { Condition } from '../../features/observability/alerts/core/tracker.ts'
+import type { Alert } from '../../features/observability/alerts/operations.ts'
 import { SharedConditions } from '../../features/observability/alerts/shared-conditions.ts'
 import type { Webhook } from '../../features/observability/alerts/webhook.ts'
 import type { Usage } from '../../features/observability/history/process-usage.ts'
@@ -67,6 +68,7 @@ export function startAlerts(
     | 'missingCopies'
     | 'settings'
     | 'backups'
+    | 'catchUp'
   >,
 ): Alerts {
   const { recorder, processes } = parts.history
@@ -94,6 +96,26 @@ export function startAlerts(
   const limits = parts.load.limits()
   const isOtherSender = (id: NodeId): boolean =>
     peers.reachable(id) && peers.gossip.published(id).state.get(senderKey) === 'true'
+  const stateConditions = (open: readonly Alert[]): Condition[] => {
+    const { rules } = settings()
+    const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
+    return [
+      ...outages.conditions(troubledServers(views), down),
+      ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
+      ...volumesFailing(volumeViews()),
+      ...userVolumeConditions(
+        userVolumesViews(userVolumes, views.registry.entries),
+        rules.volume_full.thresholdPercent,
+      ),
+      ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
+      ...stuckRuns.failedCompensations(),
+      ...pendingApprovals(parts.policies.approvals.all, waitingSteps.all(), dashboardUrlOf(parts)).map((each) => ({
+        rule: 'approval_pending' as const,
+        ...each,
+      })),
+      ...workflowProblems(clock.now(), rules, open),
+    ]
+  }
 
   const alerts = new Alerts({
     ...parts,
@@ -102,6 +124,7 @@ export function startAlerts(
     sender: { cluster: config.cluster.name, node },
     settings,
     metrics,
+    isCaughtUp: () => parts.catchUp.isDone,
     publish: (kind, alert) => events.publish(kind, alert),
     // Not the leader: there may be none, or it may have no webhook.
     isSender: () => canSend() && memberIds(parts).find((id) => id === node || isOtherSender(id)) === node,
@@ -135,29 +158,16 @@ export function startAlerts(
       const ofBackups = parts.backups.conditions()
       const toldOfBackups = cluster.state.featureLevel >= levelOf.backupAlert ? ofBackups : []
       const others = memberIds(parts).filter((id) => id !== node && peers.reachable(id))
-      const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
       return [
         ...membershipConditions(parts),
         ...expiringCertificates(memberCertificates(parts), { ...rules.certificate_expiring, now: clock.now() }),
-        ...outages.conditions(troubledServers(views), down),
-        ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
-        ...volumesFailing(volumeViews()),
-        ...userVolumeConditions(
-          userVolumesViews(userVolumes, views.registry.entries),
-          rules.volume_full.thresholdPercent,
-        ),
         ...unappliedFiles(parts).map(({ node: subject, message }) => ({
           rule: 'reload_failed' as const,
           subject,
           message,
         })),
-        ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
-        ...stuckRuns.failedCompensations(),
-        ...pendingApprovals(parts.policies.approvals.all, waitingSteps.all(), dashboardUrlOf(parts)).map((each) => ({
-          rule: 'approval_pending' as const,
-          ...each,
-        })),
-        ...workflowProblems(clock.now(), rules, open),
+        // Until it has caught up, a node's state is from before its restart, and those problems may be over.
+        ...(parts.catchUp.isDone ? stateConditions(open) : []),
         ...shared.exchange([...told, ...toldOfDisk, ...toldOfBackups], others, intervalMs),
         ...own,
         ...newer,

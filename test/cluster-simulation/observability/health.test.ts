@@ -233,6 +233,28 @@ describe('the verdict', () => {
   )
 })
 
+it('raises no alert from the outdated state of a node that has not caught up since its start', () =>
+  simulate({}, async (cluster) => {
+    const rulesAt = async (id) => (await get(cluster, '/alerts?state=firing', id)).alerts.map(({ rule }) => rule)
+    await cluster.admin('PUT /workflows/ask', { name: 'ask', steps: { sure: { approval: { message: 'Sure?' } } } })
+    await cluster.admin('POST /workflows/ask/runs', {})
+    await cluster.waitFor('the alert', async () => (await rulesAt('n3')).includes('approval_pending'))
+    await cluster.machine('n3').terminate()
+    const [{ id }] = (await get(cluster, '/runs')).runs
+    await cluster.admin(`POST /runs/${id}/approve`, { step: 'sure' })
+    const before = cluster.lines.length
+    const heal = cluster.network.cut(['n3'], ['n1', 'n2'])
+    void cluster.machine('n3').start()
+    await cluster.time.sleep(minuteMs)
+    heal()
+    await verdictWhen(cluster, /^Healthy/, 'n3')
+    const fired = cluster.lines
+      .slice(before)
+      .flatMap(({ event, fields }) => (event === 'alert-firing' ? fields.rule : []))
+    expect(fired).toContain('no_quorum')
+    expect(fired).not.toContain('approval_pending')
+  }))
+
 it('raises data_at_risk only once a single node has the stored values', () =>
   simulate({ scripts }, async (cluster) => {
     const rules = async () => (await get(cluster, '/status')).alerts.map(({ rule }) => rule)

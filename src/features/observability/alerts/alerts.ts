@@ -14,12 +14,13 @@ export class Alerts {
   readonly #options: AlertsOptions
   readonly #tracker = new AlertTracker()
   readonly #notifier: Notifier
-  readonly #startedMs: number
+  /** The last time at which this node had not caught up, and so could not see every problem. */
+  #behindAtMs: number
   #timer: Timer
 
   constructor(options: AlertsOptions) {
     this.#options = options
-    this.#startedMs = options.clock.monotonic()
+    this.#behindAtMs = options.clock.monotonic()
     const count = registerMetrics(options.metrics, () => this.firing)
     this.#notifier = new Notifier({ ...options, count, settings: () => options.settings().webhook })
     this.#timer = this.#schedule()
@@ -87,7 +88,8 @@ export class Alerts {
       publish(`alert-${state}`, alert)
     }
     const { open, resolved } = this.#tracker
-    this.#notifier.update({ open, resolved, isSender: isSender(), isWarm: monotonicMs - this.#startedMs >= warmUpMs })
+    if (!this.#options.isCaughtUp()) this.#behindAtMs = monotonicMs
+    this.#notifier.update({ open, resolved, isSender: isSender(), isWarm: monotonicMs - this.#behindAtMs >= warmUpMs })
   }
 
   async #sendTest(signal: AbortSignal): Promise<{ delivered: true }> {
@@ -113,6 +115,7 @@ export type AlertsOptions = Omit<NotifierOptions, 'settings' | 'count'> & {
   /** The warnings of the status that use a rule's threshold. They also appear while alerts are off. */
   readonly warnings?: (rules: AlertsConfig['rules']) => readonly string[]
   readonly isSender: () => boolean
+  readonly isCaughtUp: () => boolean
   readonly publish: (kind: string, alert: Alert) => void
   readonly operations: OperationRegistry
   readonly metrics: Metrics

@@ -25,6 +25,7 @@ it('shows no alert in the status that the status contradicts', async () => {
     settings: () => alertsSection.parse({}),
     observe: () => noQuorum(seen),
     isSender: () => false,
+    isCaughtUp: () => true,
     publish() {},
     operations: new OperationRegistry(),
     metrics: new Metrics(),
