@@ -39,6 +39,10 @@ it('three commands make three equal, secure voters, and the link admits no fourt
     const url = `https://127.0.0.1:${await cluster.portOf(machine)}`
     expect(await cluster.json('status', '--url', url)).toMatchObject({ node: fileOf(machine).node.id })
   }
+  expect(fileOf('a').node.privatePaths).toEqual([
+    cluster.at('a', 'secret'),
+    path.join(cluster.root, 'a/.config/quorate'),
+  ])
   expect(fileOf('b').node.labels).toEqual({ zone: 'eu' })
   expect((await cluster.json('status')).warnings).toEqual([])
   expect(await cluster.join('d', link)).toMatchObject({ code: 6, stderr: expect.stringContaining('has no uses left') })

@@ -108,7 +108,12 @@ async function create(
   writePrivateFile(secretFile, `${secret}\n`)
   writePrivateFile(place.configFile, nodeFileText(file))
   say(terminal, `wrote ${place.configFile}`)
-  await keepLogin(terminal, { url: urlOf(file), ca, key })
+  const logins = await keepLogin(terminal, { url: urlOf(file), ca, key })
+  // Only a service runs as another user. Otherwise a sandbox that is given the home directory could read the admin's key.
+  if (!place.isService) {
+    const privatePaths = [secretFile, ...logins.map((login) => path.resolve(path.dirname(login)))]
+    writePrivateFile(place.configFile, nodeFileText({ ...file, privatePaths }))
+  }
   const sayNext = (): void => sayHowToGrow(terminal, { place, host, link, secretFile })
   return launch(context, startNode, { place, node: file, sayNext })
 }
@@ -180,15 +185,16 @@ async function found(
 }
 
 /** The cluster has only the key's hash, so a key that cannot be saved is shown. */
-async function keepLogin(terminal: Terminal, login: AdminLogin): Promise<void> {
+/** Returns the files that have the login. */
+async function keepLogin(terminal: Terminal, login: AdminLogin): Promise<string[]> {
   try {
-    say(
-      terminal,
-      `you are signed in as the admin; the key is in ${(await saveAdminLogin(terminal, login)).join(' and ')}`,
-    )
+    const files = await saveAdminLogin(terminal, login)
+    say(terminal, `you are signed in as the admin; the key is in ${files.join(' and ')}`)
+    return files
   } catch (error) {
     warn(terminal, `the admin's login was not saved: ${describeError(error)}`)
     say(terminal, `keep this admin key, which is not shown again: ${login.key}`)
+    return []
   }
 }
 
