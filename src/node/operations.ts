@@ -110,7 +110,9 @@ export function wireOperations(
     rpc: parts.peers.rpc,
     here: parts.sessions.requestedAt,
     peers: () =>
-      cluster.state.featureLevel >= levelOf.lastRequests ? parts.peers.linked().map((peer) => peer.node) : [],
+      cluster.state.featureLevel >= levelOf.lastRequests
+        ? cluster.state.members().flatMap((member) => (member.node === node ? [] : member.node))
+        : [],
   })
   handleSessions(operations, parts.sessions, lastRequests)
   handleKv(operations, new KvStore(cluster, parts.storedLimits))

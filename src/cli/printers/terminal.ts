@@ -111,3 +111,8 @@ export function harmless(output: Output, text: string): string {
   if (output.isTTY !== true) return text
   return text.replaceAll(/[\p{Cc}]/gu, (character) => (character === '\n' || character === '\t' ? character : ''))
 }
+
+/** For a list that asks each node when something was last used. */
+export function warnOfUnreachable(terminal: Terminal, nodes: readonly string[]): void {
+  for (const node of nodes) warn(terminal, `node ${node} did not answer, so its latest requests may be missing`)
+}

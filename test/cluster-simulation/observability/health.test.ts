@@ -290,4 +290,8 @@ it('lists the time of the last request of a session, whichever node has handled 
       const [{ lastUsedAt }] = (await get(cluster, '/sessions')).sessions
       expect(Math.abs(lastUsedAt - calledAt)).toBeLessThan(1000)
     }
+    expect((await get(cluster, '/sessions')).unreachable).toBeUndefined()
+    cluster.machine('n2').kill()
+    await cluster.time.sleep(10_000)
+    expect((await get(cluster, '/sessions')).unreachable).toEqual(['n2'])
   }))

@@ -11,7 +11,7 @@ import { fieldText } from '../../client.ts'
 import type { CommandContext } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { nameColumn, printRows, timeText, type Column } from '../../printers/printers.ts'
-import { say } from '../../printers/terminal.ts'
+import { say, warnOfUnreachable } from '../../printers/terminal.ts'
 
 export function addSession(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('session').description('list and close MCP client sessions'), context)
@@ -30,6 +30,7 @@ export function addSession(program: Command, context: CommandContext): void {
 
 async function list({ terminal, client, report }: Invocation): Promise<void> {
   report(await client.call(sessionList, {}), (body) => {
+    warnOfUnreachable(terminal, body.unreachable ?? [])
     const rows = body.sessions.map((session) => ({ ...session, principal: session.principal ?? null }))
     const hasPrincipals = rows.some(({ principal }) => principal !== null)
     printRows(terminal, rows, [...columns, ...(hasPrincipals ? [principalColumn] : []), ...nameColumn(body.names)])

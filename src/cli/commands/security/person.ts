@@ -8,7 +8,7 @@ import type { CommandContext, NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { allPages } from '../../pages.ts'
 import { printPairs, printRows, timeText } from '../../printers/printers.ts'
-import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { say, warn, warnOfUnreachable, type Terminal } from '../../printers/terminal.ts'
 import { requireConsent } from '../../question.ts'
 import { sayHoldings, warnOfUnconfirmed } from './key.ts'
 import { transfer } from './user-files.ts'
@@ -132,8 +132,4 @@ function undoText({ id, workflow, steps }: Shown['removal']['runsToUndo'][number
 
 function label({ id, name }: Pick<Shown, 'id' | 'name'>): string {
   return name === null || id.startsWith('key:') ? id : `${id} (${name})`
-}
-
-function warnOfUnreachable(terminal: Terminal, nodes: readonly string[]): void {
-  for (const node of nodes) warn(terminal, `node ${node} did not answer, so its latest requests may be missing`)
 }

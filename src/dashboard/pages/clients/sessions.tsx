@@ -3,7 +3,7 @@ import type { VNode } from 'preact'
 import { useQuery } from '../../client/query.ts'
 import { ActionButton } from '../../components/forms.tsx'
 import { Card, Page } from '../../components/layout.tsx'
-import { Empty, Loaded } from '../../components/status.tsx'
+import { Empty, Loaded, Unreachable } from '../../components/status.tsx'
 import { actionsColumn, matchesSearch, PagedTable, SearchFilter } from '../../components/table.tsx'
 import { formatTime, missing, plural } from '../../core/format.ts'
 import { Principal } from '../../components/principal.tsx'
@@ -25,6 +25,7 @@ export function SessionsPage(): VNode {
     )
   return (
     <Page title="Sessions" summary="The MCP clients that are connected, newest first.">
+      <Unreachable nodes={query.data?.unreachable} />
       <Loaded query={query}>
         {() => (
           <Card title={plural(sessions.length, 'session')} actions={<SearchFilter label="Search sessions" />}>

@@ -3,6 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { ClientSessions } from './client-sessions.ts'
+import type { LastRequests } from './last-requests.ts'
 import { sessionClose, sessionList, sessionMount, sessionUnmount } from './operations.ts'
 import { sessionViews } from './views.ts'
 import type { SessionSettings } from './session-settings.ts'
@@ -11,13 +12,16 @@ import type { SessionSettings } from './session-settings.ts'
 export function handleSessions(
   operations: OperationRegistry,
   sessions: Pick<ClientSessions, 'all' | 'close' | 'principalOf'>,
-  lastRequests?: () => Promise<ReadonlyMap<SessionId, number>>,
+  lastRequests?: () => Promise<LastRequests>,
 ): void {
   operations.defineOwners('session', { isOwnedBy: isSessionOf, notFound })
   operations.register(sessionList, async (_, { isVisible }) => {
-    const requests = await lastRequests?.()
-    const views = sessionViews(sessions.all(), (id) => sessions.principalOf(id), requests)
-    return { sessions: views.filter(({ id }) => isVisible?.(id) !== false) }
+    const { times, unreachable = [] } = (await lastRequests?.()) ?? {}
+    const views = sessionViews(sessions.all(), (id) => sessions.principalOf(id), times)
+    return {
+      sessions: views.filter(({ id }) => isVisible?.(id) !== false),
+      ...(unreachable.length > 0 && { unreachable }),
+    }
   })
   operations.register(
     sessionClose,

@@ -8,9 +8,11 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 export type LastRequestsOptions = {
   readonly rpc: Rpc
   readonly here: ReadonlyMap<SessionId, number>
-  /** The other nodes that can answer now. */
+  /** The other members. */
   readonly peers: () => readonly NodeId[]
 }
+
+export type LastRequests = { readonly times: ReadonlyMap<SessionId, number>; readonly unreachable: NodeId[] }
 
 type Report = (readonly [session: SessionId, at: number])[]
 
@@ -19,14 +21,15 @@ const timeoutMs = 1000
 /** A node reports its most recently used sessions. */
 const reportedMax = 10_000
 
-/** Answers other nodes, and returns the function that asks them. A node that does not answer is left out. */
-export function shareLastRequests({ rpc, here, peers }: LastRequestsOptions): () => Promise<Map<SessionId, number>> {
+/** Answers other nodes, and returns the function that asks them. */
+export function shareLastRequests({ rpc, here, peers }: LastRequestsOptions): () => Promise<LastRequests> {
   rpc.handle(askLastRequests, () => [...here].sort(([, a], [, b]) => b - a).slice(0, reportedMax))
   return async () => {
-    const asked = peers().map((peer) => rpc.request(peer, askLastRequests, null, { timeoutMs }).catch((): Report => []))
+    const nodes = peers()
+    const asked = nodes.map((peer) => rpc.request(peer, askLastRequests, null, { timeoutMs }).catch(() => null))
     const reports = await Promise.all(asked)
-    const latest = new Map(here)
-    for (const [id, at] of reports.flat()) latest.set(id, Math.max(at, latest.get(id) ?? 0))
-    return latest
+    const times = new Map(here)
+    for (const [id, at] of reports.flatMap((report) => report ?? [])) times.set(id, Math.max(at, times.get(id) ?? 0))
+    return { times, unreachable: nodes.filter((_, at) => reports[at] === null) }
   }
 }

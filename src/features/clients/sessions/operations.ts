@@ -26,7 +26,14 @@ export const sessionList = defineOperation({
   method: 'GET',
   path: '/v1/sessions',
   input: z.strictObject({}),
-  output: z.object({ sessions: z.array(session), ...namesOutput }),
+  output: z.object({
+    sessions: z.array(session),
+    unreachable: z
+      .array(z.string())
+      .optional()
+      .describe('Nodes that did not answer, if any. Their requests may be missing from `lastUsedAt`.'),
+    ...namesOutput,
+  }),
   principals: { shownIn: ({ sessions }) => sessions.map(({ principal = null }) => principal) },
   permission: 'read',
   mutates: false,
