@@ -134,8 +134,11 @@ it('a node that an admin has removed stays out, with its disk and with its token
     expect(membersOf(cluster)).toBe('n1 n2 n3 |')
   }))
 
-it('a token that several machines share outlasts a node that leaves', () =>
-  simulate({}, async (cluster) => {
+it.each<[string, (cluster) => unknown]>([
+  ['leaves', (cluster) => cluster.admin('POST /nodes/n4/leave', {})],
+  ['autopilot removes', (cluster) => cluster.machine('n4').kill()],
+])('a token that several machines share outlasts a node that %s', (_, depart) =>
+  simulate({ config: { autopilot: { removeAfterMs: 120_000 } } }, async (cluster) => {
     const { token } = await cluster.admin('POST /tokens', { uses: 2 })
     const joinWithToken = async () => {
       const machine = cluster.addMachine({ tokenFile: '/dev/null/shared.token' })
@@ -146,10 +149,11 @@ it('a token that several machines share outlasts a node that leaves', () =>
     cluster.onEnding = () => true
     await joinWithToken()
     await cluster.waitFor('n4 to be ready', () => cluster.isReady(cluster.machine('n4')))
-    await cluster.admin('POST /nodes/n4/leave', {})
+    await depart(cluster)
     await expectMembers(cluster, 'n1 n2 n3 |')
     await joinWithToken()
-  }))
+  }),
+)
 
 it('a token that replaces a node admits it, although the token of the lost machine has not expired', () =>
   simulate({}, async (cluster) => {

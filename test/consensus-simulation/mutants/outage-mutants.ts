@@ -33,7 +33,7 @@ export const outageMutants: readonly Mutant[] = [
     name: 'removal-keeps-the-token',
     what: 'a removed node can join again with the token that admitted it',
     file: changes,
-    search: "isStatefulSet || cause === 'replaced' || cause === 'left' ? [] : used",
+    search: "cause === 'requested' && !isStatefulSet ? used : []",
     replace: 'used.slice(0, 0)',
     within: scenario('a node that an admin has removed stays out'),
   },

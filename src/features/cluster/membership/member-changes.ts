@@ -84,9 +84,9 @@ export class MemberChanges {
   }
 
   /**
-   * This comes before the removal, so that no crash can leave a removed node with a token that admits it again. A node
-   * that is being replaced keeps its token, because it is meant to return. So does one that leaves, because a group of
-   * machines that come and go often shares one token.
+   * This comes before the removal, so that no crash can leave a removed node with a token that admits it again. Only
+   * an admin's removal revokes tokens. In the other cases the node is welcome back, and a group of machines that come and
+   * go often shares one token.
    */
   async #prepareRemoval(node: NodeId, cause: RemovalCause, timeoutMs: number): Promise<void> {
     const { cluster, outages, isStatefulSet } = this.#options
@@ -97,7 +97,7 @@ export class MemberChanges {
       .filter(
         ({ usedBy, isRevoked, expiresAt }) => usedBy.includes(node) && !isRevoked && expiresAt > cluster.state.logTime,
       )
-    const revoked = isStatefulSet || cause === 'replaced' || cause === 'left' ? [] : used
+    const revoked = cause === 'requested' && !isStatefulSet ? used : []
     await Promise.all([
       ...revoked.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)),
       outages.isEnabled && outages.propose('removing', { node, cause }, { timeoutMs }).catch(unlessDiskFull),
