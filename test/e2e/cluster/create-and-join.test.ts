@@ -116,6 +116,9 @@ it('a join whose response is lost is repeated without another use of the link', 
 
 it("a repeated join refuses flags that the node's file contradicts, and accepts the others", async () => {
   const link = await newLink()
+  // The node's file would be invalid, and that would stop every later attempt.
+  expect(await cluster.join('h', link, '--label', 'zone=')).toMatchObject({ code: 2 })
+  expect(await usesOf(link)).toEqual([])
   await cluster.join('h', link, '--label', 'zone=eu', '--node-id', 'spare')
   await cluster.stop('h')
   for (const [flags, advice] of [

@@ -171,7 +171,7 @@ function wantedId({ replaces }: Link, given: string | undefined): NodeId | null 
 function labelsOf(given: readonly string[]): Record<string, string> {
   if (given.length > labelsMax) throw badUsage(`a node can have at most ${labelsMax} labels`)
   const pairs = given.map((text): [string, string] => {
-    const [, name = '', value = ''] = /^([\w./-]+)=(.*)$/.exec(text) ?? []
+    const [, name = '', value = ''] = /^([\w./-]+)=(.+)$/.exec(text) ?? []
     if (name === 'node') throw badUsage('the label "node" is the id of the node; set that with --node-id')
     if (name !== '' && !value.includes('${') && Math.max(name.length, value.length) <= labelLengthMax)
       return [name, value]
