@@ -41,7 +41,7 @@ export class ScheduledBackups {
   #timer: Timer
   /** Null until the folder has been read. */
   #newest: { readonly backup: SavedBackup | undefined; readonly nextAt: number } | null = null
-  /** The CA in the last backup since this node started. A new CA follows a new secret, which causes such a backup. */
+  /** The CA in the last backup. A file does not say which it has, so after a start this is the first CA that is seen. */
   #savedAuthority: string | undefined
   #isSaving = false
   /** Counts checks, and not the time between them, so that a sleep adds nothing. */
@@ -78,6 +78,7 @@ export class ScheduledBackups {
     this.#timer = clock.after(checkMs, () => this.#check())
     const current = origin()
     if (current === null) return
+    this.#savedAuthority ??= this.#options.authority()
     if (!this.#isDue(current)) return this.#forgetFailures()
     this.#dueForMs += checkMs
     if (!this.#isSaving && clock.monotonic() >= (this.#failure?.retryAtMs ?? 0)) void this.#attempt(current)
@@ -85,7 +86,7 @@ export class ScheduledBackups {
 
   #isDue({ secretId }: Origin): boolean {
     if (this.#newest?.backup?.secretId !== secretId) return true
-    if (this.#savedAuthority !== undefined && this.#savedAuthority !== this.#options.authority()) return true
+    if (this.#savedAuthority !== this.#options.authority()) return true
     const now = this.#options.clock.now()
     // The second case is a clock that was set back, which must not put off the next backup.
     return now >= this.#newest.nextAt || this.#newest.backup.time - now > overdueMs

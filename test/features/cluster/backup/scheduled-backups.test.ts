@@ -75,6 +75,14 @@ it('saves another backup if the CA is replaced after the one for a new secret', 
   expect(node.saved).toEqual(['10T12:00 bb', '10T12:01 bb'])
 })
 
+it('saves a backup if the CA is replaced after a restart', async () => {
+  const node = start(noon - 9 * hour)
+  await node.run(minute)
+  node.authority = 'second'
+  await node.run(2 * hour)
+  expect(node.saved).toEqual(['10T12:01 aa'])
+})
+
 it('saves nothing after a restart if no time was missed', async () => {
   const node = start(noon - 9 * hour)
   await node.run(2 * hour)
