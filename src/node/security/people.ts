@@ -59,7 +59,12 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
   }
   const nodeUrls = (): string[] => {
     // A node that may not vote is often a laptop or far away, so only those who already use it get its address.
-    const steady = cluster.state.members().filter(({ node }) => peers.voting.mayVote(node))
+    // Only gossip has that setting, and a node that has restarted has not heard of those that are off.
+    const { voting } = peers
+    const voters = cluster.position?.configuration.voters ?? []
+    const steady = cluster.state
+      .members()
+      .filter(({ node }) => (voting.hasHeardFrom(node) ? voting.mayVote(node) : voters.includes(node)))
     const listed = config.node.voter ? [peers, ...steady] : [...steady, peers]
     const addresses = new Set(listed.map((member) => member.addresses.http))
     return [...addresses]

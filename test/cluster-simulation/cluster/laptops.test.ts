@@ -50,6 +50,10 @@ it("does not give a laptop's address to the clients of other nodes", () =>
     const voters = await hostsAt('n1')
     expect(voters).toHaveLength(3)
     expect(await hostsAt('n4')).toEqual([...voters, expect.any(String)])
+    for (const machine of cluster.machines) machine.kill()
+    await Promise.all(['n1', 'n2', 'n3'].map((id) => cluster.machine(id).start()))
+    await cluster.time.sleep(20_000)
+    expect(await hostsAt('n1')).toEqual(voters)
   }))
 
 it('reports the relayed link if they may vote', () =>
