@@ -205,6 +205,19 @@ describe('the verdict', () => {
       ])
     }))
 
+  it('stays degraded while a server that has never started moves from node to node', () =>
+    simulate({ nodes: 5, scripts }, async (cluster) => {
+      await cluster.admin('POST /servers', { name: 'broken', command: 'missing', placement: { replicas: 1 } })
+      await verdictWhen(cluster, /^Degraded: Server broken is down/)
+      const [states, nodes] = [new Set(), new Set()]
+      for (let polls = 0; polls < 600; polls += 1, await cluster.time.sleep(20)) {
+        states.add((await get(cluster, '/status')).verdict.state)
+        for (const { node } of (await get(cluster, '/servers/broken')).replicas) nodes.add(node)
+      }
+      expect(nodes.size).toBeGreaterThan(1)
+      expect([...states]).toEqual(['degraded'])
+    }))
+
   it.each([1, 2, 3, 4, 5, 7])('agrees with the truth while machines fail in a cluster of %i', (nodes) =>
     simulate({ nodes: nodes < 3 ? 1 : 3, seed: nodes }, async (cluster) => {
       const { random, time } = cluster

@@ -24,28 +24,30 @@ export function serverViews(
     .flatMap((name) => serverView(name, parts) ?? [])
 }
 
+type ObservedServer = ServerView & { isNew: boolean; hasFailedToStart: boolean }
+
 /** The part of `serverViews` that alerts check. A server with a healthy replica that serves is left out. */
-export function troubledServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
+export function troubledServers(parts: ServerViewParts): ObservedServer[] {
   return serversUnless(parts, (name) => parts.routingOf(name).some(isSound))
 }
 
 /** Also the servers that serve with fewer replicas than they should. */
-export function impairedServers(parts: ServerViewParts): (ServerView & { isNew: boolean })[] {
+export function impairedServers(parts: ServerViewParts): ObservedServer[] {
   return serversUnless(parts, (name) => {
     const replicas = parts.routingOf(name)
     return replicas.length > 0 && replicas.every(isSound) && !parts.placementOf(name)?.pending
   })
 }
 
-function serversUnless(
-  parts: ServerViewParts,
-  isFine: (name: ServerName) => boolean,
-): (ServerView & { isNew: boolean })[] {
+function serversUnless(parts: ServerViewParts, isFine: (name: ServerName) => boolean): ObservedServer[] {
   const isNew = (name: string): boolean =>
     [...(parts.replicas().get(name)?.values() ?? [])].every(({ offer }) => offer === null)
   const isWanted = (name: ServerName): boolean =>
     !parts.replicas().has(name) || !isFine(name) || parts.outageOf(name) !== undefined
-  return serverViews(parts, isWanted).map((view) => Object.assign(view, { isNew: isNew(view.name) }))
+  const hasFailedToStart = (name: string): boolean => isNew(name) && (parts.placementOf(name)?.failures.length ?? 0) > 0
+  return serverViews(parts, isWanted).map((view) =>
+    Object.assign(view, { isNew: isNew(view.name), hasFailedToStart: hasFailedToStart(view.name) }),
+  )
 }
 
 const isSound = ({ isServing, health }: Pick<ReplicaView, 'isServing' | 'health'>): boolean =>

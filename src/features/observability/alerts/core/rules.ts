@@ -50,6 +50,8 @@ export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending'
   readonly replicas: readonly Pick<ServerView['replicas'][number], 'node' | 'status' | 'health' | 'reason' | 'cause'>[]
   /** No replica has been ready yet. */
   readonly isNew?: boolean
+  /** It is new, and a node has given up starting it. Its start on the next node is then no first start. */
+  readonly hasFailedToStart?: boolean
 }
 
 /**
@@ -57,19 +59,21 @@ export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending'
  * not an outage, but the restart of a server that `wasDown` does not end one.
  */
 export function serversDown(servers: readonly ServerObservation[], wasDown: (server: string) => boolean): Condition[] {
-  return servers.flatMap(({ name, disabled, pending, problem, replicas: all, isNew }): Condition[] => {
-    // `node_down` reports those, and the start goes on elsewhere.
-    const replicas =
-      isNew === true && all.some(({ status }) => status === 'starting') ? all.filter((each) => !isAway(each)) : all
-    if (disabled || (problem === null && replicas.some(({ health }) => health === 'healthy'))) return []
-    if (replicas.length === 0 && pending === null) return []
-    const isStarting =
-      replicas.every(({ status }) => status === 'starting') && (replicas.length > 0 || pending?.blocked === false)
-    if (isStarting && !wasDown(name)) return []
-    const unhealthy = replicas.find(({ health }) => health === 'unhealthy')
-    const reason = problem ?? `on ${unhealthy?.node}: ${unhealthy?.reason}`
-    return [{ rule: 'server_down', subject: name, message: `server ${name} has no healthy replica (${reason})` }]
-  })
+  return servers.flatMap(
+    ({ name, disabled, pending, problem, replicas: all, isNew, hasFailedToStart }): Condition[] => {
+      // `node_down` reports those, and the start goes on elsewhere.
+      const replicas =
+        isNew === true && all.some(({ status }) => status === 'starting') ? all.filter((each) => !isAway(each)) : all
+      if (disabled || (problem === null && replicas.some(({ health }) => health === 'healthy'))) return []
+      if (replicas.length === 0 && pending === null) return []
+      const isStarting =
+        replicas.every(({ status }) => status === 'starting') && (replicas.length > 0 || pending?.blocked === false)
+      if (isStarting && hasFailedToStart !== true && !wasDown(name)) return []
+      const unhealthy = replicas.find(({ health }) => health === 'unhealthy')
+      const reason = problem ?? `on ${unhealthy?.node}: ${unhealthy?.reason}`
+      return [{ rule: 'server_down', subject: name, message: `server ${name} has no healthy replica (${reason})` }]
+    },
+  )
 }
 
 const isAway = ({ cause }: ServerObservation['replicas'][number]): boolean =>

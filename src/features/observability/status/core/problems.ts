@@ -156,7 +156,10 @@ function describeLeaderless(facts: HealthFacts): Text {
 export function serverProblems(facts: HealthFacts): Problem[] {
   return facts.servers.map(({ name, isDown, reason, lostNodes }) => {
     const look = `"quorate server show ${name}" and "quorate server logs ${name}"`
-    const advice = lostNodes.length > 0 ? `Bring ${namesInWords(lostNodes)} back, or see ${look}.` : `See ${look}.`
+    const advice =
+      lostNodes.length > 0
+        ? `It moves by itself if another node can run it. Otherwise bring ${namesInWords(lostNodes)} back, or see ${look}.`
+        : `See ${look}.`
     const message = sentence(`server ${name} is ${isDown ? 'down' : 'degraded'} (${reason})`)
     return isDown
       ? critical('server', name, { message, advice }, alertSince(facts, 'server_down', name))

@@ -2,12 +2,12 @@
 import { serverState } from '../../../../model/shown-states.ts'
 import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { ServerView } from '../../../servers/management/operations.ts'
-import { serversDown } from '../../alerts/core/rules.ts'
+import { serversDown, type ServerObservation } from '../../alerts/core/rules.ts'
 import type { ServerFacts } from './facts.ts'
 
 /** A server is down by the rule of the alert `server_down`. One that merely starts or moves a replica has no fault. */
 export function serverFacts(
-  servers: readonly (ServerView & { readonly isNew?: boolean })[],
+  servers: readonly (ServerView & ServerObservation)[],
   wasDown: (server: string) => boolean,
 ): ServerFacts[] {
   const down = new Set(serversDown(servers, wasDown).map(({ subject }) => subject))
