@@ -249,3 +249,12 @@ it('join does not count a voter that is down when it says what the cluster survi
   )
   expect((await cluster.join('g', await newLink(), '--no-vote')).stderr).toContain('add 1 more machine')
 })
+
+it('a machine joins although two members have the same address', async () => {
+  await cluster.stop('g')
+  rmSync(cluster.at('g'), { recursive: true })
+  expect((await cluster.join('g', await newLink(), '--no-vote')).stderr).toContain('is ready')
+  const addresses = (await cluster.json('node', 'list')).members.map(({ addresses: { peer } }) => peer)
+  expect(new Set(addresses).size).toBeLessThan(addresses.length)
+  expect((await cluster.join('i', await newLink(), '--no-vote')).stderr).toContain('is ready')
+})

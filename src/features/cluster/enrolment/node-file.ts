@@ -13,7 +13,7 @@ export type NodeFile = {
   readonly host: string
   readonly port: number
   readonly dataDir: string
-  /** The peer addresses of other members. */
+  /** The peer addresses of other members. Two may have the same, such as a wiped machine under its old and its new id. */
   readonly peers: readonly string[]
   readonly labels: Readonly<Record<string, string>>
   readonly mayVote: boolean
@@ -35,7 +35,7 @@ export function nodeFileText(file: NodeFile, earlier: string | null = null): str
   if (earlier === null) document.commentBefore = ' docs/reference/configuration.md describes every key.'
   const set = (key: readonly string[], value: unknown): void => document.setIn(key, document.createNode(value))
   set(['cluster', 'name'], file.clusterName)
-  if (file.peers.length > 0) set(['cluster', 'join'], file.peers)
+  if (file.peers.length > 0) set(['cluster', 'join'], [...new Set(file.peers)])
   set(['node', 'id'], file.id)
   set(['node', 'dataDir'], dataDir)
   if (!file.mayVote) set(['node', 'voter'], false)
