@@ -22,7 +22,9 @@ it('names the place of a guessed value in add, show, update and apply, until api
     const apply = (name: string) => cluster.admin(`PUT /servers/${name}`, { entry: { url, api: true } })
     expect((await cluster.admin('POST /servers', { name: 't', url, api: true })).warnings).toEqual(ofZone)
     expect((await cluster.admin('GET /servers/t')).warnings).toEqual(ofZone)
-    for (const action of ['add', 'none']) expect(await apply('u')).toMatchObject({ action, warnings: ofZone })
+    expect(await apply('u')).toMatchObject({ action: 'add', warnings: ofZone })
+    // The CLI of 0.9.0 would fail a daily `apply --check --strict` on this warning.
+    expect(await apply('u')).toMatchObject({ action: 'none', warnings: [] })
     expect(await update(cluster, { url })).toEqual(ofZone)
     const listed = { api: { public: [zone] } }
     expect((await cluster.admin('PATCH /servers/s?dryRun=true', listed)).warnings).toEqual([])

@@ -52,7 +52,7 @@ it('checks, applies, exports, and fails after a rollback', { timeout: 120_000 },
 it('names a value that may be a secret, but does not fail --strict for it', async () => {
   const shop = { url: 'http://127.0.0.1:1/shop', api: {}, headers: { 'X-Account': 'acct_1032D82eZvKYlo2C' } }
   const stderr = expect.stringContaining('may be a secret')
-  expect(await apply({ echo, shop }, '--dry-run', '--strict')).toMatchObject({ code: 0, stderr })
+  expect(await apply({ shop }, '--dry-run', '--strict')).toMatchObject({ code: 0, stderr })
 })
 
 it('prunes only with consent, and keeps the volume', { timeout: 120_000 }, async () => {

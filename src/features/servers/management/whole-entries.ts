@@ -3,7 +3,7 @@ import type { z } from 'zod'
 import { commandOf, parseServerEntry } from '../../../config/server-entry.ts'
 import { withKeptDefaults } from '../../../model/server/kept-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { isGuessWarning, redacted } from '../../../model/secrets.ts'
+import { redacted } from '../../../model/secrets.ts'
 import { isCommand, newServerDefaults, type ClusterFacts } from '../../../model/server/server-defaults.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -92,8 +92,7 @@ async function replace(parts: WholeEntryParts, given: Given, context: OperationC
   const isSharedUnasked =
     next.written['isolation'] === 'shared' && entry['isolation'] === undefined && state === undefined
   const notes = isSharedUnasked ? ['all principals still share its process; to say so, add "state: stateless"'] : []
-  if (isSame && next.isDisabled === wasDisabled)
-    return { ...nothing, revision, warnings: [...next.warnings.filter(isGuessWarning), ...notes] }
+  if (isSame && next.isDisabled === wasDisabled) return { ...nothing, revision, warnings: notes }
   const { plan, warnings } = await affected.forecast(next)
   const outcome = { ...nothing, action: 'change', revision, plan } as const
   if (dryRun) return { ...outcome, warnings: [...next.warnings, ...warnings, ...notes] }
