@@ -162,6 +162,17 @@ it('starts the colleagues of one link at different nodes, and keeps an order onc
   expect(urlsIn(entries().quorate)[0]).toBe(urls[1])
 })
 
+it('puts a node that may not vote last', async () => {
+  answer('GET /v1/client-setup', { body: { urls, lastResortUrls: [urls[0]] } })
+  const link = formatLink({ urls, token: null, pin: null, isPublic: false })
+  for (let count = 0; count < 10; count += 1) {
+    const env = { XDG_CONFIG_HOME: at(`config-${count}`) }
+    expect(JSON.parse((await connect(`${link} --key-file - --no-clients --json`, env)).stdout).urls.at(-1)).toBe(
+      urls[0],
+    )
+  }
+})
+
 it('writes both files of VS Code, until VS Code has moved the entry', async () => {
   const { clients } = JSON.parse((await join('--client vscode --json')).stdout)
   expect(clients.map(({ client }) => client)).toEqual(['vscode', 'copilot'])

@@ -3,7 +3,7 @@ import { holdingSources, unrecordedTables } from '../../features/holding-sources
 import { confirmOnAllNodes } from '../../features/security/access/handlers.ts'
 import { handleKeys, type KeyPorts } from '../../features/security/access/key-handlers.ts'
 import { Holdings } from '../../features/security/holdings/holdings.ts'
-import { handleInvitations } from '../../features/security/invitations/handlers.ts'
+import { handleInvitations, type InvitationPorts } from '../../features/security/invitations/handlers.ts'
 import { PeopleDirectory } from '../../features/security/people/directory.ts'
 import { handlePeople } from '../../features/security/people/handlers.ts'
 import { Removals } from '../../features/security/people/removals.ts'
@@ -57,19 +57,21 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
     clock,
     random,
   }
-  const nodeUrls = (): string[] => {
-    // A node that may not vote is often a laptop or far away, so only those who already use it get its address.
-    // Only gossip has that setting, and a node that has restarted has not heard of those that are off.
+  const nodeUrls = (): ReturnType<InvitationPorts['nodeUrls']> => {
     const { voting } = peers
     const voters = cluster.position?.configuration.voters ?? []
-    const steady = cluster.state
-      .members()
-      .filter(({ node }) => (voting.hasHeardFrom(node) ? voting.mayVote(node) : voters.includes(node)))
-    const listed = config.node.voter ? [peers, ...steady] : [...steady, peers]
-    const addresses = new Set(listed.map((member) => member.addresses.http))
-    return [...addresses]
-      .map((address) => `${chain() === null ? 'http' : 'https'}://${address}`)
-      .filter((url) => URL.canParse(url))
+    // Only gossip has `node.voter`, and a node that has restarted has not heard of those that are off.
+    const mayVote = (node: NodeId): boolean =>
+      voting.hasHeardFrom(node) ? voting.mayVote(node) : voters.includes(node)
+    const scheme = chain() === null ? 'http' : 'https'
+    return [
+      { addresses: peers.addresses, mayVote: config.node.voter },
+      ...cluster.state
+        .members()
+        .flatMap(({ node, addresses }) => (node === parts.node ? [] : { addresses, mayVote: mayVote(node) })),
+    ]
+      .map((member) => ({ url: `${scheme}://${member.addresses.http}`, mayVote: member.mayVote }))
+      .filter(({ url }) => URL.canParse(url))
   }
   handleKeys(operations, ports)
   const others = (): NodeId[] => members().filter((node) => node !== parts.node)

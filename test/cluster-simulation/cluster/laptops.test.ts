@@ -41,19 +41,19 @@ it('relays between them, and reports no problem if neither may vote', () =>
     expect((await call()).status).toBe(200)
   }))
 
-it("does not give a laptop's address to the clients of other nodes", () =>
+it('lists the laptops last for clients, also after a restart while they are off', () =>
   withLaptops({ voter: false }, async ({ cluster }) => {
-    const hostsAt = async (id) => {
+    async function expectLaptopsLast(id) {
       const { body } = await cluster.send(adminKey, 'GET /client-setup', undefined, { machine: cluster.machine(id) })
-      return body.urls.map((url) => new URL(url).hostname)
+      expect([body.urls.length, body.lastResortUrls]).toEqual([5, body.urls.slice(3)])
+      return body.urls.slice(0, 3)
     }
-    const voters = await hostsAt('n1')
-    expect(voters).toHaveLength(3)
-    expect(await hostsAt('n4')).toEqual([...voters, expect.any(String)])
+    const voters = await expectLaptopsLast('n1')
+    expect(await expectLaptopsLast('n4')).toEqual(voters)
     for (const machine of cluster.machines) machine.kill()
     await Promise.all(['n1', 'n2', 'n3'].map((id) => cluster.machine(id).start()))
     await cluster.time.sleep(20_000)
-    expect(await hostsAt('n1')).toEqual(voters)
+    expect(await expectLaptopsLast('n1')).toEqual(voters)
   }))
 
 it('reports the relayed link if they may vote', () =>

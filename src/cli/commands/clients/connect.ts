@@ -269,13 +269,16 @@ async function learnNodes(
   isOrdered: boolean,
 ): Promise<{ principal: string | null; roles: readonly string[]; groups: (string | undefined)[]; urls: string[] }> {
   const { principal, roles, groups, tools, resources, prompts } = await client.call(authWhoami, {})
-  const { urls: listed } = await client.call(clientSetup, {})
+  const { urls: listed, lastResortUrls = [] } = await client.call(clientSetup, {})
   const learnt = learntUrls(terminal, store, client.url, listed)
   // The user may reach the cluster under a name that it does not know. She then keeps her addresses.
   const urls = listed.includes(client.url)
     ? learnt
     : [...(store.find(client.url)?.urls ?? []), ...known.filter((url) => learnt.includes(url))]
-  const ordered = isOrdered ? inKnownOrder(urls, known) : shuffled([...new Set(urls)])
+  const rank = (url: string): number => Number(lastResortUrls.includes(url))
+  const ordered = isOrdered
+    ? inKnownOrder(urls, known)
+    : shuffled([...new Set(urls)]).toSorted((a, b) => rank(a) - rank(b))
   await store.update(client.url, (saved) => saved && { ...saved, urls: ordered })
   const isOnlyInGroups = groups.length > 0 && tools.length + resources.length + prompts.length === 0
   return {

@@ -35,8 +35,8 @@ export type InvitationPorts = KeyPorts & {
   readonly publicUrl: string | null
   /** Whether the nodes are the pods of a StatefulSet. */
   readonly isPod: boolean
-  /** The URLs of the nodes that clients should use, this node's among them. A link has the first few. */
-  readonly nodeUrls: () => readonly string[]
+  /** The HTTP addresses of the members as URLs, this node's first. */
+  readonly nodeUrls: () => readonly { readonly url: string; readonly mayVote: boolean }[]
   /** The PEM chain of this node's listener. Null without TLS. */
   readonly chain: () => string | null
 }
@@ -130,8 +130,11 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
   operations.register(declared.clientSetup, () => {
     const ca = ownCa(ports)
     const { jwt, authorizationServer } = access.policies.current
+    const urls = urlsOf(ports)
+    const nodes = ports.nodeUrls()
     return {
-      urls: urlsOf(ports),
+      urls,
+      lastResortUrls: urls.filter((url) => nodes.some((node) => node.url === url && !node.mayVote)),
       link: linkTo(ports, null, ca),
       ca,
       offersOAuth: (authorizationServer ?? jwt) !== null,
@@ -178,10 +181,14 @@ function refusal(reason: AcceptRefusal | 'void'): OperatingError {
   return new OperatingError('unauthenticated', message)
 }
 
-/** The loopback address of another node would mean another process on the client's machine. */
+/**
+ * A node that may not vote comes last, because it is often a laptop that nobody can reach. The loopback address of another
+ * node would mean another process on the client's machine.
+ */
 function urlsOf({ publicUrl, nodeUrls }: InvitationPorts): string[] {
   if (publicUrl !== null) return [new URL(publicUrl).href.replace(/\/+$/, '')]
-  const urls = nodeUrls()
+  const ordered = nodeUrls().toSorted((a, b) => Number(b.mayVote) - Number(a.mayVote))
+  const urls = [...new Set(ordered.map(({ url }) => url))]
   const reachable = urls.filter((url) => !isLoopback(url))
   return (reachable.length > 0 ? reachable : urls).slice(0, urlsMax)
 }

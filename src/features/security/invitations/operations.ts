@@ -135,6 +135,7 @@ export const clientSetup = defineOperation({
   input: z.strictObject({}),
   output: z.object({
     urls: z.array(z.string()).describe('`http.publicUrl`, or else the addresses of the nodes.'),
+    lastResortUrls: z.array(z.string()).optional().describe('Those of `urls` whose nodes may not vote. Try them last.'),
     link: z.string().describe('For `quorate connect`. It holds no secret.'),
     ca: z.string().nullable().describe('The root in `tls.certFile`, if it has one.'),
     offersOAuth: z.boolean(),
