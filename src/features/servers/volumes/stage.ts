@@ -101,6 +101,6 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
 
 function mayHaveMoved({ server }: Call, cancelled: Signal): Outcome {
   if (cancelled.aborted) return { kind: 'cancelled' }
-  const message = `server ${server} may have moved: its node cannot confirm that its volume is current`
+  const message = `server ${server} may have moved: its node cannot confirm that its volume is current, usually because it reaches no majority of the voters`
   return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
 }
