@@ -121,12 +121,13 @@ it("a repeated join refuses flags that the node's file contradicts, and accepts 
   expect(await usesOf(link)).toEqual([])
   await cluster.join('h', link, '--label', 'zone=eu', '--node-id', 'spare')
   await cluster.stop('h')
-  for (const [flags, advice] of [
+  const cases: [string[], string][] = [
     [['--no-vote'], 'set node.voter: false in'],
     [['--label', 'zone=us'], 'set node.labels.zone: "us" in'],
     [['--node-id', 'other'], 'a new link and --replace'],
     [['--host', '127.0.0.2'], 'a new link and --replace'],
-  ])
+  ]
+  for (const [flags, advice] of cases)
     expect(await cluster.join('h', link, ...flags)).toMatchObject({ code: 2, stderr: expect.stringContaining(advice) })
   expect((await cluster.join('h', link, '--label', 'zone=eu')).stderr).toContain('node spare is ready')
   await cluster.json('node', 'remove', 'spare', '--force')
