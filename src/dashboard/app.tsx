@@ -24,7 +24,7 @@ export function App(): VNode {
 function Session(): VNode {
   const whoami = useQuery('auth.whoami', {}, { everyMs: 15_000, events: /^access-/ })
   useEffect(() => void (identity.value = whoami.data ?? identity.value), [whoami.data])
-  if (identity.value !== null) return <Shell whoami={whoami} />
+  if (identity.value !== null) return <Shell />
   return (
     <main class="centered">
       <h1>Quorate</h1>

@@ -9,7 +9,7 @@ import { mayOpen, Navigation, type Section } from './components/navigation.tsx'
 import { Badge, Empty, ErrorNotice } from './components/status.tsx'
 import { ClusterContext, onClusterEvents } from './client/cluster.ts'
 import { followEvents, isVisible } from './client/live.ts'
-import { useQuery, type Query } from './client/query.ts'
+import { useQuery } from './client/query.ts'
 import { link, route } from './client/router.ts'
 import { apiKey, identity, may } from './client/session.ts'
 import { endSession } from './client/sign-in.ts'
@@ -19,11 +19,12 @@ import { AwaitedDecisions } from './pages/approvals.tsx'
 
 const sections = sectionGroups.flatMap((group) => group.sections)
 
-export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
+export function Shell(): VNode {
   const status = useQuery('cluster.status', {}, { ...onClusterEvents, everyMs: 2000 })
   const alerts = useQuery('alert.list', {}, onClusterEvents)
-  const heartbeat = may('cluster.status') ? status : whoami
-  const connection = connectionOf(heartbeat, status.data)
+  const readiness = useQuery('node.ready', may('cluster.status') ? null : {})
+  const heartbeat = may('cluster.status') ? status : readiness
+  const connection = connectionOf(heartbeat)
   const { section: path, id, parameters } = route.value
   const section = path === '' ? startSection() : sections.find((each) => each.path === path)
   const main = useRef<HTMLElement>(null)
@@ -76,7 +77,6 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
         <main ref={main} tabIndex={-1} class={heartbeat.error ? 'stack stale' : 'stack'}>
           <ConnectionBanner
             heartbeat={heartbeat}
-            status={status.data}
             hasVerdict={section?.path === 'overview' && status.data?.verdict !== undefined}
           />
           {path === '' && section?.path !== 'overview' && <AwaitedDecisions />}

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { act, card, expectAccessible, expectText, link, open, stat } from './browser.ts'
-import { request, serversReady, sql } from './cluster.ts'
+import { keyOf, request, serversReady, sql } from './cluster.ts'
 
 it('follows a failover, a lost quorum, a lost connection and the recovery without a reload', async () => {
   const cluster = await startLocalCluster({
@@ -69,6 +69,24 @@ it('follows a failover, a lost quorum, a lost connection and the recovery withou
   await expectText(page.locator('.page-header'), 'drained')
   await act(page, 'Undrain')
   await expectText(page.locator('.page-header'), 'alive')
+})
+
+it('tells someone who may not read the status that the node is not ready, until it is', async () => {
+  const apiKeys = ['admin', 'client'].map((role) => ({ name: role, key: keyOf(role), roles: [role] }))
+  const cluster = await startLocalCluster({ nodes: 2, config: { auth: { apiKeys } } })
+  onTestFinished(() => cluster.stop())
+  const [serving, other] = cluster.nodes
+  const page = await open(serving.url, keyOf('client'))
+  await expectText(page.locator('.account'), 'Live')
+
+  await other.kill('SIGKILL')
+  await expectText(page.locator('.account'), 'Not ready')
+  await expectText(page.getByRole('alert'), /Not ready\..*tell an admin\. no other voter/)
+  await expectAccessible(page, 'client-no-quorum')
+
+  await other.restart()
+  await expectText(page.locator('.account'), 'Live')
+  expect(await page.getByRole('alert').count()).toBe(0)
 })
 
 it('replaces a node that has lost its disk', async () => {

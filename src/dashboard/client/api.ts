@@ -72,7 +72,7 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
     request.body ??= JSON.stringify(Object.fromEntries(members))
   }
   const response = await fetch(url, request).catch(() => Promise.reject(noAnswer(name)))
-  if (response.ok) return response
+  if (response.ok || (name === 'node.ready' && response.status === 503)) return response
   const body = (await response.json().catch(() => null)) as { error?: ApiError } | null
   const error =
     body?.error?.code === undefined ? noAnswer(name, ` (HTTP ${response.status})`) : new ApiError(body.error)

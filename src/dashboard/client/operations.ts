@@ -9,7 +9,7 @@ export type OperationName = keyof typeof routes
 
 /** Whether the operation needs no credential. */
 export function isPublic(name: OperationName): boolean {
-  return /^(?:login\.|invitation\.(?:preview|accept))/.test(name)
+  return /^(?:login\.|node\.ready$|invitation\.(?:preview|accept))/.test(name)
 }
 
 type Declared<Name extends OperationName> = NonNullable<(typeof routes)[Name][3]>

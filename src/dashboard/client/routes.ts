@@ -13,7 +13,7 @@ import type { alertList } from '../../features/observability/alerts/operations.t
 import type { callList, callShow } from '../../features/observability/calls/operations.ts'
 import type { historyShow } from '../../features/observability/history/operations.ts'
 import type { nodeLogs } from '../../features/observability/logs/operations.ts'
-import type { clusterEvents, clusterStatus } from '../../features/observability/status/operations.ts'
+import type { clusterEvents, clusterStatus, nodeReady } from '../../features/observability/status/operations.ts'
 import type { usageShow } from '../../features/observability/usage/operations.ts'
 import type { authWhoami, keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, keyUpdate } from '../../features/security/access/operations.ts'
 import type { approvalApprove, approvalList, approvalReject, approvalShow } from '../../features/security/approvals/operations.ts'
@@ -90,6 +90,7 @@ export const routes = {
   'node.drain': ['POST', '/v1/nodes/{id}/drain', { query: ['dryRun', 'force'] }] as Route<typeof nodeDrain>,
   'node.leave': ['POST', '/v1/nodes/{id}/leave', { query: ['dryRun', 'force'] }] as Route<typeof nodeLeave>,
   'node.logs': ['GET', '/v1/nodes/{id}/logs'] as Route<typeof nodeLogs>,
+  'node.ready': ['GET', '/readyz'] as Route<typeof nodeReady>,
   'node.remove': ['DELETE', '/v1/nodes/{id}'] as Route<typeof nodeRemove>,
   'node.replace': ['POST', '/v1/nodes/{id}/replace'] as Route<typeof nodeReplace>,
   'node.undrain': ['DELETE', '/v1/nodes/{id}/drain'] as Route<typeof nodeUndrain>,

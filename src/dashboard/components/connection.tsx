@@ -2,31 +2,33 @@
 import type { VNode } from 'preact'
 import { formatTime } from '../core/format.ts'
 import { quorumOf } from '../core/health.ts'
-import type { Status } from '../client/operations.ts'
+import type { Output, Status } from '../client/operations.ts'
 import type { Query } from '../client/query.ts'
 import { linkWith } from '../client/router.ts'
 import { Notice } from './status.tsx'
 
-export function connectionOf(
-  heartbeat: Query<unknown>,
-  status?: Status,
-): 'Connecting' | 'Live' | 'Disconnected' | 'Rate limited' | 'No quorum' | 'No leader' {
-  if (heartbeat.error) return heartbeat.error.code === 'rate-limited' ? 'Rate limited' : 'Disconnected'
-  if (heartbeat.data === undefined) return 'Connecting'
-  if (status?.leader !== null) return 'Live'
-  const { alive, needed } = quorumOf(status)
+/** The cluster's status or, for a role that may not read it, the node's readiness. */
+type Heartbeat = Query<Status | Output<'node.ready'>>
+type Connection = 'Connecting' | 'Live' | 'Disconnected' | 'Rate limited' | 'Not ready' | 'No quorum' | 'No leader'
+
+export function connectionOf({ error, data }: Heartbeat): Connection {
+  if (error) return error.code === 'rate-limited' ? 'Rate limited' : 'Disconnected'
+  if (data === undefined) return 'Connecting'
+  if (!('members' in data)) return data.ready ? 'Live' : 'Not ready'
+  if (data.leader !== null) return 'Live'
+  const { alive, needed } = quorumOf(data)
   return alive < needed ? 'No quorum' : 'No leader'
 }
 
 type BannerProps = {
-  heartbeat: Query<unknown>
-  status?: Status
+  heartbeat: Heartbeat
   /** The page itself says that there is no leader. */
   hasVerdict: boolean
 }
 
-export function ConnectionBanner({ heartbeat, status, hasVerdict }: BannerProps): VNode | null {
-  const { error, updatedAt } = heartbeat
+export function ConnectionBanner({ heartbeat, hasVerdict }: BannerProps): VNode | null {
+  const { error, data, updatedAt } = heartbeat
+  const [status, readiness] = data && 'members' in data ? [data] : [undefined, data]
   if (error?.code === 'rate-limited')
     return (
       <Notice tone="warn">
@@ -47,12 +49,19 @@ export function ConnectionBanner({ heartbeat, status, hasVerdict }: BannerProps)
       </Notice>
     )
   }
+  if (readiness?.ready === false)
+    return (
+      <Notice tone="bad">
+        <strong>Not ready.</strong> Calls through this node may fail. If this lasts, tell an admin.
+        <small class="block">{readiness.reasons.join('; ')}</small>
+      </Notice>
+    )
   if (hasVerdict || status?.leader !== null) return null
   const { alive, voters, needed } = quorumOf(status)
   return (
     <Notice tone="bad">
-      <strong>{connectionOf(heartbeat, status)}.</strong> Node {status.node} sees {alive} of {voters} voters and needs{' '}
-      {needed}. Until a leader is elected, changes and new sessions fail, and this page may be out of date.
+      <strong>{connectionOf(heartbeat)}.</strong> Node {status.node} sees {alive} of {voters} voters and needs {needed}.
+      Until a leader is elected, changes and new sessions fail, and this page may be out of date.
       <small class="block">{status.waitingFor}</small>
     </Notice>
   )
