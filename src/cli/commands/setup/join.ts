@@ -20,7 +20,6 @@ import { idIfOutdated, readMembership, writeMembership } from '../../../features
 import { parseAddress, type Address } from '../../../model/addresses.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Enrolment } from '../../../model/cluster/join.ts'
-import { labelLengthMax, labelsMax } from '../../../model/cluster/label-limits.ts'
 import { realFiles } from '../../../std/os/files.ts'
 import type { CommandContext } from '../../command.ts'
 import type { ExitCode } from '../../exit-codes.ts'
@@ -40,7 +39,7 @@ import {
   type Place,
 } from './new-node.ts'
 import { checkServicePort } from './service.ts'
-import { badUsage, checkedNodeId, firstPort, oneHost, usualPort } from './setup-options.ts'
+import { badUsage, checkedLabels, checkedNodeId, firstPort, oneHost, usualPort } from './setup-options.ts'
 import type { StartNode } from './start.ts'
 
 type Options = Readonly<
@@ -87,7 +86,7 @@ async function join(
 ): Promise<ExitCode> {
   const { terminal } = context
   const link = await readLink(terminal, text)
-  const labels = labelsOf(options.label ?? [])
+  const labels = checkedLabels(options.label ?? [])
   const id = wantedId(link, options.nodeId)
   const chosen = { host: options.host && oneHost(options.host), port: options.port && firstPort(options.port) }
   const place = placeOf(terminal, dir, options.service === true)
@@ -166,20 +165,6 @@ function wantedId({ replaces }: Link, given: string | undefined): NodeId | null 
   if (replaces !== null && given !== replaces)
     throw badUsage(`the link is for a machine that replaces ${replaces}; omit --node-id`)
   return checkedNodeId(given)
-}
-
-function labelsOf(given: readonly string[]): Record<string, string> {
-  if (given.length > labelsMax) throw badUsage(`a node can have at most ${labelsMax} labels`)
-  const pairs = given.map((text): [string, string] => {
-    const [, name = '', value = ''] = /^([\w./-]+)=(.+)$/.exec(text) ?? []
-    if (name === 'node') throw badUsage('the label "node" is the id of the node; set that with --node-id')
-    if (name !== '' && !value.includes('${') && Math.max(name.length, value.length) <= labelLengthMax)
-      return [name, value]
-    throw badUsage(
-      `--label: expected NAME=VALUE, such as zone=eu, of up to ${labelLengthMax} characters each, got ${JSON.stringify(text)}`,
-    )
-  })
-  return Object.fromEntries(pairs)
 }
 
 /** The file that `create` or `join` has written here before. Null if there is none, or if it is another kind of file. */

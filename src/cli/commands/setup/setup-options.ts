@@ -1,4 +1,6 @@
 /** The options that `init`, `create` and `join` share. */
+import { pastedHint } from '../../../config/document/pasted.ts'
+import { labelLengthMax, labelsMax } from '../../../model/cluster/label-limits.ts'
 import { certifiableHost, parseIp } from '../../../model/hosts.ts'
 import { isNodeId, type NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -37,6 +39,23 @@ export function checkedNodeId(id: string): NodeId {
 export function checkedClusterName(name: string): string {
   if (isNodeId(name)) return name
   throw badUsage('--name must have 1 to 64 characters from A-Z a-z 0-9 . _ -')
+}
+
+/** What the node could not read back from its file: a variable, an unusual space, invalid UTF-8 or a forbidden key. */
+const unreadableLabel = /\$\{|[^\S ]|\uFFFD|^__proto__=/
+
+export function checkedLabels(given: readonly string[]): Record<string, string> {
+  if (given.length > labelsMax) throw badUsage(`a node can have at most ${labelsMax} labels`)
+  const pairs = given.map((text): [string, string] => {
+    const [, name = '', value = ''] = /^([\w./-]+)=(.+)$/.exec(text) ?? []
+    if (name === 'node') throw badUsage('the label "node" is the id of the node; set that with --node-id')
+    if (name !== '' && !unreadableLabel.test(text) && Math.max(name.length, value.length) <= labelLengthMax)
+      return [name, value]
+    throw badUsage(
+      `--label: expected NAME=VALUE, such as zone=eu, of up to ${labelLengthMax} characters each, got ${JSON.stringify(text)}${pastedHint(text)}`,
+    )
+  })
+  return Object.fromEntries(pairs)
 }
 
 export function badUsage(message: string): OperatingError {
