@@ -1,7 +1,7 @@
 import { OperatingError } from '../operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 10
+export const supportedFeatureLevel = 11
 
 /**
  * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
@@ -266,6 +266,9 @@ export const levelOf = {
   relayCallbacks: 10,
   /** Autopilot moves a far leader. The cluster records when it last did, and which leader an operator has chosen. */
   leaderMoves: 10,
+
+  /** The Raft configuration records each member's data directory, and a join token records the machines that used it. */
+  directoryIds: 11,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */
