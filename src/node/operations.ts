@@ -40,6 +40,7 @@ export function wireOperations(
     | 'catalog'
     | 'sessions'
     | 'storedLimits'
+    | 'selfChecks'
     | 'shedder'
     | 'traffic'
     | 'drainingMembers'

@@ -30,6 +30,7 @@ import type { NamingDifferences } from '../features/cluster/membership/naming-di
 import type { NodeCommands } from '../features/cluster/membership/node-commands.ts'
 import type { Publisher } from '../features/servers/registry/publisher.ts'
 import type { SelfReport } from '../features/cluster/membership/self-report.ts'
+import type { SelfChecks } from '../features/observability/status/self-checks.ts'
 import type { Scaling } from '../features/cluster/scaling/scaling.ts'
 import type { Reloader } from '../features/cluster/reload/reloader.ts'
 import type { Policies } from './security/policies.ts'
@@ -111,6 +112,7 @@ export type NodeNetwork = NodeBase & {
   readonly draining: Draining
   readonly servers: LocalServers
   readonly peers: PeerNetwork
+  readonly selfChecks: SelfChecks
   readonly storedLimits: StoredLimits
 } & BlobParts
 

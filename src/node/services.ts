@@ -34,6 +34,7 @@ import { watchCertificate } from './security/https.ts'
 import { wireSessionSettings, wireSessionShares } from './clients/session-settings.ts'
 import { startAudit } from './security/audit.ts'
 import { downSinceOf } from './observability/health.ts'
+import { startSelfChecks } from './observability/self-checks.ts'
 import { startUsage } from './observability/usage.ts'
 import { requireConnections } from '../features/servers/require-connections.ts'
 import { startTracing } from './observability/tracing.ts'
@@ -254,10 +255,19 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     failed,
   })
   stops.add('peers', () => peers.close())
+  const selfChecks = startSelfChecks({ ...base, peers })
   const certificates = certificate && watchCertificate({ ...base, peers }, http, certificate)
 
   const storedLimits = wireStoredLimits(base, peers.gossip)
-  const network: NodeNetwork = { ...base, draining, servers, peers, storedLimits, ...startBlobs(base, peers) }
+  const network: NodeNetwork = {
+    ...base,
+    draining,
+    servers,
+    peers,
+    selfChecks,
+    storedLimits,
+    ...startBlobs(base, peers),
+  }
   const { calls, toolCalls, keyed, ownListings, otherNodes, sendReceipts } = wireRouting(network)
   const auditing = startAudit(network)
   const audit = auditing.recorder

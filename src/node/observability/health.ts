@@ -18,17 +18,20 @@ import { memberIds } from './history.ts'
 type MemberParts = Parts<'consensus' | 'cluster' | 'peers'>
 
 export function healthFacts(
-  parts: MemberParts & Parts<'catchUp' | 'authority'>,
+  parts: MemberParts & Parts<'catchUp' | 'authority' | 'selfChecks'>,
   { views, servers, alerts }: { views: NodeStatus; servers: ServerViewParts; alerts: readonly Alert[] },
 ): HealthFacts {
-  const { leader, quarantine, autopilot } = views.raft()
+  const { leader, autopilot } = views.raft()
   const wasDown = (server: string): boolean =>
     alerts.some(({ rule, subject }) => rule === 'server_down' && subject === server)
   const { raft } = parts.consensus.status()
   const isOutside = raft === null || !isMember(raft.configuration, parts.node)
   const reachableLevels = parts.consensus.levels.nodes().filter(({ supports }) => supports !== null)
+  const quorum = quorumFacts(parts)
+  // What a member said before it went down may be over when it returns.
+  const up = quorum.members.flatMap(({ id, contact }) => (contact === 'up' ? [id as NodeId] : []))
   return {
-    ...quorumFacts(parts),
+    ...quorum,
     leader,
     // The members and the leader that such a node remembers say nothing about the present.
     ...(isOutside && { leader: null, members: [], voterSets: [] }),
@@ -37,7 +40,7 @@ export function healthFacts(
     waitingFor: views.waitingFor(),
     hasJoinLinks: parts.authority.stored !== undefined,
     isCaughtUp: parts.catchUp.isDone,
-    storage: quarantine?.over === false ? 'damaged' : parts.consensus.status().isDiskFull ? 'full' : 'working',
+    failedChecks: up.flatMap((node) => parts.selfChecks.failedOn(node).map((check) => ({ ...check, node }))),
     leaderTolerance: autopilot?.failureTolerance ?? null,
     servers: serverFacts(impairedServers(servers), wasDown),
     alerts,

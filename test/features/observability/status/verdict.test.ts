@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
 import { downSince } from '../../../../src/features/cluster/membership/down-since.ts'
+import { diskFinding } from '../../../../src/features/observability/status/core/findings.ts'
 import { healthVerdict } from '../../../../src/features/observability/status/core/verdict.ts'
 import { durationInWords } from '../../../../src/std/text/duration.ts'
 
@@ -7,6 +8,7 @@ const now = 1_000_000_000
 const down = (minutes: number) => ({ contact: 'down', downSince: now - minutes * 60_000 })
 const alert = (rule: string, subject: string) => ({ rule, subject, message: `node ${subject} is unwell`, since: 1 })
 const link = { from: 'n2', to: 'n3', port: 'raft', relay: 'n1' }
+const fullDisk = (node: string) => ({ node, kind: 'disk', severity: 'critical', since: 1, ...diskFinding(node) })
 const fiveVoters = { voterSets: [['n1', 'n2', 'n3', 'n4', 'n5']] }
 
 /** The verdict of n1. Without changes, it leads three healthy voters. */
@@ -18,7 +20,7 @@ function verdictOf(members: object = {}, changes: object = {}) {
     leader: 'n1',
     waitingFor: null,
     isCaughtUp: true,
-    storage: 'working',
+    failedChecks: [],
     members: Object.entries(all).map(([id, facts]) => ({
       id,
       contact: 'up',
@@ -74,7 +76,7 @@ it.each<[string, object, object]>([
     {},
   ],
   ['Degraded: n2 cannot reach n3 on its Raft port; n1 relays. One more failure stops writes.', {}, { links: [link] }],
-  ['Degraded: The disk of n1 is full, so it cannot store writes.', {}, { storage: 'full' }],
+  ['Degraded: The disk of n1 is full, so it cannot store writes.', {}, { failedChecks: [fullDisk('n1')] }],
   ['Degraded: Node n2 is unwell.', {}, { alerts: [alert('data_at_risk', 'n2')] }],
   [
     'Degraded: n1 is still catching up with the cluster, and cannot tell the state of its servers yet.',

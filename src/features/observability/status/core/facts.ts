@@ -2,6 +2,13 @@
 import type { RaftLinks } from '../../../../cluster/autopilot/failure-tolerance.ts'
 import type { LinkFault } from '../../../../model/cluster/links.ts'
 import type { Alert } from '../../alerts/operations.ts'
+import type { Problem } from '../operations.ts'
+
+/** What a node checks about itself. The verdict lists a node's failed checks in this order. */
+export const checkKinds = ['disk', 'log', 'secrets', 'address', 'certificate'] as const
+export type CheckKind = (typeof checkKinds)[number]
+
+export type FailedCheck = Pick<Problem, 'severity' | 'message' | 'advice' | 'since'> & { readonly kind: CheckKind }
 
 export type MemberFacts = {
   readonly id: string
@@ -41,8 +48,8 @@ export type HealthFacts = {
   readonly hasJoinLinks: boolean
   /** Until then, its members and servers may be outdated. */
   readonly isCaughtUp: boolean
-  /** This node's own disk. */
-  readonly storage: 'working' | 'full' | 'damaged'
+  /** What the members that are up have found wrong with themselves. */
+  readonly failedChecks: readonly (FailedCheck & { readonly node: string })[]
   /** The voters and learners, and this node. */
   readonly members: readonly MemberFacts[]
   /** One set, or two while the voters change. None unless this node is a member. */

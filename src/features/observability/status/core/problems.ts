@@ -89,16 +89,15 @@ export function outageEffects({ members, leader, featureLevel: { current, suppor
   })
 }
 
-export function storageProblems({ self, storage }: HealthFacts): Problem[] {
-  if (storage === 'working') return []
-  const text =
-    storage === 'full'
-      ? { message: `The disk of ${self} is full, so it cannot store writes.`, advice: `Free some space on ${self}.` }
-      : {
-          message: `The log of ${self} is damaged, so it does not vote.`,
-          advice: `The node repairs its log from the leader. Check its disk, and "quorate node logs ${self}".`,
-        }
-  return [critical('node', self, text, null)]
+export function checkProblems({ failedChecks }: HealthFacts): Problem[] {
+  return failedChecks.map(({ node, severity, message, advice, since }) => ({
+    kind: 'node',
+    subject: node,
+    severity,
+    message,
+    advice,
+    since,
+  }))
 }
 
 /** A link to a member that is not up says nothing more than that member's own problem. */

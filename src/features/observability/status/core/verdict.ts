@@ -10,13 +10,13 @@ import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { Problem, Verdict } from '../operations.ts'
 import type { HealthFacts } from './facts.ts'
 import {
+  checkProblems,
   linkProblems,
   memberProblems,
   outageEffects,
   problemsOfAlerts,
   quorumProblems,
   serverProblems,
-  storageProblems,
 } from './problems.ts'
 import { failureTolerance, hasMajority } from './quorum.ts'
 
@@ -27,7 +27,7 @@ export function healthVerdict(facts: HealthFacts): Verdict {
   // Causes come before their consequences: a dead node can end the quorum, and both can stop a server.
   const all = [
     ...memberProblems(facts),
-    ...storageProblems(facts),
+    ...checkProblems(facts),
     ...linkProblems(facts),
     ...quorumProblems(facts),
     ...catchingUp(facts),

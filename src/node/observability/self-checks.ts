@@ -1,0 +1,16 @@
+/** Starts the checks that a node makes of itself, with those of its disk and its secrets. */
+import { SelfChecks } from '../../features/observability/status/self-checks.ts'
+import { diskFinding, logFinding, secretsFinding } from '../../features/observability/status/core/findings.ts'
+import type { Parts } from '../parts.ts'
+
+export function startSelfChecks(parts: Parts<'consensus' | 'peers' | 'catchUp'>): SelfChecks {
+  const { node, consensus, peers, catchUp, clock, stops } = parts
+  const checks = new SelfChecks({ self: node, gossip: peers.gossip, clock })
+  stops.add('self-checks', () => checks.stop())
+  checks.add('disk', () => (consensus.status().isDiskFull ? diskFinding(node) : null))
+  checks.add('log', () => (consensus.status().quarantine?.isOver === false ? logFinding(node) : null))
+  consensus.onStatus(() => checks.run('disk'))
+  // Until it has caught up, a node with the right secret may not have replayed the rotation to it.
+  checks.add('secrets', () => (catchUp.isDone && consensus.sealer.isLocked ? secretsFinding(node) : null))
+  return checks
+}
