@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { checkClock, ownHost } from '../../src/cli/commands/setup/machine-checks.ts'
+import { checkClock, hasOnlyIpv6, ownHost } from '../../src/cli/commands/setup/machine-checks.ts'
 
 const interfaces = (addresses: Record<string, string[]>) =>
   Object.fromEntries(
@@ -25,4 +25,16 @@ it('lists the choices if there are several, and says what to do if there is none
 
 it('refuses a clock that was never set', () => {
   expect(() => checkClock(60_000)).toThrow('the clock of this machine says 1970-01-01')
+})
+
+it.each([
+  [['2001:db8::1'], true],
+  [['::1'], true],
+  [['127.0.1.1', '2001:db8::1'], true],
+  [['192.0.2.1', '2001:db8::1'], false],
+  [['127.0.0.1', '::1'], false],
+  [['127.0.1.1', 'fe80::1'], false],
+  [[], false],
+])('finds whether a name with the addresses %j needs an IPv6 listener', async (addresses, expected) => {
+  expect(await hasOnlyIpv6('node.test', async () => addresses)).toBe(expected)
 })

@@ -30,7 +30,7 @@ import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { callOnce } from '../../saved-keys.ts'
 import { allowedPaths, allowPathOption } from '../servers/allow-path.ts'
 import { saveAdminLogin, type AdminLogin } from './admin-login.ts'
-import { checkClock, holdPorts, ownHost } from './machine-checks.ts'
+import { checkClock, hasOnlyIpv6, holdPorts, ownHost } from './machine-checks.ts'
 import {
   dirHelp,
   launch,
@@ -44,6 +44,7 @@ import {
   writePrivateFile,
   type Place,
 } from './new-node.ts'
+import { inheritedSecret, refuseContradictions } from './node-environment.ts'
 import { checkServicePort } from './service.ts'
 import { badUsage, checkedClusterName, firstPort, hostList, oneHost, usualPort } from './setup-options.ts'
 import type { StartNode } from './start.ts'
@@ -86,15 +87,20 @@ async function create(
   await refuseExistingNode(terminal, place)
   const host = options.host === undefined ? ownHost() : oneHost(options.host)
   checkClock(Date.now())
-  await holdPorts(host, port).then((release) => release())
+  refuseContradictions(terminal, place, { id: firstId, clusterName })
+  const givenSecret = inheritedSecret(terminal, place)
+  const isIpv6 = await hasOnlyIpv6(host)
+  await holdPorts(host, port, isIpv6).then((release) => release())
 
   say(terminal, `creating cluster "${clusterName}" at ${host}`)
+  if (givenSecret !== null) say(terminal, 'using the cluster secret from the environment')
   const key = randomBytes(32).toString('hex')
   const secretFile = path.join(place.dir, 'secret')
   const file: NodeFile = {
     clusterName,
     id: firstId,
     host,
+    isIpv6,
     port,
     dataDir: place.dataDir,
     peers: [],
@@ -103,7 +109,7 @@ async function create(
     privatePaths: [secretFile],
     settings: firstSettings(key, aliases, allowedPaths(options.allowPath)),
   }
-  const secret = randomBytes(32).toString('hex')
+  const secret = givenSecret ?? randomBytes(32).toString('hex')
   const { ca, link } = await found(context, file, { aliases, secret, key })
   writePrivateFile(secretFile, `${secret}\n`)
   writePrivateFile(place.configFile, nodeFileText(file))

@@ -26,7 +26,7 @@ import type { ExitCode } from '../../exit-codes.ts'
 import { withExamples } from '../../help/examples.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { askToJoin, reachCluster, readLink, type Link } from './join-request.ts'
-import { holdPorts } from './machine-checks.ts'
+import { hasOnlyIpv6, holdPorts } from './machine-checks.ts'
 import {
   dirHelp,
   launch,
@@ -38,6 +38,7 @@ import {
   writePrivateFile,
   type Place,
 } from './new-node.ts'
+import { inheritedSecret, refuseContradictions } from './node-environment.ts'
 import { checkServicePort } from './service.ts'
 import { badUsage, checkedLabels, checkedNodeId, firstPort, oneHost, usualPort } from './setup-options.ts'
 import type { StartNode } from './start.ts'
@@ -90,6 +91,8 @@ async function join(
   const id = wantedId(link, options.nodeId)
   const chosen = { host: options.host && oneHost(options.host), port: options.port && firstPort(options.port) }
   const place = placeOf(terminal, dir, options.service === true)
+  refuseContradictions(terminal, place, { id, clusterName: null })
+  const givenSecret = inheritedSecret(terminal, place)
   const earlier = earlierFile(terminal, place)
   const earlierAddress = earlier && addressOf(earlier)
   if (earlierAddress && (await hasJoined(place, link))) {
@@ -109,7 +112,8 @@ async function join(
   const port = chosen.port || earlierAddress?.port || usualPort
   const mayVote = options.vote && earlier?.config.node.voter !== false
   if (place.isService) checkServicePort(port)
-  const release = await holdPorts(host, port)
+  const isIpv6 = await hasOnlyIpv6(host)
+  const release = await holdPorts(host, port, isIpv6)
   const key = pendingKey(place)
   const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' })
   const formerId = earlier?.config.node.id ?? null
@@ -140,6 +144,7 @@ async function join(
     ...joined,
     id: node,
     host: enrolment.host,
+    isIpv6: enrolment.host === host ? isIpv6 : await hasOnlyIpv6(enrolment.host),
     port,
     dataDir: place.dataDir,
     labels,
@@ -148,7 +153,7 @@ async function join(
     settings,
   }
   writePrivateFile(place.configFile, nodeFileText(file, isKept ? readFileSync(place.configFile, 'utf8') : null))
-  const outdatedSecretId = isKept ? idIfOutdated(earlier.config.cluster.secret, joined) : undefined
+  const outdatedSecretId = idIfOutdated(isKept ? earlier.config.cluster.secret : givenSecret, joined)
   await writeMembership(realFiles, place.dataDir, { node, joined, tokenId: link.token.id, outdatedSecretId })
   rmSync(path.join(place.dataDir, pendingKeyName))
   say(terminal, `wrote ${place.configFile}`)

@@ -1,32 +1,25 @@
 /** What `create` and `join` find out about this machine before they change anything. */
+import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
-import { createServer, type Server } from 'node:net'
+import { createServer, isIPv6, type Server } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import path from 'node:path'
+import { externalAddresses, type Interfaces } from '../../../features/cluster/address/interfaces.ts'
 import { nodeAddresses } from '../../../features/security/tls/node-addresses.ts'
-import { parseAddress } from '../../../model/addresses.ts'
+import { isLoopbackHost, parseAddress } from '../../../model/addresses.ts'
 import { certifiableHost, parseIp } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { probeSandbox } from '../../../process/sandbox/support.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 import { badUsage } from './setup-options.ts'
 
-type Interfaces = ReturnType<typeof networkInterfaces>
-
-/** Other machines cannot reach the bridges of containers and virtual machines. */
-const localBridges = /^(?:docker|br-|virbr|podman|cni|flannel|lxcbr|lxdbr|vboxnet|vmnet)/
 /** A machine without a clock battery starts long before this. */
 const earliestTime = Date.UTC(2025, 0)
 
-/** The one address at which other machines can reach this one. IPv6 counts only without IPv4. */
+/** The one address at which other machines can reach this one. */
 export function ownHost(interfaces: Interfaces = networkInterfaces()): string {
-  const usable = Object.entries(interfaces)
-    .filter(([name]) => !localBridges.test(name))
-    .flatMap(([name, addresses = []]) => addresses.map((each) => ({ ...each, name })))
-    .filter(({ internal, address }) => !internal && parseIp(address)?.range() !== 'linkLocal')
-  const ipv4 = usable.filter(({ family }) => family === 'IPv4')
-  const [first, ...others] = ipv4.length > 0 ? ipv4 : usable
+  const [first, ...others] = externalAddresses(interfaces)
   if (first === undefined)
     throw badUsage('this machine has no network address; for a cluster on this machine alone, add --host 127.0.0.1')
   if (others.length === 0) return certifiableHost(first.address) ?? first.address
@@ -34,6 +27,18 @@ export function ownHost(interfaces: Interfaces = networkInterfaces()): string {
   throw badUsage(
     `this machine has several addresses; add the one at which the other machines reach it:${choices.join('')}`,
   )
+}
+
+/** Whether others reach this host over IPv6 only. False for a name that this machine cannot resolve. */
+export async function hasOnlyIpv6(host: string, resolve = addressesOf): Promise<boolean> {
+  const all = await resolve(host).catch(() => [])
+  // Many systems resolve their own name to a loopback address too, which no other machine gets for it.
+  const remote = all.filter((address) => !isLoopbackHost(address) && parseIp(address)?.range() !== 'linkLocal')
+  return remote.length > 0 ? remote.every(isIPv6) : all.length > 0 && all.every(isIPv6)
+}
+
+async function addressesOf(host: string): Promise<string[]> {
+  return (await lookup(host, { all: true })).map(({ address }) => address)
 }
 
 /** Certificates that are made now would be invalid once the clock is corrected. */
@@ -67,12 +72,12 @@ export function warnWithoutSandbox(terminal: Terminal): void {
  * Listens on the node's three ports, which shows that they are free, and lets a member try them. Resolves to the function
  * that frees them again.
  */
-export async function holdPorts(host: string, firstPort: number): Promise<() => Promise<void>> {
+export async function holdPorts(host: string, firstPort: number, isIpv6: boolean): Promise<() => Promise<void>> {
   const servers: Server[] = []
   const release = async (): Promise<void> => {
     await Promise.all(servers.splice(0).map((server) => once(server.close(), 'close')))
   }
-  for (const address of Object.values(nodeAddresses(host, firstPort).listen)) {
+  for (const address of Object.values(nodeAddresses(host, firstPort, isIpv6).listen)) {
     const server = createServer((socket) => socket.destroy())
     try {
       await once(server.listen(parseAddress(address)), 'listening')

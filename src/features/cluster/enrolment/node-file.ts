@@ -11,6 +11,8 @@ export type NodeFile = {
   readonly clusterName: string
   readonly id: string
   readonly host: string
+  /** Others reach the host over IPv6 only. Needed for a name, which does not show that. */
+  readonly isIpv6?: boolean
   readonly port: number
   readonly dataDir: string
   /** The peer addresses of other members. Two may have the same, such as a wiped machine under its old and its new id. */
@@ -25,7 +27,7 @@ export type NodeFile = {
 /** A machine that joins its cluster again keeps what its admin has written in the `earlier` text. */
 export function nodeFileText(file: NodeFile, earlier: string | null = null): string {
   const { host, dataDir, labels, privatePaths } = file
-  const { listen, advertise } = nodeAddresses(host, file.port)
+  const { listen, advertise } = nodeAddresses(host, file.port, file.isIpv6)
   const certificate = clusterCertificateFile(dataDir)
   const backup = backupSection.parse({ dir: path.join(dataDir, backupsFolder) })
   const document: Document =

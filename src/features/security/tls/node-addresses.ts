@@ -7,8 +7,13 @@ export function certificateNames(host: string, aliases: readonly string[]): stri
 
 type Addresses = Record<'http' | 'peer' | 'raft', string>
 
-export function nodeAddresses(host: string, firstPort: number): Record<'listen' | 'advertise', Addresses> {
-  const bound = isLoopbackHost(host) ? host : host.includes(':') ? '::' : '0.0.0.0'
+/** Pass `isIpv6` for a name that has only IPv6 addresses. A listener on `::` accepts IPv4 too. */
+export function nodeAddresses(
+  host: string,
+  firstPort: number,
+  isIpv6 = host.includes(':'),
+): Record<'listen' | 'advertise', Addresses> {
+  const bound = isLoopbackHost(host) ? host : isIpv6 ? '::' : '0.0.0.0'
   return { listen: addresses(bound, firstPort), advertise: addresses(host, firstPort) }
 }
 
