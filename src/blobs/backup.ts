@@ -31,13 +31,13 @@ export async function* encodeBlobs<Item extends StoredBlob>(
  * Verifies the blobs at the end of a file, copies them to `target` if there is one, and returns those that the file
  * lacks.
  */
-export async function readBlobs(
+export async function readBlobs<Item extends StoredBlob>(
   file: string,
-  blobs: readonly StoredBlob[],
+  blobs: readonly Item[],
   target?: Pick<BlobFiles, 'add'>,
-): Promise<StoredBlob[]> {
+): Promise<Item[]> {
   const handle = await open(file)
-  const missing: StoredBlob[] = []
+  const missing: Item[] = []
   try {
     let position = (await handle.stat()).size - encodedSize(blobs)
     for (const blob of blobs) {

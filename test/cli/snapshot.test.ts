@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { savedCluster, savedSnapshot } from '../fixtures/saved-snapshot.ts'
+import { savedCluster, savedSnapshot, snapshotWithLostVolume } from '../fixtures/saved-snapshot.ts'
 import { runAgainst } from './fake-node.ts'
 
 let dir = ''
@@ -266,3 +266,33 @@ describe('snapshot restore', () => {
 function flip(bytes: Uint8Array, at: number): void {
   bytes[at] = (bytes[at] ?? 0) ^ (1 << (at % 8))
 }
+
+describe('a backup that lacks the files of a volume', () => {
+  const warning = 'warning: this backup is incomplete: it lacks data of the volume of server notes;'
+
+  it('is written and can be restored, and every command says what is missing', async () => {
+    await serve(snapshotWithLostVolume('notes'))
+    const [file, secret] = [path.join(dir, 'one.snapshot'), path.join(dir, 'secret')]
+    await writeFile(secret, 'a'.repeat(64))
+    const saved = await run('save', file)
+    const inspected = await run('inspect', file, '--secret-file', secret, '--json')
+    const restored = await run('restore', file, '--data-dir', path.join(dir, 'data'), '--node-id', 'n1', '--json')
+    for (const { code, stderr } of [saved, inspected, restored]) {
+      expect([code, stderr]).toEqual([0, expect.stringContaining(warning)])
+      expect(stderr).not.toMatch(/saved and verified|the snapshot can be restored/)
+    }
+    expect(saved.stdout).toContain('missing\tthe volume of server notes\n')
+    for (const { stdout } of [inspected, restored])
+      expect(JSON.parse(stdout).missing).toEqual(['the volume of server notes'])
+  })
+
+  it('does not destroy the complete backup that it replaces, however often it is saved', async () => {
+    await serve(snapshotWithLostVolume('notes'))
+    const file = path.join(dir, 'nightly')
+    await writeFile(file, savedSnapshot(3))
+    expect((await run('save', file, '--force')).stderr).toContain(`is now ${file}.complete`)
+    await run('save', file, '--force')
+    expect(await readdir(dir)).toEqual(['nightly', 'nightly.complete'])
+    expect(await readFile(`${file}.complete`)).toEqual(Buffer.from(savedSnapshot(3)))
+  })
+})

@@ -14,6 +14,7 @@ import { itemsOf } from '../../lists.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { servicePlace } from '../setup/service.ts'
+import { warnIfIncomplete } from './incomplete-snapshot.ts'
 
 type Options = Readonly<
   Partial<Record<'config' | 'dataDir' | 'nodeId' | 'voters' | 'clusterId' | 'secretFile', string>> &
@@ -145,11 +146,19 @@ function report(
   { founded, facts }: Restored,
   { json }: Options,
 ): void {
-  const { cluster, keys, idempotencyKeys, index } = facts
+  const { cluster, keys, idempotencyKeys, index, missing } = facts
   const { nodeId } = founded
   const aside = founded.aside ?? undefined
   if (json === true)
-    printJson(terminal, { ...founded, aside, dataDir, restoredFrom: { file, cluster, index }, keys, idempotencyKeys })
+    printJson(terminal, {
+      ...founded,
+      aside,
+      dataDir,
+      restoredFrom: { file, cluster, index },
+      keys,
+      idempotencyKeys,
+      missing,
+    })
   else
     printPairs(terminal, [
       ['node', nodeId],
@@ -160,6 +169,7 @@ function report(
       ['revisionsAbove', String(founded.index)],
     ])
   say(terminal, `${dataDir} is node ${nodeId} of a new cluster, restored from ${cluster} at index ${index}`)
+  warnIfIncomplete(terminal, facts)
   say(
     terminal,
     'whoever was removed after the backup is admitted again, and keys and grants that were revoked or rotated since work again: before clients connect, repeat each "person remove", "key revoke", "key rotate" and "grant revoke"',

@@ -8,6 +8,7 @@ import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+import { warnIfIncomplete } from './incomplete-snapshot.ts'
 import { addRestore } from './snapshot-restore.ts'
 
 type SaveOptions = NodeOptions & { readonly stale?: boolean; readonly force?: boolean }
@@ -29,16 +30,21 @@ async function save({ terminal, client, options }: Invocation<SaveOptions>, file
   const consistency = options.stale === true ? 'stale' : undefined
   const { writeSnapshotFile } = await import('../../../features/cluster/backup/snapshot-file.ts')
   const parts = client.download(snapshotSave, { consistency }, { waitMs: encodeMsMax, silenceMs })
-  const facts = await writeSnapshotFile({ file, parts, replace: options.force === true }).catch((error: unknown) => {
+  const saved = await writeSnapshotFile({ file, parts, replace: options.force === true }).catch((error: unknown) => {
     const isLeaderless = error instanceof OperatingError && withoutQuorum.has(error.code) && options.stale !== true
     if (isLeaderless) say(terminal, "no quorum: --stale saves this node's state, which may lack the newest writes")
     throw error
   })
+  const { facts, keptAs } = saved
   print(terminal, options, { file, ...facts })
-  say(
-    terminal,
-    `saved and verified; copy it to another machine; next: ${terminal.self} snapshot inspect ${shellWord(file)}`,
-  )
+  warnIfIncomplete(terminal, facts)
+  if (keptAs !== null) say(terminal, `the complete backup that had this name is now ${keptAs}`)
+  if (facts.missing === undefined)
+    say(
+      terminal,
+      `saved and verified; copy it to another machine; next: ${terminal.self} snapshot inspect ${shellWord(file)}`,
+    )
+  else if (options.stale === true) say(terminal, 'a node that is down may have that data; save again when it is back')
 }
 
 /** A node encodes its whole state before it sends the first byte. */
@@ -50,21 +56,24 @@ async function inspect(context: CommandContext, file: string, options: InspectOp
   const { readSnapshotFile } = await import('../../../features/cluster/backup/snapshot-file.ts')
   const { facts, image } = await readSnapshotFile(file)
   print(context.terminal, options, { file, ...facts })
+  warnIfIncomplete(context.terminal, facts)
   if (options.secretFile === undefined) return exitCodes.done
   const { verifySecret } = await import('../../../features/cluster/backup/restore.ts')
   await verifySecret(image, options.secretFile)
-  say(context.terminal, `the snapshot can be restored with the secret in ${options.secretFile}`)
+  const verdict = facts.missing === undefined ? 'the snapshot can be restored' : 'the rest can be restored'
+  say(context.terminal, `${verdict} with the secret in ${options.secretFile}`)
   return exitCodes.done
 }
 
 function print(terminal: Terminal, options: NodeOptions, told: SnapshotFacts & { file: string }): void {
   if (options.json === true) return printJson(terminal, told)
-  const { time, voters, learners, ...others } = told
+  const { time, voters, learners, missing, ...others } = told
   const pairs = Object.entries({
     ...others,
     time: new Date(time).toISOString(),
     voters: voters.join(' '),
     learners: learners.join(' ') || '-',
+    ...(missing && { missing: missing.join(', ') }),
   })
   return printPairs(
     terminal,

@@ -12,17 +12,21 @@ export type TableReader = (table: string) => readonly (readonly [key: string, va
 /** An essential blob is part of a whole that is unusable without it. */
 export type BackedUpBlob = StoredBlob & { readonly isEssential?: true }
 
+const essential = (blob: StoredBlob): BackedUpBlob => ({ ...blob, isEssential: true })
+
 export function backedUpBlobs(read: TableReader): BackedUpBlob[] {
   const sizes = (table: string): StoredBlob[] => read(table).map(([key, bytes]) => ({ key, bytes: bytes as number }))
+  const records = (table: string): StoredBlob[] =>
+    read(table).map(([key, value]) => ({ key, bytes: (value as { bytes: number }).bytes }))
   return [
     ...sizes('workflows.blobs'),
     ...backedUpAnswers(read('call-keys.keys').map(([, value]) => value as KeyRecord)),
-    ...sizes('volumes.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
+    ...sizes('volumes.blobs').map(essential),
     ...sizes('workflows.files'),
-    ...read('approvals.blobs').map(([key, value]) => ({ key, bytes: (value as { bytes: number }).bytes })),
-    ...sizes('packages.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
-    ...sizes('user-volumes.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
-    ...read('apis.blobs').map(([key, value]) => ({ key, bytes: (value as { bytes: number }).bytes })),
+    ...records('approvals.blobs'),
+    ...sizes('packages.blobs').map(essential),
+    ...sizes('user-volumes.blobs').map(essential),
+    ...records('apis.blobs').map(essential),
   ]
 }
 

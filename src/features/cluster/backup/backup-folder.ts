@@ -17,7 +17,7 @@ export type SavedBackup = {
   /** When it began, in whole seconds. */
   readonly time: number
   readonly secretId: string
-  /** False if it lacks a part of a volume or a package, which no node had any more. */
+  /** False if it lacks a part of a volume, a package or an API's document, which no node had any more. */
   readonly isComplete: boolean
 }
 

@@ -65,7 +65,7 @@ export class ScheduledBackups {
     }
     const backup = this.#newest?.backup
     if (backup?.isComplete !== false) return null
-    return `the backup ${backup.file} of node ${node} lacks data of a volume or a package that no node has any more; the earlier backups are kept; find the server with "quorate status"`
+    return `the backup ${backup.file} of node ${node} lacks data of a volume, a package or an API that no node has any more; the earlier backups are kept; "quorate snapshot inspect FILE" names what is missing`
   }
 
   stop(): void {

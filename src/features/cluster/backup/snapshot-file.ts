@@ -18,6 +18,7 @@ import type { StoredBlob } from '../../../blobs/keys.ts'
 import { readRange, realFiles, syncFolder } from '../../../std/os/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { contentsOf, type BackupContents } from './core/contents.ts'
+import { missingParts } from './core/missing.ts'
 import { replaceFile } from '../../../std/os/platform.ts'
 
 /**
@@ -55,6 +56,8 @@ export type SnapshotFacts = {
   /** The blobs that it holds, and those that could not be saved. Absent if there are neither. */
   readonly blobs?: number
   readonly blobsMissing?: number
+  /** The volumes, packages and API documents of which it lacks data. Absent if the backup is complete. */
+  readonly missing?: readonly string[]
 } & BackupContents
 
 /** Reads and verifies the whole file without a running node. */
@@ -75,7 +78,9 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
   }
   const listed = blobsIn(image.rows)
   checkSize(file, size, bytes.length + encodedSize(listed))
-  const blobsMissing = (await readBlobs(file, listed)).length
+  const lacking = await readBlobs(file, listed)
+  const blobsMissing = lacking.length
+  const essentialKeys = lacking.flatMap(({ key, isEssential }) => (isEssential ? key : []))
   const { clusterId, voters, learners } = snapshot.configuration
   const { index, term, time } = snapshot
   const secretIds = secretIdsOf(image.rows)
@@ -96,6 +101,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
     sealedSecrets: image.rows.some(isKeyringRow),
     ...(secretIds.length > 0 && { secretIds }),
     ...(listed.length > 0 && { blobs: listed.length - blobsMissing, blobsMissing }),
+    ...(essentialKeys.length > 0 && { missing: missingParts(image.rows, essentialKeys) }),
   }
   return { facts, snapshot, image }
 }
@@ -120,12 +126,14 @@ function checkSize(file: string, size: number, expected: number): void {
 /**
  * Writes the parts to a temporary file, syncs and verifies it, and then gives it its name. On any error, nothing is
  * left behind and an existing file is unchanged. Fails with `bad-request` if the file exists and may not be replaced.
+ *
+ * A complete backup may be the last copy of what an incomplete one lacks, so it is then kept under the name `keptAs`.
  */
 export async function writeSnapshotFile(options: {
   readonly file: string
   readonly parts: AsyncIterable<Uint8Array>
   readonly replace: boolean
-}): Promise<SnapshotFacts> {
+}): Promise<{ readonly facts: SnapshotFacts; readonly keptAs: string | null }> {
   const { file, parts, replace } = options
   const temporary = `${file}.${process.pid}.tmp`
   await refuseTarget(file, replace)
@@ -133,9 +141,11 @@ export async function writeSnapshotFile(options: {
     await writeParts(temporary, parts)
     const { facts } = await readSnapshotFile(temporary)
     await refuseTarget(file, replace)
+    const keptAs = facts.missing !== undefined && (await isCompleteBackup(file)) ? `${file}.complete` : null
+    if (keptAs !== null) replaceFile(file, keptAs)
     replaceFile(temporary, file)
     await syncFolder(realFiles, path.dirname(path.resolve(file)))
-    return facts
+    return { facts, keptAs }
   } catch (error) {
     await rm(temporary, { force: true })
     if (error instanceof OperatingError) throw error
@@ -147,6 +157,13 @@ export async function writeSnapshotFile(options: {
       },
     )
   }
+}
+
+function isCompleteBackup(file: string): Promise<boolean> {
+  return readSnapshotFile(file).then(
+    ({ facts }) => facts.missing === undefined,
+    () => false,
+  )
 }
 
 /** Writes and syncs a new file. */
