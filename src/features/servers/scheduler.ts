@@ -58,7 +58,7 @@ export class Scheduler {
     if (raft()?.role === 'leader') this.#loop.trigger(debounceMs + coalescingMs(registry.entries.size))
   }
 
-  /** Raft's status, a link or a drain may have changed. Plans only if it did. */
+  /** Raft's status, a link, a drain or a disk may have changed. Plans only if it did. */
   observe(): void {
     const { state, isLinked } = this.#options
     for (const { node } of state.members())
@@ -96,6 +96,7 @@ export class Scheduler {
       ...verdicts[at],
       load: load(member.node),
       isClosed: this.#options.isClosed?.(member.node) === true,
+      isDiskFull: this.#contacts[at]?.isDiskFull === true,
     }))
     await recordAbsences(this.#options, nodes)
     const isAwaitingNodes = verdicts.some(({ isAwaited }) => isAwaited)
@@ -192,28 +193,34 @@ export class Scheduler {
     return this.#everLinked.has(node) || nodes.find(({ id }) => id === node)?.status !== 'down'
   }
 
-  /** A node that is down cannot withdraw its own records, and they would keep a removed server's tools listed. */
+  /**
+   * A node that is down cannot withdraw its own records, and one with a full disk may not learn that it should. They
+   * would keep a removed server's tools listed.
+   */
   async #cleanUp(nodes: readonly PlanNode[]): Promise<void> {
     const { registry, state, deleteReplica } = this.#options
     const { profiles } = registry.state.tables
     const members = new Set<string>(state.members().map(({ node }) => node))
     const departed = profiles.keys().filter((node) => !members.has(node))
-    const down = new Set(nodes.filter(({ id, status }) => status === 'down' && profiles.has(id)).map(({ id }) => id))
-    const candidates = down.size === 0 ? [] : state.replicas()
-    const obsolete = candidates.filter((replica) => down.has(replica.node) && this.#isObsolete(replica, down))
+    const unable = nodes.filter(({ status, isDiskFull }) => status === 'down' || isDiskFull)
+    const absent = new Set(unable.map(({ id }) => id).filter((id) => profiles.has(id)))
+    const candidates = absent.size === 0 ? [] : state.replicas()
+    const obsolete = candidates.filter((replica) => absent.has(replica.node) && this.#isObsolete(replica, absent))
     await Promise.all([
       ...departed.slice(0, cleanUpsMax).map((node) => registry.state.propose('forgetNode', { node })),
       ...obsolete.slice(0, cleanUpsMax).map(deleteReplica),
     ])
   }
 
-  #isObsolete({ server, node }: Replica, down: ReadonlySet<string>): boolean {
+  #isObsolete({ server, node }: Replica, absent: ReadonlySet<string>): boolean {
     const { registry, placement, replicas } = this.#options
     const entry = registry.entries.get(server)
     if (entry === undefined || entry.disabled) return true
     const assignments = placement.tables.placements.get(server)?.assignments
     if (assignments === undefined || assignments.some((each) => each.node === node)) return false
-    return [...(replicas().get(server)?.values() ?? [])].some((each) => each.status === 'ready' && !down.has(each.node))
+    return [...(replicas().get(server)?.values() ?? [])].some(
+      (each) => each.status === 'ready' && !absent.has(each.node),
+    )
   }
 
   /** The members in order, followed by nodes that Raft hears and the directory does not list yet. */
@@ -226,6 +233,7 @@ export class Scheduler {
       isHeard: heard.has(node),
       isLinked: node === raft.id || isLinked(node),
       isDraining: isDraining(node),
+      isDiskFull: this.#options.hasFullDisk?.(node) === true,
       hasProfile: registry.state.tables.profiles.get(node)?.generation === (generations.get(node) ?? -1),
     }))
   }
@@ -240,6 +248,7 @@ export type SchedulerOptions = LoopPorts & {
   readonly isLinked: (node: NodeId) => boolean
   readonly isDraining: (node: NodeId) => boolean
   readonly isClosed?: (node: NodeId) => boolean
+  readonly hasFullDisk?: (node: NodeId) => boolean
   /** The assignment under which a process last claimed the server's volume. */
   readonly volumeClaim?: (server: string) => { readonly node: string | null; readonly epoch: number } | undefined
   readonly load: (node: NodeId) => number

@@ -35,6 +35,7 @@ export type Contact = {
   readonly isHeard: boolean
   readonly isLinked: boolean
   readonly isDraining: boolean
+  readonly isDiskFull: boolean
   /** The node's current process has declared its servers. */
   readonly hasProfile: boolean
 }

@@ -11,6 +11,8 @@ export type PlanNode = {
   readonly status: 'up' | 'suspect' | 'draining' | 'down'
   /** A draining node that accepts no more calls. */
   readonly isClosed?: boolean
+  /** It cannot write its log, so it learns of no assignment and renews no lease. Its replicas move if they can. */
+  readonly isDiskFull?: boolean
   /** Includes `node`, the node's id. */
   readonly labels: Readonly<Record<string, string>>
   readonly capacity: Amounts

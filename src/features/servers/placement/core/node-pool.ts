@@ -74,7 +74,7 @@ export class NodePool {
     const exclusion = server.exclusion(node)
     if (exclusion !== null) return exclusion
     if (node.status !== 'up') return node.status === 'suspect' ? 'not responding' : node.status
-    return this.shortage(server, node)
+    return node.isDiskFull === true ? 'its disk is full' : this.shortage(server, node)
   }
 
   shortage(server: PlanServer, node: PlanNode): string | null {

@@ -55,8 +55,12 @@ export function previewer(
 }
 
 /** Why a replica should leave its node. An assignment's `reason` is for people, and no decision reads it. */
-type Trouble = 'draining' | 'failing'
-const troubleTexts = { draining: 'draining', failing: 'repeated start failures' } as const
+type Trouble = 'draining' | 'disk-full' | 'failing'
+const troubleTexts = {
+  draining: 'draining',
+  'disk-full': 'its disk is full',
+  failing: 'repeated start failures',
+} as const
 
 type Loss = { readonly node: string; readonly cause: string }
 const replacing = ({ node, cause }: Loss): string => `replaces ${node} (${cause})`
@@ -171,7 +175,7 @@ class Draft {
     })
   }
 
-  /** Moves a replica off a draining node, or off one where it does not start, if another node can take it. */
+  /** Moves a replica off a node that drains, has a full disk or cannot start it, if another node can take it. */
   #evacuate(assignment: Assignment): void {
     const trouble = this.#trouble(assignment)
     if (trouble === null) {
@@ -233,6 +237,7 @@ class Draft {
     return this.#input.nodes.find(
       (node) =>
         this.#isHolding(node.id) &&
+        node.isDiskFull !== true &&
         this.#input.hasServed?.(server.name, node.id) === true &&
         !this.#assignments.has(node.id) &&
         !this.#hasFailed(node.id) &&
@@ -259,8 +264,8 @@ class Draft {
   }
 
   #failureText({ node }: Assignment, trouble: Trouble): string {
-    const problem =
-      trouble === 'draining' ? 'that node is draining too' : this.#input.problemOf?.(this.#server.name, node)
+    const ofServer = trouble === 'failing' ? this.#input.problemOf?.(this.#server.name, node) : undefined
+    const problem = trouble === 'draining' ? 'that node is draining too' : ofServer
     return `${didNotStart} on ${node}: ${problem || troubleTexts[trouble]}`
   }
 
@@ -281,7 +286,9 @@ class Draft {
   }
 
   #trouble(assignment: Assignment): Trouble | null {
-    if (this.#pool.node(assignment.node)?.status === 'draining') return 'draining'
+    const node = this.#pool.node(assignment.node)
+    if (node?.status === 'draining') return 'draining'
+    if (node?.isDiskFull === true) return 'disk-full'
     return this.#hasFailed(assignment.node) && !this.#isReady(assignment) ? 'failing' : null
   }
 
