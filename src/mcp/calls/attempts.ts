@@ -23,6 +23,7 @@ export class Attempts implements RouteRequest {
   readonly failed: NodeId[] = []
   readonly full: NodeId[] = []
   affinity: CallAffinity | null = null
+  isOfRun: boolean
   returnsToPin = false
   reason: string | undefined
   hasFurther = false
@@ -43,7 +44,7 @@ export class Attempts implements RouteRequest {
   #gone: { readonly replica: Replica; readonly atMs: number } | null = null
 
   constructor(
-    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation' | 'approval'> & {
+    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation' | 'approval' | 'context'> & {
       readonly timeoutMs?: number | null
     },
     route: ServerRoute,
@@ -54,6 +55,7 @@ export class Attempts implements RouteRequest {
     this.policy = route.policy
     this.only = only
     this.isFollowUp = only !== null && only === call.continuation?.node
+    this.isOfRun = call.context?.workflow !== undefined
     this.tool = toolName
     const tool = toolPolicyOf(this.policy, this.tool)
     this.demand = demandOf(call, tool)

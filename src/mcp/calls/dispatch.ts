@@ -57,6 +57,8 @@ export type ChoiceHints = {
   readonly run?: Affinity | undefined
   /** Saves the hop if this node has a healthy replica, unless an affinity, a limit or a chosen strategy decides. */
   readonly mayStay?: boolean
+  /** It is for a step of a workflow's run, whose call has no context of its own yet. */
+  readonly isOfRun?: boolean
 }
 
 /** Null, at once or later, if the caller may still make the call. */
@@ -118,12 +120,13 @@ export class Dispatch implements Calls {
    */
   choose(
     call: Pick<Call, 'server' | 'method' | 'params' | 'resources' | 'context'>,
-    { prefer, run, mayStay = false }: ChoiceHints = {},
+    { prefer, run, mayStay = false, isOfRun = false }: ChoiceHints = {},
   ): NodeId | OperatingError {
     const { router, clock, view, principals } = this.#options
     if (call.server === builtinServerName) return view.self
     const route = router.of(call.server)
     const attempts = new Attempts(call, route, null)
+    attempts.isOfRun ||= isOfRun
     const affinity = plannedAffinity(call, route, { run, principals, view })
     // A job that is being polled stays where it started, even if the pin has moved since.
     attempts.affinity = affinity !== null && prefer !== undefined ? { ...affinity, pin: prefer } : affinity

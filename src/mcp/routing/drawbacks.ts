@@ -7,6 +7,7 @@ export const drawback = {
   failed: { bit: 1, weight: 8, label: 'already tried' },
   unhealthy: { bit: 2, weight: 4, label: 'unhealthy' },
   leaving: { bit: 4, weight: 2, label: 'being drained or replaced' },
+  unfit: { bit: 64, weight: 1.75, label: 'avoided by runs' },
   silent: { bit: 8, weight: 1.5, label: 'not responding' },
   full: { bit: 16, weight: 1, label: 'full' },
   outdated: { bit: 32, weight: 0.5, label: 'on an older version' },

@@ -59,6 +59,8 @@ export type RouterOptions = {
   setsStrategy(): boolean
   /** Whether this node has a replica, and that replica only relays calls to another machine. */
   callsOtherHost(server: ServerName): boolean
+  /** Whether a workflow's run should call another replica of this server, if there is one. */
+  isUnfitForRuns?(node: NodeId, policy: RoutingPolicy): boolean
   readonly random: Random
 }
 
@@ -79,6 +81,8 @@ export type RouteRequest = {
   readonly only: NodeId | null
   /** The call continues a task or request that `only` holds, so that node's breaker does not apply. */
   readonly isFollowUp?: boolean
+  /** A workflow's run makes the call. */
+  readonly isOfRun?: boolean
   /** `choose` writes here why it chose its replica. With `only` or with hints, only the caller knows the reason. */
   reason?: string | undefined
   /** `choose` writes here whether it has passed over equally good replicas, only because they are further away. */
@@ -246,6 +250,8 @@ export class ServerRoute {
     if (view.avoids(this.#server, node, pin)) found |= drawback.leaving.bit
     // A node may respond again in a moment, so its silence moves no call that belongs on a particular node.
     if (affinity === null && node !== hints?.prefer && view.isDoubted(node)) found |= drawback.silent.bit
+    if (request.isOfRun === true && node !== pin && node !== hints?.prefer)
+      if (this.#options.isUnfitForRuns?.(node, request.policy) === true) found |= drawback.unfit.bit
     if (view.isStepBack(this.#server, node, pin)) found |= drawback.outdated.bit
     if (full.includes(node)) found |= drawback.full.bit
     return found

@@ -42,6 +42,12 @@ export class Voting {
     return mayVote(this.#stateOf(node))
   }
 
+  /** Like `mayVote`, but false for a learner whose own answer has not arrived yet. For a voter, it reads no gossip. */
+  isKnownToVote(node: NodeId): boolean {
+    const isVoter = this.#options.consensus().raft?.configuration.voters.includes(node) === true
+    return isVoter || (this.hasHeardFrom(node) && this.mayVote(node))
+  }
+
   /** Whether `mayVote` gives the node's own answer. */
   hasHeardFrom(node: NodeId): boolean {
     return this.#stateOf(node).has('version')

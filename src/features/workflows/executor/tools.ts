@@ -70,7 +70,7 @@ export function makeTools(options: ToolsOptions): Tools {
   /** An attempt on that node finds the call's server unavailable, and falls back as any other call does. */
   function nodeOfFallback(call: Call): NodeId | undefined {
     for (const server of calls.router.of(call.server).policy.fallback) {
-      const node = calls.choose({ ...call, server })
+      const node = calls.choose({ ...call, server }, { isOfRun: true })
       if (!(node instanceof OperatingError)) return node
     }
     return undefined
@@ -214,7 +214,7 @@ export function makeTools(options: ToolsOptions): Tools {
         )
       const run = calls.router.of(call.server).affinity === 'auto' ? affinity.of(call.server) : undefined
       const planned = { context: affinity.context, ...call }
-      const own = calls.choose(planned, { prefer, run, mayStay })
+      const own = calls.choose(planned, { prefer, run, mayStay, isOfRun: true })
       const mayFallBack = own instanceof OperatingError && !action.until && !action.files
       const node = (mayFallBack ? nodeOfFallback(planned) : undefined) ?? own
       if (node instanceof OperatingError) return notSent(node)

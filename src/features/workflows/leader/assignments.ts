@@ -1,5 +1,6 @@
 /**
- * On the leader: moves runs away from owners that have restarted, have left, are draining or cannot be reached.
+ * On the leader: moves runs away from owners that have restarted, have left, are draining, have a full disk or cannot be
+ * reached.
  *
  * The leader may be wrong: an owner that it cannot reach may still be working. That is safe, because an assignment
  * raises the run's epoch, and the state machine then refuses the former owner's updates (state/module.ts).
@@ -52,8 +53,8 @@ export class Assignments {
   }
 
   #isSound(owner: Incarnation | null): boolean {
-    const { members, isDraining } = this.#options
-    if (owner === null || isDraining(owner.node)) return false
+    const { members } = this.#options
+    if (owner === null || !this.#liveness.mayOwnRuns(owner.node)) return false
     return (
       members().some((member) => isSameIncarnation(owner, member)) &&
       this.#liveness.unreachableMs(owner.node) < ownerTimeoutMs

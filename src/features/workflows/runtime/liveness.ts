@@ -35,14 +35,24 @@ export class Liveness {
     return since === undefined ? 0 : clock.monotonic() - since
   }
 
+  mayOwnRuns(node: NodeId): boolean {
+    const { isDraining, hasFullDisk } = this.#options
+    return !isDraining(node) && hasFullDisk?.(node) !== true
+  }
+
   /**
    * The run's home node, unless the preferred one is eligible. Null: no node is eligible now. The home is found with
    * the hash that also chooses a run's replicas, so runs spread evenly, and each is owned where its calls execute.
+   *
+   * A node that may not vote gets a run only if no other can take it. It may be a laptop, which sleeps, and whose
+   * address an API may not allow.
    */
   ownerFor(run: string, preferred?: NodeId): Incarnation | null {
-    const { members, isReachable, isDraining } = this.#options
-    const eligible = members().filter(({ node }) => isReachable(node) && !isDraining(node))
-    const chosen = preferredNode(eligible, { key: run, pin: preferred }, () => 0)
+    const { members, isReachable, mayVote } = this.#options
+    const eligible = members().filter(({ node }) => isReachable(node) && this.mayOwnRuns(node))
+    const chosen = preferredNode(eligible, { key: run, pin: preferred }, ({ node }) =>
+      mayVote?.(node) === false ? 1 : 0,
+    )
     return chosen === undefined ? null : { node: chosen.node, generation: chosen.generation }
   }
 }

@@ -58,6 +58,10 @@ export type RuntimeOptions = {
   readonly doubts: Doubts
   readonly distances: Pick<Distances, 'to'>
   readonly isDraining: (node: NodeId) => boolean
+  /** Such a node does not learn what has been committed, so its runs would stand still. Default: none. */
+  readonly hasFullDisk?: (node: NodeId) => boolean
+  /** False for a node with `node.voter: false`, which may be a laptop. Default: all may. */
+  readonly mayVote?: (node: NodeId) => boolean
   /** A node under an operator's drain runs steps for as long as it accepts calls. Default: `isDraining`. */
   readonly refusesSteps?: (node: NodeId) => boolean
   readonly isLeader: () => boolean
