@@ -301,6 +301,22 @@ describe('views', () => {
       ])
     })
 
+    it.each([
+      ['healthy', 0],
+      ['degraded', 4],
+      ['unavailable', 4],
+      [undefined, 4],
+    ])(
+      'status --healthy exits for the state %s with %i, and --check still asks only for a leader',
+      async (state, code) => {
+        answer()
+        node.answers.set('GET /v1/status', { body: { ...status, ...(state && { verdict: { ...verdict, state } }) } })
+        const healthy = await run(['status', '--healthy'])
+        expect([healthy.code, healthy.stderr.includes('gives no verdict')]).toEqual([code, state === undefined])
+        expect((await run(['status', '--check'])).code).toBe(0)
+      },
+    )
+
     it("raft status has autopilot's plan", async () => {
       node.answers.set('GET /v1/raft', { body: { autopilot } })
       expect((await run(['raft', 'status'])).stdout).toContain('autopilot\tno promotion needed\n')

@@ -122,6 +122,8 @@ export type ConsensusStatus = {
   readonly reached: readonly NodeId[]
   /** The members without a direct link to this node's Raft listener. */
   readonly brokenLinks: readonly BrokenLink[]
+  /** The Raft addresses whose last dial has failed. */
+  readonly failingAddresses: readonly string[]
   /** The members of the last configuration that this node knows to be committed, voters first. */
   readonly committedMembers: readonly NodeId[]
   /** A quarantine that is in progress or ended during this process, if any. */

@@ -401,6 +401,7 @@ export class ConsensusLoop implements Consensus {
       connected: this.#links.connected(),
       reached: this.#links.reached(),
       brokenLinks: this.#transport.relays?.broken() ?? [],
+      failingAddresses: this.#transport.failingAddresses?.() ?? [],
       committedMembers: this.#committedMembers,
       quarantine: this.#quarantine.status,
       isDiskFull: this.#disk.isFull,

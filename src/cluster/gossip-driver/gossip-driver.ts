@@ -151,6 +151,11 @@ export class GossipDriver {
     return { state: this.#core.state(node), gauges: this.#core.gauges(node) }
   }
 
+  /** One of those values, without the cost of copying them all. */
+  stateValue(node: NodeId, key: string): string | undefined {
+    return this.#core.stateValue(node, key)
+  }
+
   status(): GossipStatus {
     return this.#core.status()
   }

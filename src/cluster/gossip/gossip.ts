@@ -137,6 +137,10 @@ export class Gossip {
     return new Map(entries.flatMap(([key, { value }]) => (value === null ? [] : [[key, value] as const])))
   }
 
+  stateValue(owner: NodeId, key: string): string | undefined {
+    return this.#valuesOf(owner)?.state.get(key)?.value ?? undefined
+  }
+
   gauges(owner: NodeId): ReadonlyMap<string, number> {
     return this.#valuesOf(owner)?.gauges ?? new Map<string, number>()
   }

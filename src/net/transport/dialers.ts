@@ -29,6 +29,14 @@ export class Dialers {
     })
   }
 
+  /** The addresses at which an attempt has failed, and no lane's latest attempt has reached a node. */
+  failing(): string[] {
+    return [...this.#dialled].flatMap(([address, lanes]) => {
+      const reached = [...lanes.values()].map((dialer) => (dialer.isStopped ? undefined : this.#reached.get(dialer)))
+      return reached.includes(null) && !reached.some(Boolean) ? address : []
+    })
+  }
+
   add(address: string, lanes: readonly string[]): void {
     const dialers = this.#dialled.get(address) ?? new Map<string, Dialer>()
     this.#dialled.set(address, dialers)

@@ -33,6 +33,8 @@ export type Transport = {
   disconnect(peer: NodeId, lane?: string): void
   /** Whether the lane to the peer is open. False as soon as it starts closing. */
   isOpen(peer: NodeId, lane: string): boolean
+  /** The dialed addresses at which the latest attempts have reached no node. */
+  failingAddresses?(): string[]
   /** Absent if the transport has only direct links. */
   readonly relays?: Pick<Relays, 'review' | 'broken'> | undefined
   /** Closes the listener and all connections, and cancels all timers. */

@@ -102,6 +102,10 @@ export class WebSocketTransport implements Transport {
     return this.#dialers.isDialing((peer, lane) => this.isOpen(peer, lane))
   }
 
+  failingAddresses(): string[] {
+    return this.#dialers.failing()
+  }
+
   open(events: TransportEvents): Promise<Address> {
     assert(this.#events === null, 'a transport opens once')
     this.#events = events

@@ -26,6 +26,7 @@ export function wireGateway(
     | 'drainingMembers'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
   >,
   calls: Dispatch,
   onUnrouted: (call: UnroutedCall) => void,

@@ -259,6 +259,7 @@ const startingStatus: ConsensusStatus = {
   connected: [],
   reached: [],
   brokenLinks: [],
+  failingAddresses: [],
   committedMembers: [],
   quarantine: null,
   isDiskFull: false,

@@ -120,7 +120,7 @@ export function wireDraining(
 
 /** Connects the requests of operators to what the servers need of a drain. */
 export function wireDrainRequests(
-  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'nodeCommands'>,
+  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'selfChecks' | 'nodeCommands'>,
 ): DrainRequests {
   const { cluster, nodeCommands } = parts
   const { registry, replicas, placement, bindings } = parts.servers

@@ -25,6 +25,7 @@ export function wireMembership(
     | 'events'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
     | 'changeMembers'
     | 'missingCopies'
   >,

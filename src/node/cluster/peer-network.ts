@@ -31,6 +31,7 @@ import { startGossip } from './gossip.ts'
 import { listenAddress } from './consensus.ts'
 import type { ConsensusHandle } from './consensus.ts'
 import { joinAnswerMs, Joins, type JoinsOptions } from '../../features/cluster/membership/joins.ts'
+import { DialReports } from '../../features/cluster/membership/dial-reports.ts'
 import { LinkReports } from '../../features/cluster/membership/link-reports.ts'
 import { PeerAddresses } from '../../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../../features/cluster/membership/version-mismatch.ts'
@@ -57,6 +58,7 @@ export type PeerNetwork = {
   readonly gossip: GossipDriver
   readonly distances: Distances
   readonly linkReports: LinkReports
+  readonly dialReports: DialReports
   readonly voting: Voting
   /** The advertised addresses of all three listeners. */
   readonly addresses: Addresses
@@ -236,10 +238,16 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     learn: (peer, raft) => thread.learnPeer(peer, raft),
   })
   const linkReports = new LinkReports({ self: node, usesRelays: cluster.relay, gossip: driver, members, clock })
+  const dialReports = new DialReports({
+    gossip: driver,
+    clock,
+    linked: () => members().flatMap((member) => linked.get(member) ?? []),
+    voters: () => (consensus.status().raft?.configuration.voters ?? []).filter((id) => id === node || linked.has(id)),
+  })
   let voters = ''
   let memberList = ''
   const followStatus = (): void => {
-    const { raft, reached, brokenLinks } = consensus.status()
+    const { raft, reached, brokenLinks, failingAddresses } = consensus.status()
     mismatch.status(raft)
     linkTimeouts.update(raft?.configuration ?? null, reached)
     const votersNow = `${raft?.leader} ${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
@@ -250,6 +258,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     memberList = membersNow
     if (levels.current >= levelOf.linkRelays)
       linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
+    dialReports.publish({ raft: failingAddresses, peer: transport.failingAddresses?.() ?? [] })
     voting.reportLinks()
   }
   consensus.onStatus(followStatus)
@@ -280,6 +289,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     handoffs: lane.handoffs,
     distances,
     linkReports,
+    dialReports,
     voting,
     gossip: driver,
     addresses,

@@ -61,6 +61,7 @@ export function startAlerts(
     | 'draining'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
     | 'calls'
     | 'history'
     | 'policies'

@@ -6,30 +6,30 @@ import { commonLevel } from '../../features/cluster/upgrades/core/readiness.ts'
 import type { Alert } from '../../features/observability/alerts/operations.ts'
 import type { HealthFacts, MemberFacts } from '../../features/observability/status/core/facts.ts'
 import type { QuorumFacts } from '../../features/observability/status/core/quorum.ts'
-import { serverFacts } from '../../features/observability/status/core/server-facts.ts'
+import { diskFinding } from '../../features/observability/status/core/findings.ts'
+import { serverFacts, startingServers } from '../../features/observability/status/core/server-facts.ts'
 import type { NodeStatus } from '../../features/observability/status/node-status.ts'
 import { accessState } from '../../features/security/access/state.ts'
 import { impairedServers, type ServerViewParts } from '../../features/servers/management/views.ts'
+import { volumesState } from '../../features/servers/volumes/state.ts'
+import { hasSharedVolume } from '../../model/server/volume.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
 import type { Parts } from '../parts.ts'
 import { memberIds } from './history.ts'
+import { hasFullDisk } from './self-checks.ts'
 
 type MemberParts = Parts<'consensus' | 'cluster' | 'peers'>
 
 export function healthFacts(
-  parts: MemberParts & Parts<'catchUp' | 'authority' | 'selfChecks'>,
+  parts: MemberParts & Parts<'catchUp' | 'authority' | 'selfChecks' | 'draining'>,
   { views, servers, alerts }: { views: NodeStatus; servers: ServerViewParts; alerts: readonly Alert[] },
 ): HealthFacts {
   const { leader, autopilot } = views.raft()
-  const wasDown = (server: string): boolean =>
-    alerts.some(({ rule, subject }) => rule === 'server_down' && subject === server)
   const { raft } = parts.consensus.status()
   const isOutside = raft === null || !isMember(raft.configuration, parts.node)
   const reachableLevels = parts.consensus.levels.nodes().filter(({ supports }) => supports !== null)
   const quorum = quorumFacts(parts)
-  // What a member said before it went down may be over when it returns.
-  const up = quorum.members.flatMap(({ id, contact }) => (contact === 'up' ? [id as NodeId] : []))
   return {
     ...quorum,
     leader,
@@ -40,12 +40,59 @@ export function healthFacts(
     waitingFor: views.waitingFor(),
     hasJoinLinks: parts.authority.stored !== undefined,
     isCaughtUp: parts.catchUp.isDone,
-    failedChecks: up.flatMap((node) => parts.selfChecks.failedOn(node).map((check) => ({ ...check, node }))),
+    closed: parts.draining.acceptsCalls ? null : parts.draining.isStopping ? 'stopping' : 'drained',
+    failedChecks: quorum.members.flatMap((member) => failedChecks(parts, member)),
     leaderTolerance: autopilot?.failureTolerance ?? null,
-    servers: serverFacts(impairedServers(servers), wasDown),
+    ...factsOfServers(servers, alerts, parts.clock.now()),
+    failingVolumes: failingVolumes(parts, servers),
     alerts,
     featureLevel: { current: parts.cluster.state.featureLevel, supported: commonLevel(reachableLevels) },
   }
+}
+
+/** What a member said before it went down or restarted may be over. */
+function failedChecks(
+  parts: MemberParts & Parts<'selfChecks'>,
+  { id, contact }: MemberFacts,
+): HealthFacts['failedChecks'] {
+  const node = id as NodeId
+  if (contact !== 'up' || isGossipOutdated(parts, node)) return []
+  const checks = parts.selfChecks.failedOn(node)
+  if (hasFullDisk(parts, node) && !checks.some(({ kind }) => kind === 'disk'))
+    checks.unshift({ kind: 'disk', severity: 'critical', ...diskFinding(node), since: null })
+  return checks.map((check) => ({ ...check, node }))
+}
+
+/** After this long without a failed call, nobody knows whether an API is still down. */
+const apiFailureMs = 60_000
+
+function factsOfServers(
+  views: ServerViewParts,
+  alerts: readonly Alert[],
+  now: number,
+): Pick<HealthFacts, 'servers' | 'startingServers' | 'oldApiFailures'> {
+  const oldApiFailures = [...views.registry.entries.values()].flatMap(({ name, disabled }) => {
+    const outage = disabled ? undefined : views.outageOf(name)
+    return outage !== undefined && now - outage.failedAt > apiFailureMs ? [{ server: name, ...outage }] : []
+  })
+  const isOld = (name: string): boolean => oldApiFailures.some(({ server }) => server === name)
+  const wasDown = (server: string): boolean =>
+    !isOld(server) && alerts.some(({ rule, subject }) => rule === 'server_down' && subject === server)
+  const impaired = impairedServers({ ...views, outageOf: (name) => (isOld(name) ? undefined : views.outageOf(name)) })
+  const servers = serverFacts(impaired, wasDown)
+  return { servers, startingServers: startingServers(impaired, servers), oldApiFailures }
+}
+
+/** The record of a volume outlasts its server, but only a server that is in use has requests to fail. */
+function failingVolumes({ cluster }: Parts<'cluster'>, { registry }: ServerViewParts): HealthFacts['failingVolumes'] {
+  return cluster
+    .module(volumesState)
+    .tables.volumes.entries()
+    .flatMap(([server, { problem }]) => {
+      const entry = registry.entries.get(server)
+      if (problem === null || entry === undefined || entry.disabled || !hasSharedVolume(entry.policy)) return []
+      return [{ server, isFull: problem.isFull, reason: problem.message }]
+    })
 }
 
 export function quorumFacts(parts: MemberParts): QuorumFacts {
@@ -65,6 +112,7 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       isDrained: drains.has(id),
       isAwaited: !registered.has(id),
       hasMissedRotation: wasRotated && !progress.has(id),
+      closedPorts: peers.voting.mayVote(id) ? peers.dialReports.closedPorts(id) : [],
       fileKeys: declarations.get(id)?.declaration.keys.filter(({ hash }) => !revoked.has(hash)) ?? [],
     })),
     voterSets: [voters, votersOutgoing].filter(({ length }) => length > 0),
@@ -92,9 +140,18 @@ function contacts(parts: MemberParts): (member: NodeId) => MemberFacts['contact'
   return (member) => {
     const status = gossiped.get(member)
     if (member === node) return 'up'
-    if (peers.reachable(member)) return status === undefined || status === 'alive' ? 'up' : 'silent'
+    if (peers.reachable(member))
+      return status === undefined || status === 'alive' || isGossipOutdated(parts, member) ? 'up' : 'silent'
     if (downSinceOf(parts, member) !== null) return 'down'
     if (awaited.includes(member)) return 'connecting'
     return status === undefined ? 'down' : 'silent'
   }
+}
+
+/** Whether gossip still describes an earlier process of the member than the one that this node has a link to. */
+function isGossipOutdated({ peers }: Pick<MemberParts, 'peers'>, member: NodeId): boolean {
+  const gossiped = peers.gossip.members().find(({ node }) => node === member)
+  return peers
+    .linked()
+    .some(({ node, generation }) => node === member && generation > (gossiped?.generation ?? Infinity))
 }

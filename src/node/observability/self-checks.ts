@@ -1,6 +1,7 @@
 /** Starts the checks that a node makes of itself, with those of its disk and its secrets. */
 import { SelfChecks } from '../../features/observability/status/self-checks.ts'
 import { diskFinding, logFinding, secretsFinding } from '../../features/observability/status/core/findings.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { Parts } from '../parts.ts'
 
 export function startSelfChecks(parts: Parts<'consensus' | 'peers' | 'catchUp'>): SelfChecks {
@@ -13,4 +14,10 @@ export function startSelfChecks(parts: Parts<'consensus' | 'peers' | 'catchUp'>)
   // Until it has caught up, a node with the right secret may not have replayed the rotation to it.
   checks.add('secrets', () => (catchUp.isDone && consensus.sealer.isLocked ? secretsFinding(node) : null))
   return checks
+}
+
+/** The leader hears of a full disk through Raft, sooner than by gossip, and also from a node of an older release. */
+export function hasFullDisk({ consensus, selfChecks }: Parts<'consensus' | 'selfChecks'>, member: NodeId): boolean {
+  const progress = consensus.status().raft?.progress.find(({ node }) => node === member)
+  return progress?.isDiskFull === true || selfChecks.isFailing(member, 'disk')
 }

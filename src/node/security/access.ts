@@ -6,6 +6,7 @@ import { chargedDenial } from '../../features/security/access/enforcement.ts'
 import { handleAccess } from '../../features/security/access/handlers.ts'
 import type { Authenticate } from '../../features/security/access/hook.ts'
 import { IssuerWatch } from '../../features/security/access/issuer-watch.ts'
+import { issuerFinding } from '../../features/observability/status/core/findings.ts'
 import { OpenResponses } from '../../features/security/access/open-responses.ts'
 import { PolicyStore } from '../../features/security/access/policy-store.ts'
 import { RateLimiter } from '../../features/security/access/rate-limiter.ts'
@@ -79,6 +80,7 @@ export function startAccess(
     | 'operations'
     | 'access'
     | 'peers'
+    | 'selfChecks'
     | 'people'
     | 'policies'
     | 'gateway'
@@ -111,6 +113,7 @@ export function startAccess(
   const { publicUrl } = parts.config.http
   const verify = (token: string): Promise<Principal> => authenticator.verifyToken(token)
   const issuers = new IssuerWatch({ ...parts, policies, gossip: (key, value) => peers.gossip.setState(key, value) })
+  parts.selfChecks.add('issuer', () => (issuers.problem === '' ? null : issuerFinding(parts.node, issuers.problem)))
   stops.add('issuer-watch', () => issuers.stop())
   const signerPorts = { clock, log, onUnavailable: () => issuers.noteUnavailable() }
   const { holders: issued, oauth } = wireAuthorizationServer(parts, audit, {

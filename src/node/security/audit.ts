@@ -12,6 +12,7 @@ import { systemContext } from '../../model/identity/principal.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import { StdoutLines } from '../../std/os/stdout-lines.ts'
 import { memberIds } from '../observability/history.ts'
+import { auditFinding } from '../../features/observability/status/core/findings.ts'
 import type { Parts } from '../parts.ts'
 import { secretArgumentsOf } from './secret-arguments.ts'
 
@@ -30,6 +31,7 @@ export function startAudit(
     | 'operations'
     | 'access'
     | 'peers'
+    | 'selfChecks'
     | 'newDisk'
     | 'isLeader'
     | 'storedCredentials'
@@ -55,6 +57,9 @@ export function startAudit(
     random,
     log,
   })
+  parts.selfChecks.add('audit', () =>
+    auditLog.isFailing && settings.onFailure === 'block' && isEnabled() ? auditFinding(node) : null,
+  )
   const onDenial = registerMetrics(metrics, auditLog)
   const isWatching = (): boolean => isEnabled() || access.isEnabled
   const { withoutDeclared } = secretArgumentsOf(parts)

@@ -52,6 +52,7 @@ export function wireRouting(
     | 'draining'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
   >,
 ): Pick<NodeParts, 'calls' | 'toolCalls' | 'ownListings'> & {
   keyed: KeyedCalls
@@ -94,6 +95,9 @@ export function wireRouting(
     distanceTo: (other) => peers.distances.to(other),
     setsStrategy,
     callsOtherHost: (server) => callsOtherHost(servers.upstreams.definition(server)),
+    // All replicas of a URL reach the same server, so a run loses nothing by avoiding a node that may be a laptop.
+    isUnfitForRuns: (other, { isStdio }) =>
+      parts.selfChecks.isFailing(other, 'disk') || (!isStdio && !peers.voting.isKnownToVote(other)),
     breakerChanged(server, replica, breaker) {
       log[breaker === 'open' ? 'warn' : 'info']('breaker-changed', { server, replica, breaker })
       events.publish('server-breaker', { server, node: replica, breaker })

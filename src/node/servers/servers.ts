@@ -10,6 +10,7 @@ import { planNode } from '../../features/servers/placement/plan-input.ts'
 import { Scheduler } from '../../features/servers/scheduler.ts'
 import { hasMajority } from '../../features/observability/status/core/quorum.ts'
 import { quorumFacts } from '../observability/health.ts'
+import { hasFullDisk } from '../observability/self-checks.ts'
 import { headroomView } from '../../features/servers/placement/views.ts'
 import { RegistryChanges } from '../../features/servers/registry/changes.ts'
 import type { Revision } from '../../features/servers/registry/revisions.ts'
@@ -55,6 +56,7 @@ export function startServers(
     | 'draining'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
     | 'calls'
     | 'trust'
     | 'programs'
@@ -114,7 +116,9 @@ const reloadableKeys = [
 ]
 
 function startScheduler(
-  parts: Parts<'consensus' | 'cluster' | 'drainingMembers' | 'sessions' | 'draining' | 'servers' | 'peers'>,
+  parts: Parts<
+    'consensus' | 'cluster' | 'drainingMembers' | 'sessions' | 'draining' | 'servers' | 'peers' | 'selfChecks'
+  >,
 ): void {
   const { consensus, cluster, peers, stops, clock, random, log } = parts
   const { registry, placement, replicas } = parts.servers
@@ -127,6 +131,7 @@ function startScheduler(
     isLinked: (other) => peers.reachable(other),
     isDraining: (other) => isDraining(parts, other),
     isClosed: (other) => isClosed(parts, other),
+    hasFullDisk: (other) => hasFullDisk(parts, other),
     volumeClaim: (server) => cluster.module(volumesState).tables.volumes.get(server),
     load: (other) => peers.gossip.published(other).gauges.get('cpu') ?? 0,
     deleteReplica: ({ node, generation, server }) =>
@@ -147,13 +152,18 @@ function startScheduler(
 
 /** The members in the planner's terms, as this node sees them now. */
 export function observedNodes(
-  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers'>,
+  parts: Parts<'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'selfChecks'>,
 ): PlanNode[] {
   const { node: self, cluster, peers, servers } = parts
   return cluster.state.members().map((member) => {
     const { node } = member
     const status = node !== self && !peers.reachable(node) ? 'down' : isDraining(parts, node) ? 'draining' : 'up'
-    return { ...planNode(member, servers.registry), status, isClosed: isClosed(parts, node) }
+    return {
+      ...planNode(member, servers.registry),
+      status,
+      isClosed: isClosed(parts, node),
+      isDiskFull: parts.selfChecks.isFailing(node, 'disk'),
+    }
   })
 }
 
@@ -174,7 +184,7 @@ export function storedVolumes({ cluster }: Pick<Parts<'cluster'>, 'cluster'>): S
 }
 
 export function serverViewParts(
-  parts: Parts<'cluster' | 'catalog' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'calls'>,
+  parts: Parts<'cluster' | 'catalog' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'selfChecks' | 'calls'>,
 ): ServerViewParts {
   const { node, catalog, peers, calls, clock } = parts
   const { registry, placement, replicas } = parts.servers
@@ -217,6 +227,7 @@ function serveOperations(
     | 'draining'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
     | 'calls'
     | 'trust'
     | 'programs'

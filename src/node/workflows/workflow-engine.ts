@@ -14,6 +14,7 @@ import { callerKeys } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import type { ServerPolicy } from '../../model/server/server-policy.ts'
 import { hasSandboxPerPrincipal } from '../../model/server/step-directory.ts'
+import { hasFullDisk } from '../observability/self-checks.ts'
 import type { Parts } from '../parts.ts'
 import { runBoundsOf } from '../security/run-bounds.ts'
 import { serverSecrets } from '../security/server-secrets.ts'
@@ -52,6 +53,7 @@ export function startWorkflowEngine(
     | 'draining'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
     | 'calls'
     | 'policies'
     | 'model'
@@ -70,6 +72,8 @@ export function startWorkflowEngine(
     doubts: peers.doubts,
     distances: peers.distances,
     isDraining: (other: NodeId) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
+    hasFullDisk: (other: NodeId) => hasFullDisk(parts, other),
+    mayVote: (other: NodeId) => peers.voting.isKnownToVote(other),
     refusesSteps: (other: NodeId) =>
       other === node
         ? draining.isStopping || !draining.acceptsCalls

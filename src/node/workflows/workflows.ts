@@ -37,6 +37,7 @@ export function wireWorkflows(
     | 'draining'
     | 'servers'
     | 'peers'
+    | 'selfChecks'
     | 'calls'
     | 'policies'
     | 'model'

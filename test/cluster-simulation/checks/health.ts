@@ -2,7 +2,8 @@
  * The health verdict agrees with what has really happened to the machines. It names every member that is down, and no
  * problem that is over. A node needs some time to notice either, so each check allows for that.
  */
-import type { Cluster } from '../world/cluster.ts'
+import { adminKey, type Cluster } from '../world/cluster.ts'
+import type { Machine } from '../world/machine.ts'
 
 /** A machine that loses power sends nothing. Only a timeout reveals that. */
 const noticeMs = 10_000
@@ -57,12 +58,14 @@ export type Truth = {
   readonly wasUnsettled?: (id: string, since: number) => boolean
   /** Whether the leader may have handed over since that time. */
   readonly mayHaveElected?: (since: number) => boolean
+  /** Whether the machine was told to drain or to stop, at some point since that time. */
+  readonly mayBeClosed?: (id: string, since: number) => boolean
 }
 
 /** The false statements of one answer to `GET /v1/status`. */
 export function falseVerdicts(truth: Truth, { node: observer, verdict, members, featureLevel }): string[] {
   if (verdict === undefined) return []
-  const { cluster, machines, wasUnsettled, mayHaveElected } = truth
+  const { cluster, machines, wasUnsettled, mayHaveElected, mayBeClosed } = truth
   machines.sample()
   const since = cluster.time.elapsed - recoveryMs
   const ids = cluster.machines.map(({ id }) => id)
@@ -98,10 +101,37 @@ export function falseVerdicts(truth: Truth, { node: observer, verdict, members, 
     const involved = { node: [subject], link: subject.split('/').slice(0, 2), cluster: ids }[kind]
     // Nodes that lack stored data are the business of the alert's own check.
     if (involved === undefined || /stored value/.test(message)) continue
+    if (/refuses calls and writes/.test(message) && subject === observer && mayBeClosed?.(observer, since) === true)
+      continue
     if (kind === 'cluster' && mayHaveElected?.(since) === true) continue
     // A node learns of others through the rest of the cluster too, for example that a link works again.
     if ([observer, ...(kind === 'link' ? ids : involved)].every(isCalm)) found.push(`"${message}" is over`)
   }
   if ((verdict.state === 'healthy') !== (critical.length === 0)) found.push('its state contradicts its problems')
   return found.map((why) => `${observer} says "${verdict.summary}", but ${why}`)
+}
+
+/**
+ * Compares a node's verdict with what a client gets from that node: a write, and a correct call of each tool. Use it
+ * once things have settled. `hasFault` says whether something is down or full that a client need not notice.
+ */
+export async function verdictAgainstClient(
+  cluster: Cluster,
+  machine: Machine,
+  { tools = [], hasFault = false }: { tools?: readonly string[]; hasFault?: boolean } = {},
+): Promise<string[]> {
+  const send = (route: string, body?: unknown) => cluster.send(adminKey, route, body, { machine })
+  const { verdict } = (await send('GET /status')).body
+  const write = await send(`PUT /kv/probe-${machine.id}`, 1)
+  const calls = await Promise.all(tools.map((tool) => send(`POST /tools/${tool}/call`, {})))
+  const failedCall = calls.find(({ status }) => status !== 200)
+  const isWritten = write.status >= 200 && write.status < 300
+  const found = [
+    !isWritten && verdict.state !== 'unavailable' && `a write gets ${write.text}`,
+    isWritten && verdict.state === 'unavailable' && 'a write succeeds',
+    failedCall && verdict.state === 'healthy' && `a call gets ${failedCall.text}`,
+    hasFault && verdict.state === 'healthy' && 'something is down or full',
+    !hasFault && !failedCall && verdict.state === 'degraded' && 'nothing is wrong',
+  ]
+  return found.filter(Boolean).map((why) => `${machine.id} says "${verdict.summary}", but ${String(why)}`)
 }

@@ -4,6 +4,7 @@ import { versionOf } from '../scripts.ts'
 import type { Stage } from '../stage.ts'
 import { decide } from '../users.ts'
 import { adminKey } from '../world/cluster.ts'
+import type { Machine } from '../world/machine.ts'
 import { isExempt } from './exemptions.ts'
 import { needlessProcess, ownAnswers } from './processes.ts'
 import { givesReason } from './status.ts'
@@ -82,14 +83,20 @@ export async function checkRecovery(stage: Stage): Promise<void> {
   await Promise.all([...nodes, ...servers, schedule])
   await require(stage, () => needlessProcess(stage) ?? outdatedProcess(stage) ?? revokedSession(stage))
   await require(stage, async () => {
-    const { alerts, verdict } = await get(stage, '/status')
-    const problem = verdict?.problems.find(
-      ({ kind, subject, severity }) => severity === 'critical' && (kind !== 'server' || isAnswering(stage, subject)),
-    )
-    if (problem) return `the verdict still says: ${problem.message}`
-    const alert = alerts?.find(({ rule }) => passingAlerts.has(rule))
-    return alert && `the alert ${alert.rule} does not end: ${alert.message}`
+    const problems = await Promise.all(cluster.machines.map((machine) => lastingProblem(stage, machine)))
+    return problems.find(Boolean)
   })
+}
+
+/** Every node has taken a write by now, so none may still say that it is unavailable. */
+async function lastingProblem(stage: Stage, machine: Machine): Promise<string | undefined> {
+  const { alerts, verdict } = (await stage.send(adminKey, 'GET /status', undefined, { machine })).body
+  const problem = verdict?.problems.find(
+    ({ kind, subject, severity }) => severity === 'critical' && (kind !== 'server' || isAnswering(stage, subject)),
+  )
+  if (problem) return `the verdict of ${machine.id} still says: ${problem.message}`
+  const alert = alerts?.find(({ rule }) => passingAlerts.has(rule))
+  return alert && `the alert ${alert.rule} does not end on ${machine.id}: ${alert.message}`
 }
 
 function outdatedProcess({ plan, cluster, versions }: Stage): string | undefined {

@@ -27,6 +27,7 @@ export function watchStatus(stage: Stage): () => Promise<void> {
       stage.troubles.between(since, Infinity, ['starve']),
     // A leader that is told to stop hands over while it still runs.
     mayHaveElected: (since) => stage.troubles.between(since, Infinity, [...moves, 'down']),
+    mayBeClosed: (id, since) => stage.troubles.between(since, Infinity, [...moves, 'down'], id),
   }
   const watching = (async () => {
     for (; !state.isOver; await stage.cluster.time.sleep(3000)) {

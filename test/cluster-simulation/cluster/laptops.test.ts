@@ -1,5 +1,7 @@
 /** Two nodes that can only dial out have joined three that everybody reaches. The server runs only on n5. */
 import { expect, it } from 'vitest'
+import { workflowState } from '../../../src/features/workflows/state/module.ts'
+import { withApi } from '../apis/with-api.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 
 function withLaptops({ voter }, scenario) {
@@ -71,3 +73,23 @@ it('reports the link of two nodes that may not vote if nobody relays it', () =>
     const messages = (await status()).verdict.problems.map(({ message }) => message)
     expect(messages).toContain('n4 cannot reach n5 on its peer port; no member relays.')
   }))
+
+it.each(['n1', 'n4'])('keeps runs that start on %s, and their calls of an API, away from a laptop', (entrance) =>
+  withApi({ nodes: 3 }, async ({ cluster, api, settled }) => {
+    const laptop = cluster.addMachine({})
+    laptop.config.node.voter = false
+    await cluster.join(laptop)
+    await cluster.serverWhen('s', ({ replicas }) => replicas.filter(({ isServing }) => isServing).length === 4)
+    const callers = new Set()
+    cluster.network.services['api.test'].isDown = ({ id }) => void callers.add(id)
+    await cluster.admin('PUT /workflows/w', { steps: { one: { tool: 's__get' }, two: { tool: 's__post' } } })
+    const options = { machine: cluster.machine(entrance) }
+    const runs = await Promise.all(
+      Array.from({ length: 30 }, () => cluster.admin('POST /workflows/w/runs', {}, options)),
+    )
+    for (const { id } of runs) expect((await settled(id)).status).toBe('succeeded')
+    const { runs: stored } = laptop.parts.cluster.module(workflowState).tables
+    expect(stored.entries().map(([, { owner }]) => owner?.node)).not.toContain('n4')
+    expect([api.requests.length, [...callers].toSorted()]).toEqual([60, ['n1', 'n2', 'n3']])
+  }),
+)

@@ -37,7 +37,12 @@ it('stores an issuer that is down with a warning, and names each node that lacks
 
     await reload(n3, (config) => (config.registry = { ...config.registry, ...registry }))
     expect(await warnings(n1)).toMatch(/^n3 cannot fetch the keys.*cdn.example.com/m)
+    const verdict = async () => (await cluster.admin('GET /status', undefined, { machine: n1 })).verdict
+    await cluster.waitFor('the verdict', async () =>
+      /^Degraded: n3 cannot fetch the keys/.test((await verdict()).summary),
+    )
     await cluster.admin('DELETE /settings/auth.jwt')
     await cluster.time.sleep(2000)
     expect(await warnings(n1)).not.toContain('cannot fetch')
+    await cluster.waitFor('a healthy verdict', async () => (await verdict()).state === 'healthy')
   }))

@@ -48,7 +48,7 @@ export function consensusOn(machine: Machine, random: SeededRandom) {
       seed: random.uint32(),
       boot: random.uuid(),
       newClusterId: random.uuid() as never,
-      freeBytes: () => Promise.resolve(2 ** 40),
+      freeBytes: () => Promise.resolve(machine.freeBytes),
     })
     await new Promise<void>(afterIo)
     const stop = (): Promise<void> => {

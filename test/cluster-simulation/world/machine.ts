@@ -23,6 +23,7 @@ import { SimulatedTransport } from './transport.ts'
 
 /** A process must exit this soon after its node has stopped. */
 const exitMsMax = 2500
+const ampleBytes = 2 ** 40
 
 export class Machine {
   readonly id: string
@@ -46,6 +47,7 @@ export class Machine {
   ending = null
   isPowered = true
   clockOffsetMs = 0
+  freeBytes = ampleBytes
   syncMsMax = 3
   /** What a slow disk adds to each sync. */
   slowSyncMs = () => 0
@@ -158,6 +160,19 @@ export class Machine {
     process?.freeze()
     this.network.changed()
     return () => process?.thaw()
+  }
+
+  /**
+   * Another program fills the disk, and leaves this much. With nothing left, no file can grow. Returns the function that
+   * frees the space.
+   */
+  fillDisk(freeBytes = 0): () => void {
+    const leave = (bytes: number): void => {
+      this.freeBytes = bytes
+      this.disk.system.isFull = bytes === 0
+    }
+    leave(freeBytes)
+    return () => leave(ampleBytes)
   }
 
   /** Replaces the disk of a machine whose node does not run. */

@@ -89,6 +89,13 @@ export class SimulatedTransport implements Transport {
     })
   }
 
+  failingAddresses(): string[] {
+    const dialers = [...this.#dialers.values()].filter(({ isStopped }) => !isStopped)
+    const hasReached = (address: string) => dialers.some((each) => each.address === address && this.#reached.get(each))
+    const failed = dialers.filter((each) => this.#reached.get(each) === null).map(({ address }) => address)
+    return [...new Set(failed)].filter((address) => !hasReached(address))
+  }
+
   async open(events: TransportEvents) {
     const address = formatAddress(this.options.listen)
     if (this.#network.listeners.has(address)) throw new OperatingError('listen-failed', `listen on ${address}: taken`)

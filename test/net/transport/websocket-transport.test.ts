@@ -32,6 +32,16 @@ describe('connecting two nodes', () => {
     expect(JSON.stringify([a.recorder, b.recorder, a.logged, b.logged])).not.toContain(text)
   })
 
+  it('lists an address as failing only until a dial reaches it, even if the other end has opened the link', async () => {
+    const [a, b, gone] = [await station('a'), await station('b'), await station('gone')]
+    await gone.transport.close()
+    a.transport.dial(b.address)
+    await waitFor('the link', () => opens(b) > 0)
+    for (const { address } of [a, gone]) b.transport.dial(address)
+    await waitFor('every first attempt', () => !b.transport.isDialing)
+    expect([a.transport.failingAddresses(), b.transport.failingAddresses()]).toEqual([[], [gone.address]])
+  })
+
   it('different cluster names are refused, and both are named', async () => {
     const a = await station('a', { clusterName: 'alpha' })
     const b = await station('b', { clusterName: 'beta' })

@@ -15,23 +15,32 @@ import { exitCodeOf, exitCodes, type ExitCode } from '../../exit-codes.ts'
 
 type Row = Readonly<Record<string, unknown>>
 
-type StatusOptions = NodeOptions & { readonly watch?: boolean; readonly check?: boolean }
+type StatusOptions = NodeOptions & { readonly watch?: boolean; readonly check?: boolean; readonly healthy?: boolean }
 
 const watchEveryMs = 2000
 const clearScreen = '\u001B[H\u001B[2J'
 
 export function addClusterViews(program: Command, context: CommandContext): void {
-  const examples = ['status', 'status --watch', 'status --check # For scripts: fail without a leader']
+  const examples = [
+    'status',
+    'status --watch',
+    'status --check # For scripts: fail without a leader',
+    'status --healthy # For scripts: fail unless the cluster is healthy',
+  ]
   verbsOf(program, context)('status', 'show whether the cluster is healthy, and what to do if not', status, ...examples)
     .option('--watch', 'show the status again whenever it changes, until interrupted')
     .addOption(new Option('--check', 'exit with 4 if the node knows no leader').conflicts('watch'))
+    .addOption(new Option('--healthy', 'exit with 4 unless the verdict is Healthy').conflicts('watch'))
 }
 
 async function status({ terminal, client, options }: Invocation<StatusOptions>): Promise<ExitCode | void> {
   if (options.watch === true) return watch(terminal, client, options)
   const view = await readStatus(client)
   show(terminal, view, options)
-  return options.check === true && view['leader'] === null ? exitCodes.unavailable : exitCodes.done
+  if (options.check === true && view['leader'] === null) return exitCodes.unavailable
+  if (options.healthy !== true) return exitCodes.done
+  if (!('verdict' in view)) say(terminal, 'this node is of a release that gives no verdict; upgrade it, or use --check')
+  return objectOf(view['verdict'])['state'] === 'healthy' ? exitCodes.done : exitCodes.unavailable
 }
 
 async function readStatus(client: ApiClient): Promise<Row> {

@@ -77,7 +77,9 @@ const verdict = z.object({
   summary: z.string().describe('For people. It begins with `Healthy`, `Degraded` or `Unavailable`.'),
   state: z
     .enum(['healthy', 'degraded', 'unavailable'])
-    .describe('`unavailable`: this node knows no leader. `degraded`: a member, a link or a server is down.'),
+    .describe(
+      '`unavailable`: writes through this node fail. `degraded`: something is down, or makes correct requests fail.',
+    ),
   failureTolerance: z
     .int()
     .nullable()

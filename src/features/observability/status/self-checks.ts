@@ -20,7 +20,7 @@ export type Check = () => Finding | null
 
 export type SelfChecksOptions = {
   readonly self: NodeId
-  readonly gossip: Pick<GossipDriver, 'published' | 'setState'>
+  readonly gossip: Pick<GossipDriver, 'stateValue' | 'setState'>
   readonly clock: Clock
 }
 
@@ -66,8 +66,13 @@ export class SelfChecks {
       this.#runAll()
       return checkKinds.flatMap((kind) => this.#failed.get(kind) ?? [])
     }
-    const { state } = gossip.published(node)
-    return checkKinds.flatMap((kind) => decode(kind, state.get(keyOf(kind))) ?? [])
+    return checkKinds.flatMap((kind) => decode(kind, gossip.stateValue(node, keyOf(kind))) ?? [])
+  }
+
+  /** It runs no check and parses nothing, so the path of a call may use it. */
+  isFailing(node: NodeId, kind: CheckKind): boolean {
+    const { self, gossip } = this.#options
+    return node === self ? this.#failed.has(kind) : Boolean(gossip.stateValue(node, keyOf(kind)))
   }
 
   stop(): void {

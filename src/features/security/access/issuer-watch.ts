@@ -39,6 +39,11 @@ export class IssuerWatch {
     this.#followSettings()
   }
 
+  /** What this node cannot fetch, and why. Empty if all is well. */
+  get problem(): string {
+    return this.#problem
+  }
+
   noteUnavailable(): void {
     if (this.#problem === '') this.#loop.trigger()
   }

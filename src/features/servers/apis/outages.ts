@@ -32,12 +32,21 @@ const reasonLengthMax = 60
 /** What reports are about. They do not outlast a change of the entry, which may have corrected its URL. */
 export const outageSubject = (server: string, revision = 0): string => `${server}@${revision}`
 
-/** Why the API with this subject is down, if it is. */
-export function apiOutage(gossip: Gossip, self: NodeId, subject: string, now: number): string | undefined {
+/** `failedAt` is up to `refreshMs` before the latest failure. */
+export type ApiOutage = { readonly reason: string; readonly failedAt: number }
+
+/** The latest failure of the API with this subject, if it counts as down. */
+export function apiOutage(gossip: Gossip, self: NodeId, subject: string, now: number): ApiOutage | undefined {
   const entries = entriesIn(gossip, self).filter(([server]) => server === subject)
   const isDisproved = (report: Report): boolean => entries.some((each) => disproves(each, report))
-  const [, , , reason] = reportsAmong(entries, now).find((report) => !isDisproved(report)) ?? []
-  return reason && `its latest calls have all failed: ${reason}; call it to see whether it has recovered`
+  const [latest] = reportsAmong(entries, now)
+    .filter((report) => !isDisproved(report))
+    .toSorted((a, b) => b[2] - a[2])
+  return latest && { reason: latest[3], failedAt: latest[2] - lapseMs }
+}
+
+export function describeOutage({ reason }: ApiOutage): string {
+  return `its latest calls have all failed: ${reason}; call it to see whether it has recovered`
 }
 
 function disproves(entry: Entry, [server, since]: Report): boolean {

@@ -4,6 +4,7 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { causeOf, isSleeping, phaseOf, type Cause, type Phase, type Replica } from '../../../model/server/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
+import { describeOutage, type ApiOutage } from '../apis/outages.ts'
 import { isRolloutHost } from '../registry/during-update.ts'
 import { nodeDown } from '../registry/state/replicas.ts'
 import { rolloutViewOf } from '../rollout/views.ts'
@@ -62,7 +63,8 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const movedFrom = formerNodes([...(published?.values() ?? [])], placement, pending)
   // Routing and the catalog are rebuilt on demand, which a server that was just registered does not need.
   const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
-  const outage = parts.outageOf(name)
+  const apiOutage = parts.outageOf(name)
+  const outage = apiOutage && describeOutage(apiOutage)
   const openBreakers = shownBreakers(name, [...routing.values()], parts)
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
     const { health = 'unknown', breaker = 'closed', isServing = false, reason = '' } = routing.get(replica.node) ?? {}
@@ -153,8 +155,8 @@ export type ServerViewParts = {
   readonly catalog: () => Catalog
   /** The other nodes whose circuit breaker for the replica is open. */
   readonly openBreakers: (server: ServerName, node: NodeId) => readonly NodeId[]
-  /** Why an HTTP API counts as down, although its replicas take calls. */
-  readonly outageOf: (server: ServerName) => string | undefined
+  /** Set if an HTTP API counts as down, although its replicas take calls. */
+  readonly outageOf: (server: ServerName) => ApiOutage | undefined
   /** Set if the node has ended its calls on purpose. */
   readonly absenceOf: (node: NodeId) => 'drained' | 'stopped' | null
   /** True for this node too. */

@@ -9,6 +9,7 @@ const down = (minutes: number) => ({ contact: 'down', downSince: now - minutes *
 const alert = (rule: string, subject: string) => ({ rule, subject, message: `node ${subject} is unwell`, since: 1 })
 const link = { from: 'n2', to: 'n3', port: 'raft', relay: 'n1' }
 const fullDisk = (node: string) => ({ node, kind: 'disk', severity: 'critical', since: 1, ...diskFinding(node) })
+const fullDisks = (...nodes: string[]) => ({ failedChecks: nodes.map(fullDisk) })
 const fiveVoters = { voterSets: [['n1', 'n2', 'n3', 'n4', 'n5']] }
 
 /** The verdict of n1. Without changes, it leads three healthy voters. */
@@ -27,13 +28,18 @@ function verdictOf(members: object = {}, changes: object = {}) {
       downSince: null,
       isDrained: false,
       fileKeys: [],
+      closedPorts: [],
       ...facts,
     })),
     voterSets: [['n1', 'n2', 'n3']],
     leaderTolerance: null,
     links: [],
     usesRelays: () => true,
+    closed: null,
     servers: [],
+    startingServers: [],
+    failingVolumes: [],
+    oldApiFailures: [],
     alerts: [],
     featureLevel: { current: 10, supported: 10 },
     ...changes,
@@ -76,7 +82,26 @@ it.each<[string, object, object]>([
     {},
   ],
   ['Degraded: n2 cannot reach n3 on its Raft port; n1 relays. One more failure stops writes.', {}, { links: [link] }],
-  ['Degraded: The disk of n1 is full, so it cannot store writes.', {}, { failedChecks: [fullDisk('n1')] }],
+  ['Unavailable: The disk of n1 is full, so it cannot store writes.', {}, { leader: 'n2', ...fullDisks('n1') }],
+  ['Unavailable: The disk of n2 is full, so it cannot store writes.', {}, { leader: 'n2', ...fullDisks('n2') }],
+  ['Degraded: The disk of n2 is full, so it cannot store writes. One more failure stops writes.', {}, fullDisks('n2')],
+  [
+    'Unavailable: The disks of n2 and n3 are full, so 1 of 3 voters can store writes, which need 2.',
+    {},
+    fullDisks('n2', 'n3'),
+  ],
+  [
+    'Unavailable: The disk of n2 is full, so 1 of 3 voters can store writes, which need 2.',
+    { n3: down(1) },
+    fullDisks('n2'),
+  ],
+  ['Unavailable: The disk of n1 is full, so writes fail.', {}, { voterSets: [['n1']], ...fullDisks('n1') }],
+  ['Unavailable: n1 is stopping, so it refuses calls and writes.', {}, { closed: 'stopping' }],
+  [
+    'Healthy: all 3 nodes are up. The cluster survives 1 failure. 1 warning needs attention.',
+    {},
+    { alerts: [alert('volume_failing', 'of-users')] },
+  ],
   ['Degraded: Node n2 is unwell.', {}, { alerts: [alert('data_at_risk', 'n2')] }],
   [
     'Degraded: n1 is still catching up with the cluster, and cannot tell the state of its servers yet.',

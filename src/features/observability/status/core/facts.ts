@@ -1,11 +1,12 @@
 /** What one node knows when it evaluates the health of its cluster. */
 import type { RaftLinks } from '../../../../cluster/autopilot/failure-tolerance.ts'
+import type { ListenerKind } from '../../../../model/cluster/handshake.ts'
 import type { LinkFault } from '../../../../model/cluster/links.ts'
 import type { Alert } from '../../alerts/operations.ts'
 import type { Problem } from '../operations.ts'
 
 /** What a node checks about itself. The verdict lists a node's failed checks in this order. */
-export const checkKinds = ['disk', 'log', 'secrets', 'address', 'certificate'] as const
+export const checkKinds = ['disk', 'log', 'audit', 'secrets', 'issuer', 'address', 'certificate'] as const
 export type CheckKind = (typeof checkKinds)[number]
 
 export type FailedCheck = Pick<Problem, 'severity' | 'message' | 'advice' | 'since'> & { readonly kind: CheckKind }
@@ -25,6 +26,8 @@ export type MemberFacts = {
   readonly isAwaited: boolean
   /** A rotation of the cluster secret has finished without it, so the cluster refuses it. */
   readonly hasMissedRotation: boolean
+  /** Its listeners that no voter can dial. Empty for a node that may not vote, which needs no open port. */
+  readonly closedPorts: readonly ListenerKind[]
   /** The API keys that its configuration file defines. */
   readonly fileKeys: readonly { readonly name: string; readonly hash: string }[]
 }
@@ -38,6 +41,14 @@ export type ServerFacts = {
   readonly lostNodes: readonly string[]
 }
 
+export type VolumeFacts = {
+  readonly server: string
+  readonly isFull: boolean
+  readonly reason: string
+}
+
+export type ApiFailureFacts = { readonly server: string; readonly reason: string; readonly failedAt: number }
+
 export type HealthFacts = {
   readonly self: string
   readonly now: number
@@ -48,6 +59,8 @@ export type HealthFacts = {
   readonly hasJoinLinks: boolean
   /** Until then, its members and servers may be outdated. */
   readonly isCaughtUp: boolean
+  /** Why this node refuses its clients' requests, if it is drained or is stopping. */
+  readonly closed: 'drained' | 'stopping' | null
   /** What the members that are up have found wrong with themselves. */
   readonly failedChecks: readonly (FailedCheck & { readonly node: string })[]
   /** The voters and learners, and this node. */
@@ -60,6 +73,12 @@ export type HealthFacts = {
   readonly usesRelays: RaftLinks['usesRelays']
   /** Only those with a fault. */
   readonly servers: readonly ServerFacts[]
+  /** The servers that take no calls yet, although nothing has failed. */
+  readonly startingServers: readonly string[]
+  /** The shared volumes that refuse writes. */
+  readonly failingVolumes: readonly VolumeFacts[]
+  /** The HTTP APIs whose last calls have failed, but so long ago that they may have recovered. */
+  readonly oldApiFailures: readonly ApiFailureFacts[]
   /** The firing alerts whose condition still holds. */
   readonly alerts: readonly Pick<Alert, 'rule' | 'subject' | 'message' | 'since'>[]
   /** `supported` is the highest level that the reachable members support and allow. */

@@ -20,3 +20,18 @@ export function secretsFinding(node: string): Text {
     advice: `Restart ${node} with the cluster's current secret, in cluster.secretFile or QUORATE_CLUSTER_SECRET. If that secret is lost, see --discard-secrets in "quorate snapshot restore --help".`,
   }
 }
+
+export function auditFinding(node: string): Text {
+  return {
+    message: `${node} cannot write its audit log, so it refuses calls and changes.`,
+    advice: `Check the audit folder in the data directory of ${node}. The node refuses requests because audit.onFailure is "block".`,
+  }
+}
+
+/** `problem` begins with "the keys of". */
+export function issuerFinding(node: string, problem: string): Text {
+  return {
+    message: `${node} cannot fetch ${problem}.`,
+    advice: `Check that the identity provider is up, and that the network and registry.allowHosts let ${node} reach it.`,
+  }
+}

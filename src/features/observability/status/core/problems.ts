@@ -100,6 +100,24 @@ export function checkProblems({ failedChecks }: HealthFacts): Problem[] {
   }))
 }
 
+/** Other nodes do not report it: an operator has asked for it, and their own clients are served. */
+export function closedProblems({ self, closed }: HealthFacts): Problem[] {
+  if (closed === null) return []
+  const resume = closed === 'drained' ? `, or run "quorate node drain ${self} --cancel"` : ''
+  const message = `${self} is ${closed}, so it refuses calls and writes.`
+  return [critical('node', self, { message, advice: `Use another node${resume}.` }, null)]
+}
+
+export function portProblems({ members }: HealthFacts): Problem[] {
+  return members.flatMap(({ id, contact, closedPorts }) => {
+    if (contact !== 'up' || closedPorts.length === 0) return []
+    const ports = `${namesInWords(closedPorts.map((port) => (port === 'raft' ? 'Raft' : port)))} ${closedPorts.length === 1 ? 'port' : 'ports'}`
+    const message = `No voter can connect to the ${ports} of ${id}. Its links work only because it dials the others.`
+    const advice = `Open the ${ports} in the firewall of ${id}. "quorate node show ${id}" has the addresses. If it should not accept connections, as a laptop, set node.voter: false in its file.`
+    return [warning('node', id, { message, advice }, null)]
+  })
+}
+
 /** A link to a member that is not up says nothing more than that member's own problem. */
 export function linkProblems(facts: HealthFacts): Problem[] {
   const isUp = (node: string): boolean => facts.members.some(({ id, contact }) => id === node && contact === 'up')
@@ -166,32 +184,79 @@ export function serverProblems(facts: HealthFacts): Problem[] {
   })
 }
 
+export function volumeProblems(facts: HealthFacts): Problem[] {
+  return facts.failingVolumes.map(({ server, isFull, reason }) => {
+    const message = sentence(`server ${server} cannot store writes: ${reason}`)
+    const advice = isFull ? freeVolume(server) : showServer(server)
+    const since = alertSince(facts, isFull ? 'volume_full' : 'volume_failing', server)
+    return critical('server', server, { message, advice }, since)
+  })
+}
+
+const showServer = (name: string): string => `See "quorate server show ${name}".`
+const freeVolume = (name: string): string => `Delete files, or raise the limit. ${showServer(name)}`
+
+export function apiProblems({ oldApiFailures, now }: HealthFacts): Problem[] {
+  return oldApiFailures.map(({ server, reason, failedAt }) => {
+    const message = `The API of server ${server} last failed ${durationInWords(now - failedAt)} ago (${reason}), and has not been called since.`
+    return warning('server', server, { message, advice: 'Call it to see whether it has recovered.' }, failedAt)
+  })
+}
+
+type AlertProblem = (subject: string, message: string, since: number) => Problem
+
 /**
- * The alerts that describe the present state of a node or a server. The others are no problems of health: they report
- * work that waits or has failed, or events of the last minutes, which may be over. Members, links, servers and the
- * quorum are evaluated directly, so that their problems appear at once, and also while alerts are off.
+ * What each alert means for the verdict. The table is complete, so that a new rule needs a decision.
+ *
+ * - `direct`: the verdict evaluates the same condition itself, so that the problem appears and ends at once, and also
+ *   while alerts are off.
+ * - `beside`: it is shown beside the verdict, and leaves the cluster healthy. It reports an event that may be over, work
+ *   that a caller may have caused to wait or fail, or something that may only go wrong later.
  */
-const alertProblems: Partial<Record<Alert['rule'], (subject: string, message: string, since: number) => Problem>> = {
+const alertProblems: Record<Alert['rule'], AlertProblem | 'direct' | 'beside'> = {
+  no_quorum: 'direct',
+  node_down: 'direct',
+  link_down: 'direct',
+  server_down: 'direct',
+  // Copies of stored data are down. Healthy would invite the operator to take away the node that has the last one.
   data_at_risk: fromAlert(critical, 'node', (id) => `Check the disk of ${id}.`),
-  volume_failing: fromAlert(critical, 'server', (name) => `See "quorate server show ${name}".`),
-  volume_full: fromAlert(
-    warning,
-    'server',
-    (name) => `Delete files, or raise the limit. See "quorate server show ${name}".`,
-  ),
+  // A shared volume that refuses writes is evaluated directly. That leaves users' volumes, and those that are nearly full.
+  volume_failing: fromAlert(warning, 'server', showServer),
+  volume_full: fromAlert(warning, 'server', freeVolume),
   resource_exhaustion: fromAlert(warning, 'node', (id) => `Free that resource on ${id}, or add a node.`),
   disk_slow: fromAlert(warning, 'node', (id) => `Check the disk of ${id}.`),
+  certificate_expiring: 'beside',
+  clock_skew: 'beside',
+  reload_failed: 'beside',
+  backup_failed: 'beside',
+  node_overloaded: 'beside',
+  processes_evicted: 'beside',
+  high_latency: 'beside',
+  approval_pending: 'beside',
+  run_stuck: 'beside',
+  run_failed: 'beside',
+  compensation_failed: 'beside',
+  webhook_run_failed: 'beside',
+  delivery_lost: 'beside',
+  schedule_skipped: 'beside',
+  items_failed: 'beside',
+  keys_failed: 'beside',
 }
 
-export function problemsOfAlerts({ alerts }: HealthFacts): Problem[] {
-  return alerts.flatMap(({ rule, subject, message, since }) => alertProblems[rule]?.(subject, message, since) ?? [])
+export function problemsOfAlerts({ alerts, failedChecks, failingVolumes }: HealthFacts): Problem[] {
+  const reported = new Set([
+    ...failedChecks.flatMap(({ node, kind }) => (kind === 'disk' ? `resource_exhaustion ${node}/disk` : [])),
+    ...failingVolumes.flatMap(({ server }) => [`volume_full ${server}`, `volume_failing ${server}`]),
+  ])
+  return alerts.flatMap(({ rule, subject, message, since }) => {
+    const problemOf = alertProblems[rule]
+    return typeof problemOf !== 'function' || reported.has(`${rule} ${subject}`)
+      ? []
+      : problemOf(subject, message, since)
+  })
 }
 
-function fromAlert(
-  make: typeof critical,
-  kind: Problem['kind'],
-  adviceFor: (subject: string) => string,
-): (subject: string, message: string, since: number) => Problem {
+function fromAlert(make: typeof critical, kind: Problem['kind'], adviceFor: (subject: string) => string): AlertProblem {
   return (path, message, since) => {
     const [subject = path] = path.split('/')
     return make(kind, subject, { message: sentence(message), advice: adviceFor(subject) }, since)

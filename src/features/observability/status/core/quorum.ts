@@ -1,7 +1,7 @@
 /** How many more failures the cluster survives, and which ones it does not. */
 import { failureToleranceOf, hasLinkedQuorum, type RaftLinks } from '../../../../cluster/autopilot/failure-tolerance.ts'
 import type { NodeId } from '../../../../model/ids.ts'
-import type { HealthFacts } from './facts.ts'
+import type { CheckKind, HealthFacts } from './facts.ts'
 
 export type QuorumFacts = Pick<HealthFacts, 'members' | 'voterSets' | 'links' | 'usesRelays'>
 
@@ -15,9 +15,10 @@ export function hasMajority(facts: QuorumFacts, lost?: string): boolean {
 }
 
 /** The number of further nodes that may fail, whichever they are. */
-export function failureTolerance(facts: QuorumFacts & Pick<HealthFacts, 'leaderTolerance'>): number {
+export function failureTolerance(facts: HealthFacts): number {
   const { members, voterSets, leaderTolerance } = facts
-  const running = runningMembers(facts)
+  const unable = membersWith(facts, ['disk', 'log'])
+  const running = runningMembers(facts).filter((id) => !unable.includes(id))
   // The leader's figure leaves out drained voters, although they still vote.
   const drained = members.filter(
     ({ id, contact, isDrained }) => isDrained && contact === 'up' && voterSets[0]?.includes(id),
@@ -26,6 +27,11 @@ export function failureTolerance(facts: QuorumFacts & Pick<HealthFacts, 'leaderT
     (leaderTolerance ?? Infinity) + drained.length,
     ...voterSets.map((voters) => failureToleranceOf(voters as NodeId[], running, raftLinks(facts))),
   )
+}
+
+/** The members on which one of these checks has failed. */
+export function membersWith({ failedChecks }: HealthFacts, kinds: readonly CheckKind[]): string[] {
+  return failedChecks.filter(({ kind }) => kinds.includes(kind)).map(({ node }) => node)
 }
 
 function runningMembers({ members }: QuorumFacts): NodeId[] {

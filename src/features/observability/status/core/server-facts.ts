@@ -37,3 +37,14 @@ function failureOf({ replicas }: ServerView): string | undefined {
   const failed = replicas.find(({ cause, health }) => cause === 'failed' || health === 'unhealthy')
   return failed && `on ${failed.node}: ${failed.reason}`
 }
+
+/** Those that are neither down nor take calls. A server that wants no replica is not about to start. */
+export function startingServers(servers: readonly ServerView[], faults: readonly ServerFacts[]): string[] {
+  const down = new Set(faults.filter(({ isDown }) => isDown).map(({ name }) => name))
+  return servers
+    .filter(
+      ({ name, isServing, disabled, desiredReplicas }) =>
+        !isServing && !disabled && desiredReplicas !== 0 && !down.has(name),
+    )
+    .map(({ name }) => name)
+}

@@ -2,23 +2,29 @@
  * The health of the cluster, as one node sees it. `quorate status`, the dashboard and the built-in tool only display
  * this verdict, so they cannot disagree.
  *
- * - Unavailable: this node knows no leader, so writes through it fail.
- * - Degraded: a member, a link or a server is down, or stored data is in danger.
- * - Healthy: none of these. There may be warnings.
+ * - Unavailable: writes through this node fail, whatever the cause.
+ * - Degraded: something that the cluster can see is down, or makes correct requests fail now. Such a problem is critical.
+ * - Healthy: neither. A problem is only a warning if its evidence is old, if the caller may be at fault, or if it only
+ *   may go wrong later.
  */
 import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { Problem, Verdict } from '../operations.ts'
 import type { HealthFacts } from './facts.ts'
 import {
+  apiProblems,
   checkProblems,
+  closedProblems,
   linkProblems,
   memberProblems,
   outageEffects,
+  portProblems,
   problemsOfAlerts,
   quorumProblems,
   serverProblems,
+  volumeProblems,
 } from './problems.ts'
-import { failureTolerance, hasMajority } from './quorum.ts'
+import { failureTolerance, hasMajority, membersWith } from './quorum.ts'
+import { whyWritesFail } from './writes.ts'
 
 const problemsMax = 100
 const namesShownMax = 5
@@ -28,24 +34,30 @@ export function healthVerdict(facts: HealthFacts): Verdict {
   const all = [
     ...memberProblems(facts),
     ...checkProblems(facts),
+    ...closedProblems(facts),
     ...linkProblems(facts),
     ...quorumProblems(facts),
     ...catchingUp(facts),
     // A node that is still reading the log would report the servers of the past.
-    ...(facts.isCaughtUp ? [...serverProblems(facts), ...problemsOfAlerts(facts)] : []),
+    ...(facts.isCaughtUp
+      ? [...serverProblems(facts), ...volumeProblems(facts), ...apiProblems(facts), ...problemsOfAlerts(facts)]
+      : []),
+    ...portProblems(facts),
     ...outageEffects(facts),
   ]
   const critical = all.filter(({ severity }) => severity === 'critical')
   const problems = [...critical, ...all.filter(({ severity }) => severity === 'warning')].slice(0, problemsMax)
-  const [noLeader] = quorumProblems(facts)
-  if (noLeader !== undefined)
-    return { summary: `Unavailable: ${noLeader.message}`, state: 'unavailable', failureTolerance: null, problems }
   const tolerance = failureTolerance(facts)
+  const cause = whyWritesFail(facts)
+  if (cause !== null) {
+    const summary = `Unavailable: ${cause}`
+    return { summary, state: 'unavailable', failureTolerance: facts.leader === null ? null : tolerance, problems }
+  }
   const [state, sentences] =
     critical.length === 0
       ? (['healthy', describeHealthy(facts, tolerance, all.length)] as const)
       : (['degraded', describeDegraded(facts, tolerance, critical)] as const)
-  const summary = `${state === 'healthy' ? 'Healthy' : 'Degraded'}: ${sentences.filter(Boolean).join(' ')}`
+  const summary = `${state === 'healthy' ? 'Healthy' : 'Degraded'}: ${[...sentences, describeStarts(facts)].filter(Boolean).join(' ')}`
   return { summary, state, failureTolerance: tolerance, problems }
 }
 
@@ -54,6 +66,12 @@ function catchingUp({ self, leader, isCaughtUp }: HealthFacts): Problem[] {
   const message = `${self} is still catching up with the cluster, and cannot tell the state of its servers yet.`
   const advice = 'Ask again in a few seconds, or ask another node.'
   return [{ kind: 'node', subject: self, severity: 'critical', message, advice, since: null }]
+}
+
+function describeStarts({ startingServers: { length }, isCaughtUp }: HealthFacts): string {
+  return length === 0 || !isCaughtUp
+    ? ''
+    : `${counted(length, 'server')} ${length === 1 ? 'is' : 'are'} still starting.`
 }
 
 function describeHealthy({ self, members }: HealthFacts, tolerance: number, warnings: number): string[] {
@@ -81,7 +99,9 @@ function describeDegraded(facts: HealthFacts, tolerance: number, critical: reado
   const sentences = isServerFirst ? [serversDown] : [lead ?? '', servers.length > 0 ? serversDown : '']
   // Only these problems use up the cluster's tolerance.
   const affectsQuorum =
-    facts.members.some(({ contact }) => contact === 'down' || contact === 'silent') || facts.links.length > 0
+    facts.members.some(({ contact }) => contact === 'down' || contact === 'silent') ||
+    facts.links.length > 0 ||
+    membersWith(facts, ['disk', 'log']).length > 0
   return [...sentences, affectsQuorum ? describeRemainingTolerance(facts, tolerance) : '']
 }
 
