@@ -21,6 +21,11 @@ export function isInterpolated(text: string): boolean {
   return rest !== '' && rest !== '\n'
 }
 
+/** Whether a value is one expression, with no text around it. */
+export function isWholeExpression(value: unknown): value is `\${{${string}` {
+  return typeof value === 'string' && value.startsWith('${{') && !isInterpolated(value)
+}
+
 /** The text of each expression, as far as the string is well formed. */
 export function expressionSources(text: string): string[] {
   const sources: string[] = []

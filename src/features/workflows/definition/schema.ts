@@ -70,7 +70,7 @@ const files = z.strictObject({
 const pages = z.strictObject({
   items: expression.optional().describe("The list in one page. Default: the page's output is one item."),
   while: expression.describe('Whether another page follows. It sees `output`, `text`, `result` and `page`.'),
-  next: values.describe('Merged over the arguments for the next page.'),
+  next: values.describe('The arguments that change for the next page. Each replaces that argument whole.'),
   max: z.int().min(1).max(limits.pages).optional().describe('The step fails if there are more pages. Default: 1000.'),
 })
 

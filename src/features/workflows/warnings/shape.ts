@@ -45,7 +45,7 @@ export function propertyOf({ properties }: Schema, key: string): Schema | undefi
   return isObject(property) ? property : undefined
 }
 
-function typesOf({ type }: Schema): string[] {
+export function typesOf({ type }: Schema): string[] {
   return [type].flat().filter((each) => typeof each === 'string')
 }
 

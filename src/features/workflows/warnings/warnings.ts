@@ -24,6 +24,8 @@ import { checkStreamedFiles } from './streamed-files.ts'
 import { checkKeywords } from './schema-keywords.ts'
 import { checkPrefill } from './prefill.ts'
 import { checkChildRetries, type RetrySurroundings } from './retries.ts'
+import { checkJsonText } from './json-text.ts'
+import { checkNextPage } from './next-page.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
 export type Surroundings = RetrySurroundings & {
@@ -85,6 +87,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   for (const use of stepsOf(definition)) {
     yield* checkReferences({ ...use.call, steps: null }, use.path, sourcesAt(use))
     yield* checkPrefill(use, contextAt(use))
+    yield* checkNextPage(use, contextAt(use))
     for (const kind of ['approval', 'signal', 'model'] as const)
       yield* checkKeywords(use.call[kind]?.schema, [...use.path, kind, 'schema'])
     if (use.call.model !== undefined && surroundings?.hasModel === false)
@@ -120,6 +123,7 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
         path: [...path, 'arguments'],
         message: 'step.dir starts empty and is deleted after the call; list the file in files.in or files.out',
       }
+  for (const use of usesOf(definition)) yield* checkJsonText(use, surroundings?.tool(use.call.tool ?? '')?.inputSchema)
   if (surroundings !== undefined)
     for (const use of usesOf(definition)) yield* checkUse(use, workflow, surroundings, contextAt(use))
   for (const { path, text } of written?.warnings ?? []) yield { path, message: text }
