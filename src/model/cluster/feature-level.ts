@@ -269,6 +269,8 @@ export const levelOf = {
 
   /** The Raft configuration records each member's data directory, and a join token records the machines that used it. */
   directoryIds: 11,
+  /** Tasks record a write of `[redacted]`, and a run warns of a masked credential only after such a write. */
+  placeholderWrites: 11,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

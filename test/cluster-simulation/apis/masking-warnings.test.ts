@@ -65,8 +65,36 @@ it('warns in a run that writes back the masked value of a credential', () =>
     api.serve = () => ({ body: { zone } })
     const { status, warning } = await run(copy)
     expect(status).toBe('succeeded')
-    expect(warning).toMatch(/^step "read" got .* from url of server s,.*always masked/)
+    expect(warning).toMatch(/^step "read" got .* from url of server s, and step "write" passed .*always masked/)
     expect(await recordWarning(cluster)).toContain(warning)
+  }))
+
+it('warns of the masked value of a credential only if the run or a child writes it', () =>
+  withApi({}, async ({ cluster, api, run }) => {
+    await cluster.admin('PUT /credentials/zone', { value: zone })
+    await update(cluster, { url: fromCredential })
+    api.serve = () => ({ body: { zone, name: 'www' } })
+    const post = (body: string) => ({ tool: 's__post', arguments: { body: `\${{ ${body} }}` } })
+    const warningOf = async (steps: object) => {
+      const { status, warning } = await run({ steps })
+      expect(status).toBe('succeeded')
+      return warning
+    }
+    expect(await warningOf({ read })).toBeUndefined()
+    expect(await warningOf({ read, write: post('steps.read.output.body.name') })).toBeUndefined()
+    expect(await recordWarning(cluster)).toBeUndefined()
+
+    expect(await warningOf({ read, write: post('urlEncode(steps.read.output.body.zone)') })).toContain('"write"')
+    const remember = { zone: '${{ steps.read.output.body.zone }}' }
+    const remembering = await run({ steps: { read }, remember, concurrency: { max: 1 } })
+    expect(remembering).toMatchObject({ status: 'succeeded', warning: expect.stringMatching(/^step "read" got/) })
+    await cluster.admin('PUT /workflows/writer', { steps: { write: post('inputs') } })
+    const save = { workflow: 'writer', inputs: '${{ steps.read.output.body }}' }
+    expect(await warningOf({ read, save })).toMatch(/^step "read" .* step "save\/write" passed/)
+    await cluster.admin('PUT /workflows/reader', { steps: { read }, outputs: '${{ steps.read.output.body }}' })
+    expect(await warningOf({ load: { workflow: 'reader' }, write: post('steps.load.output') })).toMatch(
+      /^step "load\/read" .* step "write" passed/,
+    )
   }))
 
 it("refuses a credential's value in api.public, whichever is set first", () =>

@@ -178,7 +178,12 @@ export const run = runSummary.extend({
     .array(undone)
     .optional()
     .describe('What a terminated run left to an operator, and the calls of a model that a rollback did not undo.'),
-  warning: z.string().optional().describe('A step has read a result in which a value was masked.'),
+  warning: z
+    .string()
+    .optional()
+    .describe(
+      'A step has read a result in which a value was masked. For a declared secret, a step has also written the placeholder.',
+    ),
 })
 
 export const repeat = z.object({

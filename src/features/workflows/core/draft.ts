@@ -170,6 +170,7 @@ export class Draft {
       weightOf(after.error?.message) +
       namesWeight(after.maskedBy) +
       weightOf(after.maskedFrom) +
+      weightOf(after.secretFrom) +
       filesWeight(after)
   }
 

@@ -7,6 +7,7 @@
  */
 import type { Task } from '../state/records.ts'
 import type { Draft, TaskRef } from './draft.ts'
+import { notePlaceholderWrite } from './masking/masked-data.ts'
 import { failOnBadValue, queueRequest } from './task.ts'
 
 /** It finishes its task before it returns, or throws ValueError. */
@@ -20,6 +21,7 @@ export function* runPart(draft: Draft, key: string, input: unknown, fields?: Par
     if (fields !== undefined) draft.update(draft.ref(key), fields)
     const ref = draft.ref(key)
     failOnBadValue(draft, ref, () => queueRequest(draft, ref, stored))
+    notePlaceholderWrite(draft, ref, input)
   }
   draft.weight += draft.ports.takeWork()
   yield key

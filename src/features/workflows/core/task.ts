@@ -16,7 +16,7 @@ import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
 import { advanceTool, judgeAgain, type ToolRef } from './tool-task.ts'
 import { parseDuration } from '../../../std/text/duration.ts'
-import { refuseMaskedRequest } from './masking/masked-data.ts'
+import { notePlaceholderWrite, refuseMaskedRequest } from './masking/masked-data.ts'
 
 /** `succeeded` includes tasks that were skipped or had nothing to do. */
 export type Verdict = 'succeeded' | 'failed' | 'cancelled'
@@ -175,6 +175,7 @@ function startCall(draft: Draft, ref: ToolRef): void {
   const fileRequest = files === null ? undefined : evaluateFileRequest(draft, ref, files)
   const given = files === null ? evaluate(draft, input, ref) : evaluateLocatedArguments(draft, ref)
   queueRequest(draft, ref, storeArguments(draft, given), fileRequest)
+  notePlaceholderWrite(draft, ref, given)
 }
 
 function storeArguments(draft: Draft, given: unknown): Payload {

@@ -200,7 +200,10 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptReport
   })
   if (outcome.kind === 'result') {
     if (outcome.hasMaskedSetting && task.server !== undefined) draft.update(ref, { maskedBy: [task.server] })
-    if (outcome.maskedFrom !== undefined) draft.update(ref, { maskedFrom: outcome.maskedFrom })
+    if (outcome.maskedFrom !== undefined) {
+      const isSecret = !outcome.hasMaskedSetting && draft.ports.supports?.('placeholderWrites') === true
+      draft.update(ref, isSecret ? { secretFrom: outcome.maskedFrom } : { maskedFrom: outcome.maskedFrom })
+    }
     const error = errorInResult(draft, ref, outcome.result)
     if (error === null) return finishOrPoll(draft, ref, outcome.stored)
     if (task.polls !== undefined) draft.update(ref, { result: task.result })

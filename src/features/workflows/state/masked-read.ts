@@ -5,11 +5,14 @@
  * it along. So the run warns about the read itself. The checks in core/masking/ only stop the two plainest kinds of
  * damage: a write of the placeholder, and a deduplication key that may be another item's.
  *
+ * A declared secret is different, because it must stay masked: a warning about each read could never be silenced. Such
+ * a read counts only if the run also writes or remembers the placeholder.
+ *
  * masking/ has a different job: it hides the run's own secrets in its errors and views.
  */
 import { maskedSecretAdvice } from '../../../model/failure-phrases.ts'
 import { redacted } from '../../../model/secrets.ts'
-import type { WorkflowTables } from './records.ts'
+import type { Task, WorkflowTables } from './records.ts'
 import { stepNameOf } from '../base/task-key.ts'
 
 export type MaskedRead = {
@@ -20,6 +23,8 @@ export type MaskedRead = {
   readonly settings: string
   /** Nothing declares one of the values as a secret. */
   readonly isGuess?: true
+  /** Since feature level 11. The step that wrote the placeholder of a declared secret. */
+  readonly writtenBy?: string
 }
 
 /**
@@ -28,23 +33,44 @@ export type MaskedRead = {
  */
 export function maskedReadOf(tables: Pick<WorkflowTables, 'tasks'>, run: string): MaskedRead | undefined {
   let first: MaskedRead | undefined
-  for (const [key, { maskedFrom, maskedBy, server = '', child }] of tables.tasks.entries({ prefix: `${run}/` })) {
-    if (maskedFrom === undefined && child === undefined) continue
-    const step = stepNameOf(key.slice(run.length + 1))
-    const inner = child === undefined ? undefined : maskedReadOf(tables, child)
-    const read =
-      maskedFrom === undefined
-        ? inner && { ...inner, step: `${step}/${inner.step}` }
-        : { step, server, settings: maskedFrom, ...(maskedBy !== undefined && { isGuess: true as const }) }
-    if (read?.isGuess) return read
-    first ??= read
+  let secret: MaskedRead | undefined
+  let writtenBy: string | undefined
+  // Nobody searches a file for the placeholder, so passing one on counts as a write if a masked result was saved.
+  let hasMaskedFile = false
+  let fileSentBy: string | undefined
+  for (const [step, task] of relevantTasks(tables, run)) {
+    const { maskedFrom, maskedBy, secretFrom, server = '' } = task
+    if (maskedFrom !== undefined && maskedBy !== undefined) return { step, server, settings: maskedFrom, isGuess: true }
+    if (maskedFrom !== undefined) first ??= { step, server, settings: maskedFrom }
+    if (secretFrom !== undefined) secret ??= { step, server, settings: secretFrom }
+    if (task.writesPlaceholder) writtenBy ??= step
+    if (takesFiles(task)) fileSentBy ??= step
+    hasMaskedFile ||= secretFrom !== undefined && (task.files?.length ?? 0) > 0
   }
-  return first
+  if (secret !== undefined && writtenBy !== undefined) return { ...secret, writtenBy }
+  return first ?? (hasMaskedFile && fileSentBy !== undefined ? secret : undefined)
 }
 
-export function maskedReadWarning({ step, server, settings, isGuess }: MaskedRead): string {
+const takesFiles = ({ fileRequest }: Task): boolean => (fileRequest?.in.length ?? 0) > 0
+
+/** The tasks of the run and of its children that matter here, each with the name of its step. */
+function* relevantTasks(tables: Pick<WorkflowTables, 'tasks'>, run: string, outer = ''): Generator<[string, Task]> {
+  for (const [key, task] of tables.tasks.entries({ prefix: `${run}/` })) {
+    const { maskedFrom, secretFrom, writesPlaceholder, child } = task
+    if ((maskedFrom ?? secretFrom ?? writesPlaceholder ?? child) === undefined && !takesFiles(task)) continue
+    const step = outer + stepNameOf(key.slice(run.length + 1))
+    yield [step, task]
+    if (child !== undefined && maskedFrom === undefined) yield* relevantTasks(tables, child, `${step}/`)
+  }
+}
+
+export function maskedReadWarning({ step, server, settings, isGuess, writtenBy }: MaskedRead): string {
   const advice = isGuess
     ? `if it is no secret, list it in the server's api.public; ${maskedSecretAdvice}`
     : "a credential or another declared secret is always masked; if it is no secret, write the value itself in the server's entry, and list it in api.public"
-  return `step "${step}" got a result with ${redacted} in place of a value from ${settings} of server ${server}, so conditions, keys and writes that use it may be wrong; ${advice}`
+  const damage =
+    writtenBy === undefined
+      ? 'so conditions, keys and writes that use it may be wrong'
+      : `and step "${writtenBy}" passed ${redacted} to a write`
+  return `step "${step}" got a result with ${redacted} in place of a value from ${settings} of server ${server}, ${damage}; ${advice}`
 }

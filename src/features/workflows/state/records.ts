@@ -371,6 +371,10 @@ type TaskFields = {
    * headers.X-Tenant`.
    */
   maskedFrom: string
+  /** Since feature level 11, this takes the place of `maskedFrom` if all the masked values are declared secrets. */
+  secretFrom: string
+  /** Since feature level 11. It is a write, and its arguments hold the `[redacted]` placeholder. */
+  writesPlaceholder: true
   attempts: number
   polls: number
   /** Attempts that count toward `retry.maxAttempts`. */

@@ -122,6 +122,8 @@ function reset(task: Task): Task {
     // A retry may keep a step that holds the masked value.
     ...(task.maskedBy !== undefined && { maskedBy: task.maskedBy }),
     ...(task.maskedFrom !== undefined && { maskedFrom: task.maskedFrom }),
+    ...(task.secretFrom !== undefined && { secretFrom: task.secretFrom }),
+    ...(task.writesPlaceholder && { writesPlaceholder: true }),
     ...writes,
     ...recordOfCalls(task),
   }

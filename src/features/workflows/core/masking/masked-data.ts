@@ -57,6 +57,22 @@ export function refuseMaskedRequest(draft: Draft, { action, step }: TaskRef, inp
   if (sources.length > 0) throw maskedValueError(draft, 'the call was not sent, because its arguments', sources)
 }
 
+/** Records a write of the placeholder for the run's warning. The masked read may be in a parent or a child run. */
+export function notePlaceholderWrite(draft: Draft, ref: TaskRef, given: unknown): void {
+  const { action } = ref
+  const { ports } = draft
+  if (action.kind !== 'tool' || action.model !== undefined || !ports.supports?.('placeholderWrites')) return
+  if (!mayHavePlaceholder(given) || ports.isReadOnly?.(action.tool) === true) return
+  if (draft.get(ref.key).status === 'delayed') draft.update(ref, { writesPlaceholder: true })
+}
+
+/** A later run would use a remembered placeholder without reading it, so this run warns of its masked read. */
+export function noteRememberedPlaceholder(draft: Draft, values: unknown): void {
+  if (!mayHavePlaceholder(values)) return
+  const [key, read] = [...draft.tasks].find(([, { secretFrom }]) => secretFrom !== undefined) ?? []
+  if (key !== undefined && read?.secretFrom !== undefined) draft.update(draft.ref(key), { maskedFrom: read.secretFrom })
+}
+
 export function withInheritedMasking(draft: Draft, ref: TaskRef, child: NewRun, inputs: unknown): NewRun {
   const { maskedBy } = maskingOf(draft, ref.action.input, inputs, ref)
   if (maskedBy === undefined) return child
