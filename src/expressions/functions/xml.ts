@@ -44,6 +44,18 @@ function rootOf(text: string): XmlElement {
   }
 }
 
+/** Also true of a document that `readXml` refuses only for its depth, its names or its DTD. */
+export function isXmlDocument(text: string): boolean {
+  if (!/^\s*</.test(text)) return false
+  try {
+    parseXml(text.trimStart(), { ignoreUndefinedEntities: text.includes('<!DOCTYPE') })
+    return true
+  } catch (error) {
+    if (error instanceof XmlError || error instanceof RangeError) return error instanceof RangeError
+    throw error
+  }
+}
+
 function isBase64OfXml(text: string): boolean {
   const start = text.slice(0, 200)
   return /^[A-Za-z\d+/]+=*$/.test(start) && /^\s*</.test(Buffer.from(start, 'base64').toString())

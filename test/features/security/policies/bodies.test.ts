@@ -138,6 +138,9 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
     'amount\n======\n\n| amount | 50 |',
     'We have paid the amount, and the amount (net) is 50',
     'tax_amount: 5, tax-amount=5, amounts: 5, <amount-due>',
+    '<b>Amount</b> is <i>500</i>',
+    '<p>The Amount is 500</p>',
+    '<ada@example.org> wrote: Amount: 500',
     'Subject: =?utf-8?B?SGk=?=',
   ])('has no field in %j', (text) => expect(judged(text)).toBe('allowed'))
 
@@ -147,10 +150,23 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
     "to: a\n'amount' = 500",
     'data: {\\"amount\\": 500}',
     '&quot;amount&quot;: 500',
-    '<p><amount>500</amount></p>',
+    '<p><amount>500</amount></p> and more',
+    '<p>amount: 500</p>',
     '&lt;amount value="500"/>',
     'amount%3D500',
   ])('has the field in %j', (text) => expect(judged(text)).toMatch(/it is plain text, and it has "amount"/))
+
+  it.each([
+    ['<Pay><Amount>500</Amount></Pay>', 'denied'],
+    ['\uFEFF<?xml version="1.0"?>\n<Pay Amount="500"/>\n', 'denied'],
+    ['<Pay><Amount>50</Amount></Pay>', 'allowed'],
+    ['<pay><amount>50</amount></pay>', 'allowed'],
+    ['<!DOCTYPE Pay [<!ENTITY n "500">]><Pay><Amount>&n;</Amount></Pay>', 'cannot be decoded'],
+    [`${'<a>'.repeat(60)}<Amount>500</Amount>${'</a>'.repeat(60)}`, 'cannot be decoded'],
+  ])('is checked as XML if it is the document %j', (text, expected) => {
+    expect(judged(text)).toContain(expected)
+    expect(verdict(large, typed('application/xml', text))).toContain(expected)
+  })
 
   it('has a nested field by its whole name', () => {
     const when = 'arguments.?body.to.name.orValue("") == "x"'
@@ -460,3 +476,6 @@ it('needs a document only if the verdict depends on how its operation sends the 
   expect(judged(`arguments.id == 2 && ${large}`, { id: 1, body: { amount: 5 } })).toBe('allowed')
   expect(judged('arguments.id == 2', { id: 1, filter: { a: 1 } })).toContain('has not read')
 })
+
+it('checks XML that is sent with the content type of a form', () =>
+  expect(verdict(large, typed(urlEncoded, '<Pay><Amount>500</Amount></Pay>'))).not.toBe('allowed'))

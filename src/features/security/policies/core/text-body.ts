@@ -1,7 +1,8 @@
 /**
- * Decodes the text of a body: as JSON, or else as its content type says. Text that cannot be decoded lacks the fields
- * that it does not name.
+ * Decodes the text of a body: as JSON or XML, or else as its content type says. Text that cannot be decoded lacks the
+ * fields that it does not name.
  */
+import { isXmlDocument } from '../../../../expressions/functions/xml.ts'
 import { isMap } from '../../../../mcp/upstream/api/values.ts'
 import { parseExact, stringifyExact } from '../../../../std/json/exact-json.ts'
 import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json/json-budget.ts'
@@ -26,6 +27,7 @@ export class TextBody {
   readonly #isTypeKnown: boolean
   #json: Decoding[] | null | undefined
   #records: Records | null | undefined
+  #isXml: boolean | undefined
   #letters: string | undefined
   #named: NamedFields | undefined
   #plain: PlainText | undefined
@@ -71,11 +73,12 @@ export class TextBody {
     if (this.#json?.every((each) => !use.readsOnlyFields || isCollection(each)))
       return [...distinctLines(this.#json, use), ...this.formWithinJson(use)]
     // An entry that this node lacks may replace the content type.
-    if (this.#isTypeKnown && isPlainText(this.#type) && !startsAsJsonObject.test(this.#text)) return this.#asPlain(use)
+    if (this.#isTypeKnown && isPlainText(this.#type) && !startsAsJsonObject.test(this.#text))
+      return [...this.#asUndeclaredXml(use), ...this.#asPlain(use)]
     // Some servers read the JSON at the start of a body, and ignore the rest.
     const startsAsJson = /^\s*(?:\{|\[\s*["{[\d])/.test(this.#text)
     if (startsAsJson) return this.#undecoded(use, 'it is not valid JSON')
-    if (this.#isForm) return decodeForm(this.#text, use)
+    if (this.#isForm) return [...decodeForm(this.#text, use), ...this.#asUndeclaredXml(use)]
     // CSV has no escapes, so a table without the letters of a name need not be parsed.
     if (use.readsOnlyFields && (!isCsv(this.#type) || use.mayOccurIn((this.#letters ??= lettersOf(this.#text))))) {
       if (this.#records === undefined) this.#records = recordsIn(this.#text, this.#type)
@@ -84,8 +87,20 @@ export class TextBody {
     return this.#undecoded(use, 'its content type names no format in which it can be parsed')
   }
 
+  /** Many servers parse XML whatever the content type says. Empty unless the text is XML with one of the fields. */
+  #asUndeclaredXml(use: FieldUse): Decoding[] {
+    if (this.#records === undefined) this.#records = /^\s*</.test(this.#text) ? recordsIn(this.#text, 'text/xml') : null
+    if (this.#records !== null && use.readsOnlyFields)
+      return [...decodeRecords(this.#records, use)].filter(({ kind }) => kind !== 'unrelated')
+    if (!(this.#isXml ??= this.#records !== null || isXmlDocument(this.#text))) return []
+    const why = (this.#named ??= new NamedFields(this.#text, this.#type)).whyMayHave(use)
+    return why === null ? [] : [unknown(`it is XML, and ${why}`)]
+  }
+
+  /** Call it after `#asUndeclaredXml`, which has checked the tags of a document. */
   #asPlain(use: FieldUse): Decoding[] {
-    const why = (this.#plain ??= new PlainText(this.#text)).whyMayHave(use)
+    this.#plain ??= new PlainText(this.#records ? this.#text.replaceAll(xmlTags, ' ') : this.#text)
+    const why = this.#plain.whyMayHave(use)
     return why === null ? [] : [unknown(`it is plain text, and ${why}`)]
   }
 
@@ -101,6 +116,8 @@ export class TextBody {
 
 /** Also a list with an object in it, but not a prefix such as `[2027-01-02]`. */
 const startsAsJsonObject = /^\s*(?:\[[^\]{]*)?\{/
+
+const xmlTags = /<\/?[\p{L}_][^<>]*>/gu
 
 const isCollection = (each: Decoding): boolean =>
   each.kind === 'json' && (isMap(each.value) || Array.isArray(each.value))
