@@ -12,6 +12,7 @@ import { notForClients } from '../../model/cluster/port-mixups.ts'
 import { missingOperation, parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
 import { localNetworkHint } from '../../std/os/platform.ts'
+import { proxyAdvice, proxyAdviceForStatus } from '../../net/http-client/proxy-advice.ts'
 
 /**
  * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the
@@ -40,6 +41,10 @@ export class Transport {
     if (this.#urls.length === 0) throw new OperatingError('bad-request', 'at least one node URL is required')
     if (!/^[\x20-\x7e]*$/.test(options.apiKey ?? ''))
       throw new OperatingError('bad-request', 'invalid API key: expected printable ASCII characters on one line')
+  }
+
+  get #env(): Environment {
+    return this.#options.env ?? process.env
   }
 
   get url(): string {
@@ -72,7 +77,7 @@ export class Transport {
           this.#urls = [url, ...this.#urls.filter((other) => other !== url)]
           return await read(body)
         }
-        error = parseError(await readText(body)) ?? throwForeign(url, status, request)
+        error = parseError(await readText(body)) ?? throwForeign(url, status, request, this.#env)
         if (status === 503) {
           refusal = error
           continue
@@ -103,7 +108,7 @@ export class Transport {
 
   /** Only proxied requests and uploads use undici, because loading it would double the cost of a command. */
   #sender(url: string, host: string | undefined, { body, waitMs }: TransportRequest): Pick<Sender, 'dispatch'> {
-    const { env = process.env } = this.#options
+    const env = this.#env
     const { ca } = this.#access.get(url) ?? this.#options
     const { origin } = new URL(url)
     if (this.#isClosed) throw new Error('the client is closed')
@@ -148,12 +153,14 @@ export class Transport {
           'timeout',
           `cannot connect to ${url}, which has refused the TLS handshake; if it is a Quorate node, ${wrongPort(url)}`,
         )
-      if (!isSent && cause instanceof Error)
-        return new OperatingError(
-          'timeout',
-          `cannot connect to ${url}; ${tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint: access?.login?.trustHint }) ?? localNetworkHint((cause as NodeJS.ErrnoException).code) ?? connectHint}`,
-          { cause },
-        )
+      if (!isSent && cause instanceof Error) {
+        const ofProxy = proxyAdvice(url, this.#env, cause)
+        const hint =
+          tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint: access?.login?.trustHint }) ??
+          localNetworkHint((cause as NodeJS.ErrnoException).code) ??
+          (ofProxy === '' ? connectHint : undefined)
+        return new OperatingError('timeout', `cannot connect to ${url}${hint ? `; ${hint}` : ''}${ofProxy}`, { cause })
+      }
       return noResponse(url, request, cause)
     }
     const { origin } = new URL(url)
@@ -266,11 +273,12 @@ async function* mapErrors(body: Body, failure: (cause: unknown) => OperatingErro
 }
 
 /** A 5xx that no node wrote comes from a proxy, which does not know whether the request was applied. */
-function throwForeign(url: string, status: number, request: TransportRequest): never {
+function throwForeign(url: string, status: number, request: TransportRequest, env: Environment): never {
   if (status === 426) throw new OperatingError('internal', `${url} is not the HTTP API: ${wrongPort(url)}`)
-  throw status >= 500
-    ? noResponse(url, request, new Error(`HTTP ${status}`))
-    : unexpectedResponse(url, `HTTP ${status}`)
+  const ofProxy = proxyAdviceForStatus(url, env, status)
+  if (status >= 500) throw noResponse(url, request, new Error(`HTTP ${status}${ofProxy}`))
+  if (ofProxy !== '') throw new OperatingError('internal', `the request to ${url} got HTTP ${status}${ofProxy}`)
+  throw unexpectedResponse(url, `HTTP ${status}`)
 }
 
 /** The listeners for other nodes have no certificate, so they end a client's handshake with this alert. */

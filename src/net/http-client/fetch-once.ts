@@ -3,6 +3,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { AddressGuard } from '../../std/os/address-guard.ts'
 import { openPool } from './http-pool.ts'
 import { presenting, type ClientTls } from './trust.ts'
+import { proxyAdvice, proxyRefusal } from './proxy-advice.ts'
 
 /** Sends one small request on a connection of its own. It follows no redirect, and fails with `connection-failed`. */
 export async function fetchOnce(url: string | URL, request: SingleRequest): Promise<Response> {
@@ -26,7 +27,8 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
     ...(request.isUnverified && { connect: { rejectUnauthorized: false } }),
     ...((lookup ?? direct ?? tls) && { connect: { ...(lookup && { lookup }), ...presenting(direct ?? tls) } }),
   }
-  const pool = openPool(origin, options, direct ? {} : process.env, lookup)
+  const env = direct ? {} : process.env
+  const pool = openPool(origin, options, env, lookup)
   const abort = (): void => void pool.destroy()
   const timeout = AbortSignal.timeout(timeoutMs)
   for (const each of [timeout, signal]) each?.addEventListener('abort', abort)
@@ -46,10 +48,13 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
     })
   } catch (error) {
     // Network error messages quote addresses, which may hold credentials.
-    const cause = timeout.aborted ? 'timeout' : ((error as NodeJS.ErrnoException).code ?? 'invalid response')
+    const cause = timeout.aborted
+      ? 'timeout'
+      : (proxyRefusal(error) ?? (error as NodeJS.ErrnoException).code ?? 'invalid response')
+    const advice = signal?.aborted ? '' : proxyAdvice(origin, env, error)
     throw new OperatingError(
       'connection-failed',
-      `the ${purpose} request to ${origin} failed (${request.explain?.(error as Error) ?? cause})`,
+      `the ${purpose} request to ${origin} failed (${request.explain?.(error as Error) ?? cause})${advice}`,
     )
   } finally {
     for (const each of [timeout, signal]) each?.removeEventListener('abort', abort)

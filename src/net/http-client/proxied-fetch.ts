@@ -1,3 +1,4 @@
+import { proxyAdvice } from './proxy-advice.ts'
 import { proxyVariable } from './proxy-settings.ts'
 
 /**
@@ -12,6 +13,11 @@ export async function proxiedFetch(url: string, signal: AbortSignal): Promise<Re
   const dispatcher = new undici.Agent({ factory: (origin) => openPool(String(origin), {}, env) })
   try {
     return await undici.fetch(url, { signal, dispatcher })
+  } catch (error) {
+    // Callers recognize a timeout or a cancellation by the error itself.
+    if (!signal.aborted && error instanceof Error && URL.canParse(url))
+      error.message += proxyAdvice(url, env, error.cause)
+    throw error
   } finally {
     // Closing waits for the body.
     dispatcher.close().catch(() => {})

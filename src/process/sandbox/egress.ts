@@ -6,8 +6,9 @@ import { connect, isIP, type LookupFunction, type Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { bareHost, matchesHost, namesLoopback, type HostAndPort } from '../../model/hosts.ts'
 import type { Refusal } from '../../model/server/refusal.ts'
-import { noProxyOf, proxyVariable, type Environment } from '../../net/http-client/proxy-settings.ts'
+import { noProxyOf, proxyFor, proxyVariable, type Environment } from '../../net/http-client/proxy-settings.ts'
 import { addressRefusal, hostRefusal, refusalOf, type EgressPolicy } from './egress-rules.ts'
+import { proxyAdvice } from '../../net/http-client/proxy-advice.ts'
 
 /**
  * The filter of one sandbox. Every connection that leaves the sandbox gets its route here, however the program asked
@@ -60,9 +61,17 @@ export class Egress {
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException
       const cause = `${route.proxy === null ? '' : "through the node's proxy, "}${code ?? message}`
-      if (!signal.aborted) this.#options.onFailed(target, cause)
+      if (!signal.aborted) this.#options.onFailed(target, cause + this.#adviceFor(target, route))
       throw error
     }
+  }
+
+  /** Empty unless the route uses a proxy from the node's variables. A launcher's settings may name another one. */
+  #adviceFor(target: string, { proxy }: Route): string {
+    const { env } = this.#options
+    const urls = [`https://${target}`, `http://${target}`].filter((each) => URL.canParse(each))
+    const url = proxy === null ? undefined : urls.find((each) => proxyFor(each, env) === proxy)
+    return url === undefined ? '' : proxyAdvice(url, env)
   }
 
   #proxyFor(host: HostAndPort, protocol: Protocol, isResolved: boolean): string | null {

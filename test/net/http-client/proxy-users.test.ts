@@ -7,7 +7,7 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
-import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { authSection } from '../../../src/config/sections/auth.ts'
 import { tracingSection } from '../../../src/config/sections/tracing.ts'
@@ -20,6 +20,10 @@ import { proxyFor } from '../../../src/net/http-client/proxy-settings.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { Metrics } from '../../../src/std/metrics.ts'
+import { postWebhook } from '../../../src/features/observability/alerts/webhook.ts'
+import { fetchOnce } from '../../../src/net/http-client/fetch-once.ts'
+import { proxyAdvice } from '../../../src/net/http-client/proxy-advice.ts'
+import { describeError } from '../../../src/model/operating-error.ts'
 
 const authority = await createAuthority('ca', Date.now())
 const certificate = await authority.issue('target', ['127.0.0.2'])
@@ -44,11 +48,12 @@ async function startTarget(scheme, answer = () => ({})) {
 beforeEach(async () => {
   const proxy = createServer((incoming, outgoing) => {
     const { port, pathname: path } = new URL(incoming.url)
+    if (port === '1') return void outgoing.writeHead(403).end()
     const options = { host: '127.0.0.1', port, path, method: incoming.method, headers: incoming.headers }
     incoming.pipe(request(options, (response) => response.pipe(outgoing.writeHead(response.statusCode))))
   }).on('connect', ({ url }, socket) => {
     socket.on('error', () => {})
-    if (url.endsWith(':1')) return void socket.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    if (/:8?1$/.test(url)) return void socket.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     const target = connect(url.split(':')[1], '127.0.0.1', () => socket.write('HTTP/1.1 200 OK\r\n\r\n'))
     target
       .on('error', () => socket.destroy())
@@ -118,4 +123,38 @@ it.each([
   ['http://[::1]:6270', '', false],
 ])('for %s and NO_PROXY=%s, uses the proxy: %s', (url, exempt, isProxied) => {
   expect(proxyFor(url, { HTTP_PROXY: 'proxy:3128', NO_PROXY: exempt })).toBe(isProxied ? 'http://proxy:3128' : null)
+})
+
+describe('a request that the proxy refuses', () => {
+  const callApi = (url) => {
+    const client = new ApiClient({ urls: [url], connectHint: 'start a node' })
+    onTestFinished(() => client.close())
+    return client.call(keyRevoke, { name: 'old' })
+  }
+  const alert = async (url) =>
+    (await postWebhook({ url, headers: {}, timeoutMs: 30_000 }, {}, new AbortController().signal)).reason
+
+  it.each([
+    ['the API client', 'https', callApi],
+    ['the API client', 'http', callApi],
+    ['the alert webhook', 'https', alert],
+    ['the alert webhook', 'http', alert],
+    ['a single request', 'https', (url) => fetchOnce(url, { purpose: 'OAuth', timeoutMs: 30_000 })],
+    ['the library', 'https', (url) => new DiscoveryDocumentCache().get(url.replace(/:1$/, ':81'))],
+  ])('makes %s name the variables for %s', async (_, scheme, send) => {
+    const message = await send(`${scheme}://127.0.0.2:1`).catch(describeError)
+    expect(message).toMatch(new RegExp(`the proxy in ${scheme}_proxy.*NO_PROXY`))
+    expect(message).not.toMatch(/start a node|is it a Quorate node/)
+  })
+})
+
+it.each([
+  [{ HTTPS_PROXY: 'u:secret@proxy' }, /in HTTPS_PROXY, .* to NO_PROXY$/],
+  [{ HTTP_PROXY: 'proxy' }, /in HTTP_PROXY,/],
+  [{ HTTPS_PROXY: 'a', https_proxy: 'b', no_proxy: 'c' }, /in https_proxy, .* to no_proxy, which overrides NO_PROXY$/],
+  [{ HTTPS_PROXY: 'proxy', NO_PROXY: 'example.org' }, /^$/],
+  [{}, /^$/],
+])('names the variables that are in force with %j', (env, expected) => {
+  expect(proxyAdvice('https://example.org', env)).toMatch(expected)
+  expect(proxyAdvice('https://example.org', env)).not.toContain('secret')
 })

@@ -12,6 +12,7 @@ import * as chat from './chat-completions.ts'
 import { endpointError, hasError, mask, type EndpointResponse } from './endpoint-error.ts'
 import type { Model, ModelReply, ModelRequest } from './model.ts'
 import * as responses from './responses.ts'
+import { proxyAdvice, proxyAdviceForStatus, proxyRefusal } from '../../../net/http-client/proxy-advice.ts'
 
 /**
  * A model behind an OpenAI-compatible Chat Completions or Responses endpoint. Requests go only to `baseUrl` and follow
@@ -88,7 +89,12 @@ function readResponse(endpoint: Endpoint, response: EndpointResponse, sent: stri
   const { apiKey, headers } = endpoint
   const { replyOf, noun } = apiOf(endpoint)
   const secrets = [apiKey ?? '', ...Object.values(headers).map((value) => value.replace(/^(?:Bearer|Basic) +/i, ''))]
-  if (hasError(response)) throw endpointError(response, secrets)
+  if (hasError(response)) {
+    const error = endpointError(response, secrets)
+    if (response.json === undefined)
+      error.message += proxyAdviceForStatus(endpoint.baseUrl, process.env, response.status)
+    throw error
+  }
   const reply = replyOf(response.json, sent)
   if (reply !== null) return reply
   throw new OperatingError(
@@ -122,7 +128,7 @@ async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): P
     const code = isObject(error) && typeof error['code'] === 'string' ? error['code'] : 'connection error'
     const message = timeout.aborted
       ? `the model did not answer within ${timeoutMs} ms; see llm.timeoutMs`
-      : `the request to the model endpoint failed (${code}); check llm.baseUrl`
+      : `the request to the model endpoint failed (${proxyRefusal(error) ?? code}); check llm.baseUrl${proxyAdvice(origin, process.env, error)}`
     throw new OperatingError('generation-failed', message, { retry: 'after' })
   } finally {
     await pool.destroy()

@@ -5,6 +5,7 @@ import { requestedWaitMs } from '../../../model/requested-wait.ts'
 import { redactText, secretsInRequest } from '../../../model/secrets.ts'
 import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { proxyAdvice, proxyAdviceForStatus, proxyRefusal } from '../../../net/http-client/proxy-advice.ts'
 
 /** `guard` is set if the webhook is stored. */
 export type Webhook = AlertsConfig['webhook'] & { readonly guard?: AddressGuard | undefined }
@@ -39,10 +40,11 @@ export async function postWebhook(
     if (status < 300) return null
     const retryAfterMs = requestedWaitMs(response, Date.now()) ?? 0
     const explanation = await explanationOf(response.body, webhook)
-    const reason = `HTTP ${status}${explanation === '' ? '' : `: ${explanation}`}`
+    const reason = `HTTP ${status}${explanation === '' ? '' : `: ${explanation}`}${proxyAdviceForStatus(origin, process.env, status)}`
     return { reason, isPermanent: bodyRefusals.includes(status), retryAfterMs }
   } catch (error) {
-    return { reason: (error as NodeJS.ErrnoException).code ?? 'request failed', isPermanent: false, retryAfterMs: 0 }
+    const cause = proxyRefusal(error) ?? (error as NodeJS.ErrnoException).code ?? 'request failed'
+    return { reason: `${cause}${proxyAdvice(origin, process.env, error)}`, isPermanent: false, retryAfterMs: 0 }
   } finally {
     await pool.destroy()
   }

@@ -16,6 +16,7 @@ import type { Span } from './tracer.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { secretsInRequest } from '../../../model/secrets.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { proxyAdvice, proxyAdviceForStatus } from '../../../net/http-client/proxy-advice.ts'
 
 export function startOtlp(options: OtlpOptions): { exportSpan: (span: Span) => void; stop: () => Promise<void> } {
   const { config, cluster, node, version } = options
@@ -107,8 +108,16 @@ function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExpo
     ['result'],
   )
   const secrets = new KnownSecrets(secretsInRequest(otlp.url ?? '', Object.values(otlp.headers)))
+  // The exporter gives an HTTP status as the error's code. Its agent passes a refused tunnel on as a response too.
+  const ofProxy = (error: Error): string =>
+    'code' in error && typeof error.code === 'number' && ![403, 407].includes(error.code)
+      ? proxyAdviceForStatus(otlp.url ?? '', process.env, error.code)
+      : proxyAdvice(otlp.url ?? '', process.env, error)
   const masked = (error: Error): Error =>
-    Object.assign(new Error(secrets.mask(describeError(error))), 'code' in error && { code: error.code })
+    Object.assign(
+      new Error(secrets.mask(describeError(error)) + ofProxy(error)),
+      'code' in error && { code: error.code },
+    )
   let isFailing = false
   return {
     export: (spans, done) =>

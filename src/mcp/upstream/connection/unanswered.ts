@@ -17,8 +17,8 @@ export function unknownOutcome(server: string, clause: string): Unanswered<'unkn
 }
 
 /** A status such as 503 may come from a proxy after the server has executed the request. */
-export function failedWithStatus(server: string, response: ErrorStatus): Unanswered<'unknown'> {
-  const message = `server ${server} answered with ${describeStatus(response)}`
+export function failedWithStatus(server: string, response: ErrorStatus, advice = ''): Unanswered<'unknown'> {
+  const message = `server ${server} answered with ${describeStatus(response)}${advice}`
   return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, withErrorStatus(response)) }
 }
 

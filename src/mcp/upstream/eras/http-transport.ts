@@ -98,7 +98,7 @@ export class ModernHttpTransport implements RequestTransport {
     if (end.kind === 'refused') {
       if (isErrorFor(id, end, isCall)) return this.#events.message(end.body, id, end.retryAfterMs)
       if (end.status >= 400 && end.status < 500) return this.#events.failed(id, this.#server.refusal(end, id))
-      return this.#events.failed(id, failedWithStatus(name, end))
+      return this.#events.failed(id, failedWithStatus(name, end, this.#server.proxyAdvice(end)))
     }
     if (end.kind === 'too-large') return this.#events.failed(id, cutShort(name, end))
     if (end.kind !== 'not-sent') return unknown(`disconnected before responding (${end.reason})`)

@@ -14,6 +14,7 @@ import type { Arrival } from '../../../net/flow/transit.ts'
 import type { RawMessage } from '../../../std/json/large-json.ts'
 import { requestedWaitMs } from '../../../model/requested-wait.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
+import { proxyAdvice, proxyRefusal } from '../../../net/http-client/proxy-advice.ts'
 
 /**
  * One HTTP request and its response, read as JSON-RPC messages from a JSON body or an event stream. The exchange
@@ -225,10 +226,11 @@ export class HttpExchange {
   #onError(error: Error): void {
     if (this.#refusal !== null) return this.#refuse(this.#refusal)
     const explained = this.hasHead ? undefined : this.#request.explain?.(error, this.isSent)
-    if (explained !== undefined) return this.#end(explained)
-    const proxyStatus = proxyStatusOf(error)
-    if (proxyStatus === undefined) this.#end({ kind: this.isSent ? 'broken' : 'not-sent', reason: nameOf(error) })
-    else this.#end({ kind: 'not-sent', reason: `the proxy returned HTTP status ${proxyStatus}` })
+    const refusal = proxyRefusal(error)
+    const kind = this.isSent && refusal === undefined ? 'broken' : 'not-sent'
+    const end: ExchangeEnd = explained ?? { kind, reason: refusal ?? nameOf(error) }
+    if (end.kind !== 'not-sent') return this.#end(end)
+    this.#end({ ...end, reason: end.reason + proxyAdvice(this.#request.target.origin, process.env, error) })
   }
 
   /** Pauses or resumes reading the response. Data that has already arrived is still delivered. */
@@ -403,11 +405,6 @@ export function isTransient(status: number): boolean {
 
 function urlOf({ origin, path }: ExchangeTarget): string {
   return origin + path
-}
-
-/** undici reports a proxy's refusal only in the text of an error. */
-function proxyStatusOf({ message }: Error): string | undefined {
-  return /^Proxy [\w ]+ \((\d{3})\)/.exec(message)?.[1]
 }
 
 /** Uses the error code, because network error messages quote addresses, which may hold credentials. */

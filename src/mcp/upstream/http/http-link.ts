@@ -350,7 +350,7 @@ export class HttpLink implements Link {
     // A 5xx from the server or a proxy may follow execution. So may a redirect that does not ask to repeat the request.
     if ((end.status >= 400 && end.status < 500) || end.status === 307 || end.status === 308)
       return this.#server.refusal(end, id)
-    return failedWithStatus(this.#options.server.name, end)
+    return failedWithStatus(this.#options.server.name, end, this.#server.proxyAdvice(end))
   }
 
   #isSessionLost(end: RequestEnd): boolean {

@@ -40,6 +40,7 @@ import type { Transit } from '../../../net/flow/transit.ts'
 import { holderOf } from '../../../model/identity/caller.ts'
 import { describeStatus, withErrorStatus } from '../../../model/requested-wait.ts'
 import { eventStreamsMax } from '../../calls/event-streams.ts'
+import { proxyAdviceForStatus } from '../../../net/http-client/proxy-advice.ts'
 
 /**
  * The HTTP client that all links to one server share: its shares of the origin's connection pool, and its configured
@@ -203,7 +204,8 @@ export class HttpServer {
     // A reverse proxy may finish the handshake, and refuse the certificate in HTTP.
     const isOfCertificate = status === 495 || status === 496 || /\b(?:SSL|TLS|client) certificate/i.test(body)
     const advice = isOfCertificate ? `; ${certificateAdvice(this.#tlsUse)}` : this.#advice(status, lacksScope)
-    const message = `server ${server.name} refused with ${describeStatus(response)}${quoted}${advice}`
+    const ofProxy = this.proxyAdvice(response)
+    const message = `server ${server.name} refused with ${describeStatus(response)}${quoted}${advice}${ofProxy}`
     // The server's own error would hide the scopes from the caller.
     const said = isJson && !lacksScope ? (errorWithoutId(body) ?? errorFor(id, body)) : undefined
     return {
@@ -211,6 +213,11 @@ export class HttpServer {
       error: new OperatingError('server-failed', message, { retry: 'elsewhere', said, ...withErrorStatus(response) }),
       status,
     }
+  }
+
+  /** The end of the message for a response that may be a proxy's. A proxy sends neither JSON nor a challenge. */
+  proxyAdvice({ status, isJson, challenge }: HttpRefusal): string {
+    return isJson || challenge ? '' : proxyAdviceForStatus(this.#origin, process.env, status)
   }
 
   /**

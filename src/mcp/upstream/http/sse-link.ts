@@ -68,7 +68,8 @@ export class SseLink implements Link {
         ended: (end) => {
           const refusal = end.kind === 'refused' ? end : null
           const delayMs = delays.next(refusal)
-          if (delayMs === null) return this.#onStreamEnded(streamEndClause(end), refusal?.status)
+          const advice = refusal === null ? '' : this.#server.proxyAdvice(refusal)
+          if (delayMs === null) return this.#onStreamEnded(streamEndClause(end) + advice, refusal?.status)
           this.#stream = this.#newStream(delays)
           this.#after(delayMs, () => this.#stream.start())
         },
@@ -256,7 +257,7 @@ export class SseLink implements Link {
           return { kind: 'session-lost', status: end.status }
         }
         if (end.status < 500) return this.#server.refusal(end)
-        return failedWithStatus(name, end)
+        return failedWithStatus(name, end, this.#server.proxyAdvice(end))
     }
   }
 

@@ -109,6 +109,8 @@ class Attempt {
   readonly notified = new Set<string>()
   reason: string | null = null
   cause: Cause | null = null
+  /** Whether the server had another connection when this one began. A second connection may crash it. */
+  hadSiblings = false
 }
 
 export class ConnectionLoop {
@@ -123,6 +125,8 @@ export class ConnectionLoop {
   #process: string | null = null
   /** The server's own error for the last attempt, which calls get during the backoff. */
   #said: JsonText | undefined
+  /** The advice for the last attempt, which calls also get during the backoff. */
+  #advice = ''
   /** What the server asked of the last attempt, if that failed to open. */
   #requestedWait: RequestedWait | null = null
   #timer: Timer | null = null
@@ -260,7 +264,7 @@ export class ConnectionLoop {
     if (wait !== null) return { kind: 'not-sent', error: refusedWith(`server ${server.name} has no ${title}`, wait) }
     const hold = this.#lifecycle.holdAt(clock.monotonic())
     if (hold?.kind === 'refuse') {
-      const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(hold.ms)} ms`
+      const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(hold.ms)} ms${this.#advice}`
       return { kind: 'not-sent', error: unavailable(message, this.#said) }
     }
     if (hold !== null) {
@@ -269,7 +273,8 @@ export class ConnectionLoop {
       if (cancelled.aborted || hold.ms >= leftMs) return notSent(server.name, 'is renewing its session')
     }
     const failure = await within(this.open(), { clock, ms: deadline - clock.monotonic(), cancelled })
-    if (failure === 'late') return notSent(server.name, `timed out opening a ${title}`)
+    if (failure === 'late')
+      return notSent(server.name, `timed out opening a ${title}${this.#attempt ? this.#adviceFor(this.#attempt) : ''}`)
     return failure && { kind: 'not-sent', error: failure }
   }
 
@@ -302,6 +307,7 @@ export class ConnectionLoop {
 
   #begin(): Attempt {
     const attempt = new Attempt()
+    attempt.hadSiblings = this.#options.server.link.kind === 'http' && this.#options.hasSiblings()
     this.#attempt = attempt
     const cleared = (): void =>
       attempt === this.#attempt
@@ -352,15 +358,20 @@ export class ConnectionLoop {
     if (attempt.start !== null) pool.startTurns.end(attempt.start, true)
   }
 
-  #failure({ reason, cause }: Attempt, said?: JsonText): OperatingError {
-    const { server, title, hasSiblings } = this.#options
-    const advice =
-      cause === 'conflict' && hasSiblings() ? '; if it allows only one process at a time, set "isolation: shared"' : ''
-    return unavailable(
-      `server ${server.name} failed to open a ${title} (${reason})${advice}`,
-      said,
-      this.#remainingWait(),
-    )
+  #failure(attempt: Attempt, said?: JsonText): OperatingError {
+    const { server, title } = this.#options
+    const message = `server ${server.name} failed to open a ${title} (${attempt.reason})${this.#adviceFor(attempt)}`
+    return unavailable(message, said, this.#remainingWait())
+  }
+
+  /** Some servers can have only one process or connection, so they are ready, but fail every call that needs another. */
+  #adviceFor({ reason, cause, isReady, hadSiblings }: Attempt): string {
+    const { server, hasSiblings } = this.#options
+    if (cause === 'conflict' && hasSiblings())
+      return '; if it allows only one process at a time, set "isolation: shared"'
+    const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
+    if (isReady || !hadSiblings || hasOtherCause || server.isolation === 'shared') return ''
+    return '; if it allows only one connection at a time, set "isolation: shared"'
   }
 
   #lose(attempt: Attempt, why: string, kind: LinkEnd['kind']): void {
@@ -375,6 +386,7 @@ export class ConnectionLoop {
     this.#said = undefined
     this.#handle({ kind: 'lost', isRenewable })
     this.#end(attempt, reason, kind)
+    this.#advice = this.#adviceFor(attempt)
     this.#options.lost({
       reason,
       cause,
@@ -405,6 +417,9 @@ export class ConnectionLoop {
     else void connection.close()
   }
 }
+
+/** A remote server that is down, or that refuses the caller, would not accept a first connection either. */
+const otherCauses = /is unreachable|was stopped|HTTP status (?:40[1347]|429|50[24])/
 
 /** The node has ended the call, as in an update, so it says nothing about the replica. */
 function endedByStop({ code, message, details }: OperatingError): Outcome {

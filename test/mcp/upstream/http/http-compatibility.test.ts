@@ -187,6 +187,31 @@ describe('sessions', () => {
   )
 })
 
+describe('a server that refuses a second connection', () => {
+  async function failureOf(refuse) {
+    let connections = 0
+    const server = await serve(({ method, res }) => {
+      if (method !== 'initialize') return false
+      res.setHeader('mcp-session-id', 'only')
+      return ++connections > 1 && refuse(res)
+    })
+    const test = await connect(server)
+    return (await test.call('s', 'x', {}, { session: addSession(test, 'a') })).error.message
+  }
+
+  it.each([
+    ['status 400', (res) => res.writeHead(400).end('Server already initialized')],
+    ['status 500', (res) => res.writeHead(500).end('Already connected to a transport')],
+    ['a closed socket', (res) => res.destroy()],
+  ])('with %s gets the advice to share one', async (_, refuse) =>
+    expect(await failureOf(refuse)).toMatch(/only one connection at a time, set "isolation: shared"$/),
+  )
+
+  it.each([401, 403])('with status %i gets no such advice', async (status) =>
+    expect(await failureOf((res) => res.writeHead(status).end())).not.toContain('isolation'),
+  )
+})
+
 // Only Linux routes 127.0.0.2, which is local but not exempt from the proxy.
 describe.runIf(process.platform === 'linux')('HTTP_PROXY', () => {
   afterEach(() => vi.unstubAllEnvs())
@@ -224,7 +249,16 @@ describe.runIf(process.platform === 'linux')('HTTP_PROXY', () => {
     useProxy(new URL(proxy.url).origin)
     vi.stubEnv('https_proxy', new URL(proxy.url).origin)
     const url = (await serve(undefined, '127.0.0.2')).url.replace('http', scheme)
-    expect((await connect({ url }, { until: 'failed' })).status.reason).toContain('proxy returned HTTP status 407')
+    const { reason } = (await connect({ url }, { until: 'failed' })).status
+    expect(reason).toMatch(/proxy returned HTTP status 407.* in (?:HTTP_PROXY|https_proxy),.*NO_PROXY/)
+  })
+
+  it.each([403, 502])('is named if it may have answered a plain request with status %i itself', async (status) => {
+    const proxy = await listen((_, res) => res.writeHead(status).end())
+    onTestFinished(proxy.close)
+    useProxy(new URL(proxy.url).origin)
+    const test = await connect(await serve(undefined, '127.0.0.2'), { until: 'failed' })
+    expect(test.status.reason).toMatch(/in HTTP_PROXY,.*NO_PROXY/)
   })
 
   it('is not bypassed when it is invalid', async () => {
