@@ -418,8 +418,8 @@ export class ConnectionLoop {
   }
 }
 
-/** A remote server that is down, or that refuses the caller, would not accept a first connection either. */
-const otherCauses = /is unreachable|was stopped|HTTP status (?:40[1347]|429|50[24])/
+/** A remote server that is down, or refuses the caller or its revision, would not accept a first connection either. */
+const otherCauses = /is unreachable|was stopped|MCP revision|HTTP status (?:40[1347]|429|50[24])/
 
 /** The node has ended the call, as in an update, so it says nothing about the replica. */
 function endedByStop({ code, message, details }: OperatingError): Outcome {
