@@ -11,6 +11,9 @@ export type NodeId = Brand<string, 'NodeId'>
 /** The cluster's UUID, generated once at bootstrap. */
 export type ClusterId = Brand<string, 'ClusterId'>
 
+/** The random id of a data directory's Raft log: 16 hex digits. It tells a member from an earlier one with its node id. */
+export type DirectoryId = Brand<string, 'DirectoryId'>
+
 /** Name of an MCP server as registered: 1-48 characters of `A-Z a-z 0-9 _ -`. */
 export type ServerName = Brand<string, 'ServerName'>
 
@@ -38,6 +41,10 @@ export const reservedServerNames: readonly string[] = ['quorate', 'group']
 
 export function isNodeId(text: string): text is NodeId {
   return nodeIdPattern.test(text)
+}
+
+export function isDirectoryId(value: unknown): value is DirectoryId {
+  return typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)
 }
 
 export function isSessionId(text: string): text is SessionId {

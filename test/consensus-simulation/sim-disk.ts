@@ -2,7 +2,7 @@ import type { HardState, Index } from '../../src/cluster/raft/entry.ts'
 import type { SnapshotMeta } from '../../src/cluster/raft/effects.ts'
 import type { QuarantinedLog } from '../../src/cluster/storage/log-store.ts'
 import { snapshotName } from '../../src/cluster/storage/snapshot-record.ts'
-import type { NodeId } from '../../src/model/ids.ts'
+import type { DirectoryId, NodeId } from '../../src/model/ids.ts'
 import { DiskImage } from './disk-image.ts'
 import type { Home } from './fault-atlas.ts'
 import { judgeLoss } from './loss.ts'
@@ -46,6 +46,7 @@ export class SimDisk {
   /** The last hard state that a write reported as durable. */
   promised: HardState = { term: 0, vote: null, commit: 0, isRecovering: false }
   quarantines = 0
+  #wipes = 0
   /** The current process has received a disk error. */
   hasErred = false
   /** Free bytes. Null means unlimited. */
@@ -60,6 +61,11 @@ export class SimDisk {
     this.stream = options.stream
     this.meanUs = options.meanUs
     this.#isHarmless = options.isHarmless
+  }
+
+  /** The id that its log gets. */
+  get directory(): DirectoryId {
+    return `${this.node.slice(1)}d${this.#wipes}`.padStart(16, '0') as DirectoryId
   }
 
   /** The homes whose contents differ from what was written. */
@@ -117,6 +123,7 @@ export class SimDisk {
     this.silentlyLost = null
     this.image.wipe()
     this.isWiped = true
+    this.#wipes += 1
     this.wipedAt = wipedAt
     this.promised = this.image.hardState
   }

@@ -191,6 +191,7 @@ function makeStore(
 ): LogStore {
   return new RecordLogStore({
     where: disk.node,
+    newDirectory: disk.directory,
     records: new SimRecordsPort(io, disk, landed),
     voteFile: new SimSlotFilePort(io, disk),
     clock,

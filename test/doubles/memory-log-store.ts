@@ -1,7 +1,7 @@
 import { assert } from '../../src/std/assert.ts'
 import type { SnapshotMeta } from '../../src/cluster/raft/effects.ts'
 import type { Entry, HardState, Index } from '../../src/cluster/raft/entry.ts'
-import type { ClusterId, NodeId } from '../../src/model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import type {
   BootstrapPromise,
@@ -14,11 +14,12 @@ import type {
 } from '../../src/cluster/storage/log-store.ts'
 import { advanceTail, assertFree, assertSamePromise, keptIndex } from '../../src/cluster/storage/log-tail.ts'
 import type { LogTail } from '../../src/cluster/storage/log-tail.ts'
-import { settleNodeId } from '../../src/cluster/storage/node-id.ts'
+import { randomDirectoryId, settleNodeId } from '../../src/cluster/storage/node-id.ts'
 
 /** Storage that outlives a store, as a disk outlives a process. One store holds it at a time. */
 export class MemoryDisk {
   nodeId: NodeId | null = null
+  directory: DirectoryId = randomDirectoryId()
   generation = 0
   promise: BootstrapPromise | null = null
   joined: ClusterId | null = null
@@ -91,9 +92,20 @@ export class MemoryLogStore implements LogStore {
   }
 
   #stored(nodeId: NodeId, damage: StoredNode['damage']): StoredNode {
-    const { generation, promise, joined, hardState, snapshot, entries } = this.#disk
+    const { directory, generation, promise, joined, hardState, snapshot, entries } = this.#disk
     const quarantine = this.lastQuarantine
-    return { nodeId, generation, promise, joined, hardState, snapshot, entries: [...entries], damage, quarantine }
+    return {
+      nodeId,
+      directory,
+      generation,
+      promise,
+      joined,
+      hardState,
+      snapshot,
+      entries: [...entries],
+      damage,
+      quarantine,
+    }
   }
 
   write(batch: LogBatch): Promise<void> {

@@ -55,6 +55,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       const store = storeIn(await place())
       expect(await store.open({ nodeId: n1 })).toEqual({
         nodeId: 'n1',
+        directory: expect.stringMatching(/^[0-9a-f]{16}$/),
         generation: 1,
         promise: null,
         joined: null,

@@ -1,5 +1,6 @@
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry, Index } from '../raft/entry.ts'
+import type { DirectoryId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { decodeEntry } from './entry-record.ts'
 import * as record from './log-record.ts'
@@ -17,6 +18,8 @@ import type { RecordReader, Row } from './records.ts'
  */
 export type LoadedLog = {
   readonly meta: Meta | null
+  /** From the record of its own. The next start rewrites that, so damage to it is not reported. */
+  readonly directory?: DirectoryId | undefined
   readonly head: Head | null
   readonly snapshot: SnapshotMeta | null
   /** From the head record's first index, up to the end or the first corruption. */
@@ -37,8 +40,8 @@ export async function loadLog(reader: RecordReader, where: string): Promise<Load
     if (!(error instanceof RecordsDamaged)) throw error
     loader.why ??= error.message
   }
-  const { meta, head, snapshot, entries, places, isEmpty, why } = loader
-  return { meta, head, snapshot, entries, places, isEmpty, why }
+  const { meta, directory, head, snapshot, entries, places, isEmpty, why } = loader
+  return { meta, directory, head, snapshot, entries, places, isEmpty, why }
 }
 
 /** The exclusive upper bound of all entry keys. */
@@ -48,6 +51,7 @@ class Loader {
   readonly #reader: RecordReader
   readonly #where: string
   meta: Meta | null = null
+  directory: DirectoryId | undefined
   head: Head | null = null
   snapshot: SnapshotMeta | null = null
   readonly entries: Entry[] = []
@@ -64,6 +68,8 @@ class Loader {
     this.meta = await this.#record('the meta record', record.metaKey, record.decodeMeta)
     this.head = await this.#record('the head record', record.headKey, record.decodeHead)
     this.snapshot = await this.#record('the snapshot record', record.snapshotKey, record.decodeSnapshotMeta)
+    const directory = await this.#reader.get(record.directoryKey)
+    this.directory = directory && record.decodeDirectory(directory)
     if (this.head === null) {
       const isAny = await this.#isAnyEntry()
       if (isAny) this.isEmpty = false

@@ -2,8 +2,8 @@ import { crc32 } from '../../std/hash.ts'
 import { decodeConfiguration, encodeConfiguration } from '../raft/configuration.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { HardState, Index } from '../raft/entry.ts'
-import type { ClusterId, NodeId } from '../../model/ids.ts'
-import { isNodeId } from '../../model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId } from '../../model/ids.ts'
+import { isDirectoryId, isNodeId } from '../../model/ids.ts'
 import type { BootstrapPromise, Quarantine } from './log-store.ts'
 
 /**
@@ -20,11 +20,16 @@ export const formatVersion = 3
 
 export type Meta = {
   readonly nodeId: NodeId
+  /** Absent if a release before 0.11.0 wrote the record. */
+  readonly directory?: DirectoryId | undefined
   readonly generation: number
   readonly promise: BootstrapPromise | null
   readonly joined: ClusterId | null
   readonly quarantine: StoredQuarantine | null
 }
+
+/** The meta record of an open store. */
+export type OpenMeta = Meta & { readonly directory: DirectoryId }
 
 /** `lostHash` is the chain hash at `lostUpTo`, or null if the new log does not share the old one's chain. */
 export type StoredQuarantine = Quarantine & { readonly lostHash: Uint8Array | null }
@@ -61,6 +66,21 @@ export const headKey = Uint8Array.of(0x01)
 export const entryPrefix = 0x02
 export const entryKeyBytes = 9
 export const snapshotKey = Uint8Array.of(0x03)
+/**
+ * A further copy of the directory id. Releases before 0.11.0 rewrite the meta record and the vote file without it, even
+ * in a start that then fails. They leave this record alone, so such a start does not cost a member its place.
+ */
+export const directoryKey = Uint8Array.of(0x04)
+
+export function encodeDirectory(directory: DirectoryId): Uint8Array {
+  return encodeJson({ directory })
+}
+
+/** Undefined if the record is damaged. */
+export function decodeDirectory(bytes: Uint8Array): DirectoryId | undefined {
+  const value = decodeJson(bytes)
+  return !isDamage(value) && isDirectoryId(value['directory']) ? value['directory'] : undefined
+}
 
 /** Pass `key` to reuse a buffer. */
 export function entryKey(index: Index, key: Uint8Array = new Uint8Array(entryKeyBytes)): Uint8Array {
@@ -81,10 +101,10 @@ export function indexOfKey(key: Uint8Array): Index | undefined {
 }
 
 export function encodeMeta(meta: Meta): Uint8Array {
-  const { nodeId, generation, promise, joined, quarantine } = meta
+  const { nodeId, directory, generation, promise, joined, quarantine } = meta
   const lostHash = quarantine?.lostHash ?? null
   const kept = quarantine === null ? null : { ...quarantine, lostHash: lostHash === null ? null : toHex(lostHash) }
-  return encodeJson({ nodeId, generation, promise, joined, quarantine: kept })
+  return encodeJson({ nodeId, generation, promise, joined, quarantine: kept, directory })
 }
 
 export function decodeMeta(bytes: Uint8Array): Meta | Damage {
@@ -98,16 +118,17 @@ export function decodeMeta(bytes: Uint8Array): Meta | Damage {
 
 /** The part of a meta record that the vote file duplicates. */
 export function identityOf(value: Record<string, unknown>): Omit<Meta, 'quarantine'> | undefined {
-  const { nodeId, generation, promise, joined } = value
+  const { nodeId, directory, generation, promise, joined } = value
   if (typeof nodeId !== 'string' || !isNodeId(nodeId)) return undefined
   if (!isCount(generation)) return undefined
   if (joined !== null && !isClusterId(joined)) return undefined
-  if (promise === null) return { nodeId, generation, promise, joined }
+  const common = { nodeId, generation, joined, ...(isDirectoryId(directory) && { directory }) }
+  if (promise === null) return { ...common, promise }
   if (typeof promise !== 'object') return undefined
   const { clusterId, voters } = promise as Record<string, unknown>
   if (!isClusterId(clusterId) || !Array.isArray(voters)) return undefined
   if (!voters.every((id: unknown): id is NodeId => typeof id === 'string' && isNodeId(id))) return undefined
-  return { nodeId, generation, promise: { clusterId, voters }, joined }
+  return { ...common, promise: { clusterId, voters } }
 }
 
 function quarantineOf(value: unknown): StoredQuarantine | null | undefined {

@@ -1,4 +1,4 @@
-import type { ClusterId, NodeId } from '../../model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId } from '../../model/ids.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry, HardState, Index } from '../raft/entry.ts'
 
@@ -67,6 +67,8 @@ export type BootstrapPromise = { readonly clusterId: ClusterId; readonly voters:
 
 export type StoredNode = {
   readonly nodeId: NodeId
+  /** Drawn once for a new log. It stays through a quarantine, and through a move to another disk. */
+  readonly directory: DirectoryId
   /** Increments on every start. */
   readonly generation: number
   readonly promise: BootstrapPromise | null

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import type { NodeId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /** A node's id is permanent: the first start sets it, and later ones must match. `where` names the store. */
@@ -11,4 +11,8 @@ export function settleNodeId(options: { given: NodeId | null; stored: NodeId | n
     'bad-config',
     `cannot open ${where}: it belongs to node ${stored}, but the configuration says ${given}: set node.id to ${stored}, or give ${given} its own node.dataDir`,
   )
+}
+
+export function randomDirectoryId(): DirectoryId {
+  return randomBytes(8).toString('hex') as DirectoryId
 }

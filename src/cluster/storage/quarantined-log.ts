@@ -3,7 +3,7 @@ import type { Entry, Index } from '../raft/entry.ts'
 import { encodeEntries, hashOfEntry } from './entry-record.ts'
 import type { LoadedLog } from './log-loading.ts'
 import * as record from './log-record.ts'
-import type { Head, Meta, StoredQuarantine } from './log-record.ts'
+import type { Head, OpenMeta, StoredQuarantine } from './log-record.ts'
 import { LogIndex } from './log-index.ts'
 import type { QuarantinedLog } from './log-store.ts'
 import type { Row } from './records.ts'
@@ -20,8 +20,8 @@ export function quarantinedRecords(options: {
   /** The known end of the corrupt log. */
   end: { readonly index: Index; readonly hash: Uint8Array } | null
   seq: number
-  identity: Omit<Meta, 'quarantine'>
-}): { readonly rows: Iterable<Row>; readonly meta: Meta; readonly head: Head; readonly places: LogIndex } {
+  identity: Omit<OpenMeta, 'quarantine'>
+}): { readonly rows: Iterable<Row>; readonly meta: OpenMeta; readonly head: Head; readonly places: LogIndex } {
   const { begin, log, seq, identity } = options
   const { hardState, snapshot, entries } = begin
   const firstIndex = entries[0]?.index ?? (snapshot?.index ?? 0) + 1
@@ -44,16 +44,17 @@ export function quarantinedRecords(options: {
     places.append(entry.term, hashOfEntry(bytes))
   }
   const quarantine = quarantineAfter(beginQuarantine(options, chainedTo !== null), places, false)
-  const meta: Meta = { ...identity, quarantine }
+  const meta: OpenMeta = { ...identity, quarantine }
   const head: Head = { seq, hardState, firstIndex, lastIndex, snapshotIndex, lastHash: places.hash(lastIndex), anchor }
   return { rows: rowsOf(begin, meta, head), meta, head, places }
 }
 
 /** Encodes lazily, because the rows together may be as large as the in-memory log. */
-function* rowsOf({ entries, snapshot }: QuarantinedLog, meta: Meta, head: Head): Generator<Row> {
+function* rowsOf({ entries, snapshot }: QuarantinedLog, meta: OpenMeta, head: Head): Generator<Row> {
   for (const [{ index }, bytes] of encoded(entries, head.anchor)) yield [record.entryKey(index), bytes]
   if (snapshot !== null) yield [record.snapshotKey, record.encodeSnapshotMeta(snapshot)]
   yield [record.metaKey, record.encodeMeta(meta)]
+  yield [record.directoryKey, record.encodeDirectory(meta.directory)]
   yield [record.headKey, record.encodeHead(head)]
 }
 

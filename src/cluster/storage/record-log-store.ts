@@ -2,7 +2,7 @@ import { InvariantError, assert } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry } from '../raft/entry.ts'
-import type { ClusterId, NodeId } from '../../model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId } from '../../model/ids.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { openFiles } from '../../std/os/open-files.ts'
 import { EncodingBuffer, encodeEntries, hashAt, hashOfEntry } from './entry-record.ts'
@@ -10,7 +10,7 @@ import { LogCleaner } from './log-cleaner.ts'
 import { foreignError, loadLog } from './log-loading.ts'
 import type { LoadedLog } from './log-loading.ts'
 import * as record from './log-record.ts'
-import type { Damage, Head, Meta, StoredQuarantine } from './log-record.ts'
+import type { Damage, Head, OpenMeta, StoredQuarantine } from './log-record.ts'
 import { LogIndex } from './log-index.ts'
 import { LogScrub } from './log-scrub.ts'
 import type {
@@ -24,7 +24,7 @@ import type {
 } from './log-store.ts'
 import { advanceTail, assertFree, assertSamePromise, keptIndex } from './log-tail.ts'
 import type { LogTail } from './log-tail.ts'
-import { settleNodeId } from './node-id.ts'
+import { randomDirectoryId, settleNodeId } from './node-id.ts'
 import { quarantineAfter, quarantinedRecords } from './quarantined-log.ts'
 import type { RecordBatch, Records, SlotFile } from './records.ts'
 import { disagreement, knownEnd, knownHardState, knownIdentity } from './vote-cross-check.ts'
@@ -40,12 +40,13 @@ import type { VoteRecord } from './vote-record.ts'
 export class RecordLogStore implements LogStore {
   readonly #where: string
   readonly #firstGeneration: number
+  readonly #newDirectory: DirectoryId
   readonly #records: Records
   readonly #vote: VoteFile
   readonly #cleaner: LogCleaner
   readonly #scrub: LogScrub
   readonly #buffer = new EncodingBuffer()
-  #meta: Meta | null = null
+  #meta: OpenMeta | null = null
   #head: Head = emptyHead
   #places = new LogIndex(1, record.chainStart)
   #snapshot: SnapshotMeta | null = null
@@ -58,8 +59,9 @@ export class RecordLogStore implements LogStore {
   /** The error of the first failed write. Every later write fails with it too. */
   #fatalError: Error | null = null
 
-  constructor({ where, records, voteFile, clock, firstGeneration = 1 }: RecordLogStoreOptions) {
+  constructor({ where, records, voteFile, clock, firstGeneration = 1, newDirectory }: RecordLogStoreOptions) {
     this.#where = where
+    this.#newDirectory = newDirectory ?? randomDirectoryId()
     // Generation 0 means that no start has completed, so it must not result from a clock that starts at 0.
     this.#firstGeneration = Math.max(1, firstGeneration)
     this.#records = records
@@ -94,8 +96,9 @@ export class RecordLogStore implements LogStore {
         throw this.#noIdentity('the log and the vote file have different node ids')
       const nodeId = settleNodeId({ given: options.nodeId, stored: known?.nodeId ?? null, where: this.#where })
       const { generation, promise, joined } = known ?? { generation: 0, promise: null, joined: null }
-      if (why === null) return await this.#begin(log, { nodeId, generation, promise, joined })
-      this.#damaged = { why, log, vote, identity: { nodeId, generation, promise, joined } }
+      const identity = { nodeId, directory: known?.directory ?? this.#newDirectory, generation, promise, joined }
+      if (why === null) return await this.#begin(log, identity)
+      this.#damaged = { why, log, vote, identity }
       const { snapshot, entries } = log
       const damage = { why, isMarkedForDeletion: condemned !== null }
       const hardState = knownHardState(log, vote)
@@ -222,6 +225,7 @@ export class RecordLogStore implements LogStore {
         writing.put(record.entryKey(index), bytes)
       }
       writing.put(record.metaKey, record.encodeMeta(meta))
+      writing.put(record.directoryKey, record.encodeDirectory(meta.directory))
       if (this.#snapshot !== null) writing.put(record.snapshotKey, record.encodeSnapshotMeta(this.#snapshot))
       writing.put(record.headKey, record.encodeHead(this.#head))
       await writing.write({ sync: true })
@@ -254,11 +258,10 @@ export class RecordLogStore implements LogStore {
 
   /** Durably records this start, in the log and the vote file. */
   async #begin(log: LoadedLog, identity: Identity): Promise<StoredNode> {
-    const { nodeId, promise, joined } = identity
     const hardState = log.head?.hardState ?? emptyHead.hardState
     const kept = log.meta?.quarantine ?? null
     const quarantine = hardState.isRecovering ? kept : null
-    const meta: Meta = { nodeId, generation: this.#generationAfter(identity), promise, joined, quarantine }
+    const meta: OpenMeta = { ...identity, generation: this.#generationAfter(identity), quarantine }
     this.#head = log.head ?? emptyHead
     this.#places = log.places
     this.#snapshot = log.snapshot
@@ -267,6 +270,7 @@ export class RecordLogStore implements LogStore {
     if (log.isEmpty) await this.#vote.saveDurably(this.#voteRecord({ ...meta, generation: 0 }))
     const writing = this.#records.batch()
     writing.put(record.metaKey, record.encodeMeta(meta))
+    writing.put(record.directoryKey, record.encodeDirectory(meta.directory))
     writing.put(record.headKey, record.encodeHead(this.#head))
     await writing.write({ sync: true })
     await this.#vote.saveDurably(this.#voteRecord(meta))
@@ -305,7 +309,7 @@ export class RecordLogStore implements LogStore {
   }
 
   /** Updates the quarantine's verification result. Returns the same object if nothing changed. */
-  #withVerification(meta: Meta, isInstall: boolean): Meta {
+  #withVerification(meta: OpenMeta, isInstall: boolean): OpenMeta {
     if (meta.quarantine === null) return meta
     const quarantine = quarantineAfter(meta.quarantine, this.#places, isInstall)
     if (quarantine === meta.quarantine) return meta
@@ -313,7 +317,7 @@ export class RecordLogStore implements LogStore {
     return { ...meta, quarantine }
   }
 
-  async #writeMeta(meta: Meta): Promise<void> {
+  async #writeMeta(meta: OpenMeta): Promise<void> {
     const writing = this.#records.batch()
     writing.put(record.metaKey, record.encodeMeta(meta))
     await writing.write({ sync: true })
@@ -321,11 +325,11 @@ export class RecordLogStore implements LogStore {
     await this.#vote.saveDurably(this.#voteRecord(meta))
   }
 
-  #voteRecord({ nodeId, generation, promise, joined }: Meta): VoteRecord {
+  #voteRecord({ quarantine: _, ...identity }: OpenMeta): VoteRecord {
     const { seq, hardState, lastIndex, lastHash } = this.#head
     const { term, vote, isRecovering } = hardState
     const condemned = this.#condemned
-    return { nodeId, generation, promise, joined, seq, term, vote, isRecovering, condemned, lastIndex, lastHash }
+    return { ...identity, seq, term, vote, isRecovering, condemned, lastIndex, lastHash }
   }
 
   #tail(): LogTail {
@@ -339,13 +343,14 @@ export class RecordLogStore implements LogStore {
     const others: [Uint8Array, Uint8Array][] = [
       [record.metaKey, record.encodeMeta(this.#opened())],
       [record.headKey, record.encodeHead(this.#head)],
+      [record.directoryKey, record.encodeDirectory(this.#opened().directory)],
     ]
     if (this.#snapshot !== null) others.push([record.snapshotKey, record.encodeSnapshotMeta(this.#snapshot)])
     return { places: this.#places, others }
   }
 
   /** One write at a time (R4). Any error fails the store permanently (R10), because a retry could hide lost data. */
-  async #exclusively(write: (meta: Meta) => Promise<void>): Promise<void> {
+  async #exclusively(write: (meta: OpenMeta) => Promise<void>): Promise<void> {
     const meta = this.#opened()
     if (this.#fatalError !== null) throw this.#fatalError
     assert(!this.#writing, 'a second write is started before the first has ended')
@@ -365,7 +370,7 @@ export class RecordLogStore implements LogStore {
     return this.#fatalError
   }
 
-  #opened(): Meta {
+  #opened(): OpenMeta {
     assert(this.#meta !== null, 'the log store is not open')
     return this.#meta
   }
@@ -390,9 +395,11 @@ export type RecordLogStoreOptions = {
   readonly clock: Clock
   /** At least 1. Peers remember generations, so a node that lost its disk must not look like an earlier start. */
   readonly firstGeneration?: number
+  /** The id for a directory that has none. Random by default. */
+  readonly newDirectory?: DirectoryId
 }
 
-type Identity = Omit<Meta, 'quarantine'>
+type Identity = Omit<OpenMeta, 'quarantine'>
 
 type Damaged = {
   readonly why: string

@@ -46,7 +46,7 @@ function contradiction(head: Head, vote: VoteRecord): string | null {
 
 /** The node's identity according to either copy, or null if both are lost. `nodeId` is null if they disagree. */
 export function knownIdentity(
-  { meta }: Pick<LoadedLog, 'meta'>,
+  { meta, directory }: Pick<LoadedLog, 'meta' | 'directory'>,
   vote: VoteRecord | null,
 ): (Omit<Meta, 'nodeId' | 'quarantine'> & { readonly nodeId: NodeId | null }) | null {
   if (meta === null && vote === null) return null
@@ -54,6 +54,7 @@ export function knownIdentity(
   const [nodeId = null] = ids
   return {
     nodeId: ids.size === 1 ? nodeId : null,
+    directory: meta?.directory ?? vote?.directory ?? directory,
     generation: Math.max(meta?.generation ?? 0, vote?.generation ?? 0),
     promise: latest<BootstrapPromise>(meta?.promise, vote?.promise),
     joined: latest<ClusterId>(meta?.joined, vote?.joined),

@@ -39,14 +39,16 @@ export function consensusOn(machine: Machine, random: SeededRandom) {
     }
     const { listen, heartbeatMs, electionTimeoutMs: livenessMs } = options
     const links = { ...transportDefaults, listen, lanes: raftLanes, heartbeatMs, livenessMs, clock, random }
+    const [seed, boot] = [random.uint32(), random.uuid()]
+    if (machine.log.nodeId === null) machine.log.directory = boot.replaceAll('-', '').slice(-16) as never
     const started = await startConsensus(options, across(events, Object.keys(events)) as ConsensusEvents, {
       store,
       snapshots: new MemorySnapshotStore(machine.snapshots),
       makeTransport: (link) => new SimulatedTransport(network, machine, { ...links, ...link } as never),
       clock,
       afterIo,
-      seed: random.uint32(),
-      boot: random.uuid(),
+      seed,
+      boot,
       newClusterId: random.uuid() as never,
       freeBytes: () => Promise.resolve(machine.freeBytes),
     })

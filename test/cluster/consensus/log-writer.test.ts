@@ -57,7 +57,7 @@ async function diskAfter(batches: readonly LogBatch[]): Promise<MemoryDisk> {
   await store.write(batch({ term: 1, commit: 2, entries }))
   for (const batch of batches) await store.write(batch)
   await store.close()
-  return disk
+  return Object.assign(disk, { directory: 'the same for every disk' })
 }
 
 /** A synced batch of entries, or a commit hint if there are none. */

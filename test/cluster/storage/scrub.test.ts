@@ -48,7 +48,7 @@ describe('the scrub of the records', () => {
   const nameOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1')
 
   it('checks every record in a round, and then starts over', async () => {
-    for (const _ of [1, 2]) expect(await round(store, log)).toEqual({ records: 10, damages: [] })
+    for (const _ of [1, 2]) expect(await round(store, log)).toEqual({ records: 11, damages: [] })
   })
 
   it.each<[string, (name: string) => void]>([
