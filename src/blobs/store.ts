@@ -71,7 +71,11 @@ export class BlobStore {
       if (part.length > 0 && this.#uploads.served(from, key, offset)) this.quorums.prolong(key)
       return part
     })
-    rpc.handle(copyBlob, (blob, { from }) => this.fetch(blob, from).then(() => null))
+    rpc.handle(copyBlob, async (blob, { from }) => {
+      this.#refuseWithoutLog()
+      await this.fetch(blob, from)
+      return null
+    })
     rpc.handle(storeBlob, (message) => this.#receive(message))
   }
 
@@ -234,7 +238,14 @@ export class BlobStore {
     this.#uploads.stop()
   }
 
+  /** A writer counts copies by node id. An empty directory may have the id of a voter without being that voter. */
+  #refuseWithoutLog(): void {
+    const { node, members } = this.#options
+    if (members().voters.length === 0) throw new OperatingError('no-leader', `${node} has not joined the cluster yet`)
+  }
+
   async #receive(message: Uint8Array): Promise<null> {
+    this.#refuseWithoutLog()
     const end = message.indexOf(0x0a)
     const key = new TextDecoder().decode(message.subarray(0, end))
     this.#upkeep.stored(key)

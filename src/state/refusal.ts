@@ -46,6 +46,7 @@ export function refusal(
 /** Why a leader rejects each kind of membership change. */
 const rejectionReasons: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'the node is already a voter or learner',
+  record: 'the node has a record already, or has not caught up with the log',
   promote: 'the node is not a learner, or has not caught up with the log',
   demote: 'the node is not a voter, or is the only one',
   remove: 'the node is not a member, or is the only voter',

@@ -325,6 +325,7 @@ const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const
 
 const titles: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'add learner',
+  record: 'record the data directory of',
   promote: 'promote',
   demote: 'demote',
   remove: 'remove',

@@ -20,6 +20,7 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
   const handlers = new Map()
   const down = new Set()
   const replies = []
+  const withoutLog = new Set()
   const nodes = ids.map((node) => {
     const dataDir = path.join(root, node)
     const rpc = {
@@ -32,7 +33,7 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
       },
     }
     const members = {
-      members: () => ({ voters: [...ids], votersOutgoing: [], learners: [] }),
+      members: () => ({ voters: withoutLog.has(node) ? [] : [...ids], votersOutgoing: [], learners: [] }),
       nodes: () => ids,
       barrier: async () => undefined,
       sendsContent: () => true,
@@ -48,5 +49,5 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
   /** Moves the clock in steps until the check passes. */
   const until = (check, stepMs = 1000) =>
     vi.waitFor(() => (clock.advance(stepMs), check()), { timeout: 20_000, interval: 5 })
-  return { root, clock, nodes, down, replies, until }
+  return { root, clock, nodes, down, withoutLog, replies, until }
 }

@@ -39,6 +39,15 @@ describe('the blob store', () => {
     expect(Math.max(0, ...replies)).toBeLessThanOrEqual(partBytes)
   })
 
+  it('counts no copy on a node without a log, which may not be the voter whose id it has', async () => {
+    const { nodes, down, withoutLog } = blobCluster()
+    down.add('n2')
+    withoutLog.add('n3')
+    const { blob, sent } = await nodes[0].store.writeAndSend('g/', Buffer.from('a'), 1000)
+    await expect(sent.get('n3')).rejects.toThrow('has not joined')
+    await expect(nodes[0].store.replicate(blob)).rejects.toMatchObject({ code: 'no-quorum' })
+  })
+
   it('replicates to a majority, and fails without one', async () => {
     const { nodes, down } = blobCluster()
     const [first, second] = [await nodes[0].store.write('g/', 'a'), await nodes[0].store.write('g/', 'b')]

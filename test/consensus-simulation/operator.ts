@@ -38,10 +38,11 @@ export class Operator {
     const leader = this.#simulation.leader()
     const configuration = invariants.configuration()
     if (leader === undefined || leader === node || configuration === null) return
+    const isVacant = configuration.directories !== undefined
     const isTold = (how: string): void => world.note('*', () => `operator of ${node.id}: ${how}`)
     if (!conditions.mayComeBlank(node)) conditions.change(leader, { kind: 'remove', node: node.id }, isTold)
     else if (!isMember(configuration, node.id))
-      conditions.change(leader, { kind: 'add-learner', node: node.id, promote: true }, isTold)
+      conditions.change(leader, { kind: 'add-learner', node: node.id, promote: true, isVacant }, isTold)
     else {
       this.#stopRemoved(configuration)
       this.#simulation.startOf(node.id)

@@ -5,8 +5,10 @@ import type {
   ConsensusStatus,
 } from '../../src/cluster/consensus/consensus.ts'
 import { startConsensus } from '../../src/cluster/consensus/start.ts'
+import { directoryOf, isVacant } from '../../src/cluster/raft/configuration.ts'
 import type { Entry, Index } from '../../src/cluster/raft/entry.ts'
-import type { ClusterId, NodeId, ProposalId } from '../../src/model/ids.ts'
+import { levelOf } from '../../src/model/cluster/feature-level.ts'
+import type { ClusterId, DirectoryId, NodeId, ProposalId } from '../../src/model/ids.ts'
 import { describeError } from '../../src/model/operating-error.ts'
 import type { OperatingError } from '../../src/model/operating-error.ts'
 import { decodeMessage } from '../../src/cluster/consensus/raft-codec.ts'
@@ -105,6 +107,7 @@ export type NodeParts = {
   readonly options: ConsensusOptions
   readonly peers: readonly NodeId[]
   readonly featureLevel: number
+  readonly directoryOf: (node: NodeId) => DirectoryId
   readonly rate: number
   /** The speed-up of its long timers. */
   readonly haste: number
@@ -297,6 +300,24 @@ export class Life implements ConsensusEvents {
     if (!this.process.alive) return
     this.status_ = status
     this.answers.statusMade(status.raft, this.process.clock.monotonic())
+    this.#recordDirectory(status)
+  }
+
+  /** Stands for `DirectoryRecords`, which runs in the main thread of a real node. */
+  #recordDirectory({ raft }: ConsensusStatus): void {
+    if (raft?.role !== 'leader' || !raft.isConfigurationCommitted || this.#parts.featureLevel < levelOf.directoryIds)
+      return
+    const answering = raft.progress.filter(
+      ({ match, isActive, isRecovering }) => match > 0 && isActive && !isRecovering,
+    )
+    const node = [raft.id, ...answering.map((each) => each.node)].find(
+      (each) => directoryOf(raft.configuration, each) === undefined && !isVacant(raft.configuration, each),
+    )
+    if (node === undefined) return
+    this.change(
+      { kind: 'change', change: { kind: 'record', node, directory: this.#parts.directoryOf(node) } },
+      () => undefined,
+    )
   }
 
   log(level: string, event: string, fields: Record<string, unknown>): void {

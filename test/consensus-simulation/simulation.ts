@@ -356,6 +356,7 @@ export class Simulation {
       options,
       peers: ids,
       featureLevel: plan.featureLevel ?? 1,
+      directoryOf: (node) => (this.nodes.find((each) => each.id === node) as SimNode).disk.directory,
       rate,
       haste: new Stream(plan.seed, 'haste').pick([1, 500, 5_000]),
       wallMs: () => 1_700_000_000_000 + (world.nowUs * rate) / 1000,

@@ -1,18 +1,22 @@
 import type { Configuration } from '../raft/configuration.ts'
 import { isMember } from '../raft/quorum.ts'
+import { hasLog, isOtherDirectory, refuseReplaced, type KnownMembers } from './directory-check.ts'
 import type { PeerHello } from '../../net/transport/transport.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /**
  * Admission to the Raft listener, after the transport's own checks. Members of the configuration may connect, but only
- * a learner may have an empty data directory, because a wiped voter could vote twice. A node without a leader may have
+ * a learner may have an empty data directory, because a wiped voter could vote twice. A replaced machine is
+ * refused (directory-check.ts). A node without a leader may have
  * a stale configuration, so it also admits any node of its cluster: the current leader may be one of them.
  */
 export function admitPeer(options: {
   readonly hello: PeerHello
   /** Null while this node has no log. */
   readonly configuration: Configuration | null
+  /** Null until Raft runs. */
+  readonly known: KnownMembers | null
   /** The cluster that this node is joining, while it has no log. */
   readonly joined: ClusterId | null
   /** This node has no `cluster.bootstrapExpect`, so no peer may count it as an initial voter. */
@@ -22,7 +26,7 @@ export function admitPeer(options: {
   readonly isCommitted: boolean
   readonly clusterName: string
 }): OperatingError | null {
-  const { hello, configuration, leader, isCommitted, clusterName } = options
+  const { hello, configuration, known, leader, isCommitted, clusterName } = options
   if (configuration === null) return admitWithoutLog(options)
   if (!isMember(configuration, hello.node)) {
     if (hello.clusterId === null) {
@@ -37,10 +41,13 @@ export function admitPeer(options: {
       `node ${hello.node} was removed from cluster "${clusterName}"; to rejoin, restart it with an empty data directory and a join token ("quorate token create")`,
     )
   }
-  if (hello.clusterId !== null || hello.promised === configuration.clusterId) return null
+  if (hello.clusterId !== null || hasLog(hello)) return refuseReplaced(hello, known)
   if (configuration.learners.includes(hello.node)) return null
+  const isBound = hello.promised === configuration.clusterId
+  if (isBound && !isOtherDirectory(hello, known)) return null
   return new OperatingError(
-    'wiped-node',
+    // Another member has admitted a bound node, so this one may be behind, and must not stop it.
+    isBound ? 'denied' : 'wiped-node',
     `node ${hello.node} is a voter of this cluster but has an empty data directory, so it could vote twice; restore its data directory, or run "quorate node replace ${hello.node}" on a member and start it again`,
   )
 }

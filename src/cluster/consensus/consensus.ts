@@ -1,5 +1,5 @@
 import type { Address } from '../../model/addresses.ts'
-import type { ClusterId, NodeId, ProposalId } from '../../model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { Entry, Index } from '../raft/entry.ts'
 import type { ProposalContent, RefusalReason } from '../raft/messages.ts'
@@ -103,6 +103,7 @@ export type ConsensusOptions = {
 export type ConsensusStarted = {
   readonly consensus: Consensus
   readonly node: NodeId
+  readonly directory: DirectoryId
   readonly generation: number
   readonly boot: string
   readonly raftAddress: string

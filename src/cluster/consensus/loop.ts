@@ -11,6 +11,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
 import { admitPeer } from './admission.ts'
 import type { Consensus, ConsensusEvents, ConsensusOptions } from './consensus.ts'
+import { refuseReplaced } from './directory-check.ts'
 import { DiskSpace } from './disk-space.ts'
 import { BootstrapDriver } from './bootstrap-driver.ts'
 import { SuccessorWait } from './successor-wait.ts'
@@ -22,7 +23,7 @@ import { ClusterTime } from './cluster-time.ts'
 import { QuarantineReport } from './quarantine-report.ts'
 import { RaftDriver } from './raft-driver.ts'
 import type { Recovered } from './recovery.ts'
-import { Denials, removedError, Removals } from './removals.ts'
+import { Denials, Removals } from './removals.ts'
 import { StallWatch } from './stall-watch.ts'
 import { StatusReport, newCounters } from './status-report.ts'
 import { Ticker } from './ticker.ts'
@@ -78,7 +79,7 @@ export class ConsensusLoop implements Consensus {
     this.#stored = stored
     this.#raftAddress = options.advertiseRaft ?? formatAddress(options.listen)
     const { awaitsAdmission = false } = options
-    this.#denials = new Denials(() => this.#fail(removedError(self)), awaitsAdmission)
+    this.#denials = new Denials((error) => this.#fail(error), awaitsAdmission)
     this.#writer = new LogWriter({
       pausedMs: () => this.#ticker.pausedMs,
       store,
@@ -143,7 +144,7 @@ export class ConsensusLoop implements Consensus {
       bootstrapMessage: (from, message) => this.#guard(() => this.#bootstrap.step({ kind: 'message', from, message })),
       clockReading: (from, systemNow) => this.#guard(() => this.#time.received(from, systemNow)),
       watermarks: (from, message) => this.#guard(() => this.#raft?.rollbacks.received(from, message)),
-      denied: (peer, clusterId) => this.#guard(() => this.#denied(peer, clusterId)),
+      denied: (...denial) => this.#guard(() => this.#denied(...denial)),
       fatal: (error) => (awaitsAdmission && error.code === 'wiped-node' ? undefined : this.#fail(error)),
     })
     this.#time = new ClusterTime({
@@ -216,7 +217,7 @@ export class ConsensusLoop implements Consensus {
 
   requireLevel(level: number): void {
     this.#featureLevel = level
-    this.#guard(() => this.#dropOutdated())
+    this.#guard(() => this.#dropRefused())
   }
 
   setFounders(founders: readonly NodeId[] | null): void {
@@ -245,12 +246,15 @@ export class ConsensusLoop implements Consensus {
     if (lane === 'bulk') this.#raft?.snapshots.laneOpened(node)
     // Lanes to two clusters may have opened before this node joined one of them.
     const own = this.#configuration()?.clusterId ?? this.#bootstrap.joined
-    if (own !== null) for (const foreign of this.#links.inOtherClusters(own)) this.#transport.disconnect(foreign)
-    this.#dropOutdated()
+    if (own !== null) this.#links.disconnect((hello) => hello.clusterId !== null && hello.clusterId !== own)
+    this.#dropRefused()
   }
 
-  #dropOutdated(): void {
-    for (const peer of this.#links.below(this.#featureLevel)) this.#transport.disconnect(peer)
+  /** Links stay open while the feature level and the members change. */
+  #dropRefused(): void {
+    this.#links.disconnect(
+      (hello) => (refuseOutdated(hello, this.#featureLevel) ?? refuseReplaced(hello, this.#raftStatus)) !== null,
+    )
   }
 
   #laneClosed(peer: NodeId, lane: string): void {
@@ -260,8 +264,8 @@ export class ConsensusLoop implements Consensus {
     if (lane !== 'bulk') this.#raft?.step({ kind: 'unreachable', peer })
   }
 
-  #denied(peer: NodeId, clusterId: ClusterId | null): void {
-    this.#denials.denied(peer)
+  #denied(peer: NodeId, clusterId: ClusterId | null, isReplaced: boolean): void {
+    this.#denials.denied(peer, isReplaced)
     if (clusterId !== null) this.#bootstrap.step({ kind: 'denied', peer, clusterId })
   }
 
@@ -317,6 +321,7 @@ export class ConsensusLoop implements Consensus {
     this.#committedMembers = memberIdsOf(status.committedConfiguration ?? status.configuration)
     this.#transport.relays?.review()
     this.#removals.raftChanged(status)
+    this.#dropRefused()
     this.#denials.raftChanged(status)
     this.#bootstrap.updateWaitingFor()
     if (before?.leader !== leader) this.#report.leaderChanged()
@@ -327,6 +332,7 @@ export class ConsensusLoop implements Consensus {
     if (recovered.hardState.isRecovering) this.#quarantine.joins()
     this.#raft = new RaftDriver({
       id: this.#stored.nodeId,
+      directory: this.#stored.directory,
       settings: this.#options,
       recovered,
       ports: this.#ports,
@@ -374,6 +380,8 @@ export class ConsensusLoop implements Consensus {
       addresses: { http: '', peer: '', raft: this.#raftAddress },
       version,
       featureLevel: supportedFeatureLevel,
+      directory: this.#stored.directory,
+      commitIndex: this.#raft?.status.commitIndex ?? 0,
     }
   }
 
@@ -382,6 +390,7 @@ export class ConsensusLoop implements Consensus {
     return admitPeer({
       hello,
       configuration: this.#configuration(),
+      known: this.#raft?.status ?? null,
       joined: this.#bootstrap.joined,
       neverBootstraps: bootstrapExpect === null && awaitsAdmission !== true,
       leader: this.#raftStatus?.leader ?? null,

@@ -27,10 +27,10 @@ import { decodeWatermarks, encodeWatermarks, type WatermarkMessage } from './wat
 export class PeerLinks implements TransportEvents {
   readonly #options: PeerLinksOptions
   readonly #transport: Transport
-  /** Peers with an open lane. `clusterId` comes from the handshake. */
+  /** Peers with an open lane, and their latest handshake. All lanes to a peer lead to one process. */
   readonly #peers = new Map<
     NodeId,
-    { readonly lanes: Set<string>; readonly clusterId: ClusterId | null; readonly level: number }
+    { readonly lanes: Set<string>; readonly hello: PeerHello; readonly level: number }
   >()
   readonly #addresses = new Map<NodeId, string>()
   #lastAppend: { readonly message: AppendRequest; readonly encoded: EncodedMessage } | null = null
@@ -54,14 +54,10 @@ export class PeerLinks implements TransportEvents {
     return [...this.#peers.keys()].sort()
   }
 
-  /** Peers that do not support the feature level. */
-  below(required: number): NodeId[] {
-    return [...this.#peers].flatMap(([peer, { level }]) => (level < required ? [peer] : []))
-  }
-
-  /** Peers that belong to another cluster. */
-  inOtherClusters(own: ClusterId): NodeId[] {
-    return [...this.#peers].flatMap(([peer, { clusterId }]) => (clusterId !== null && clusterId !== own ? [peer] : []))
+  /** Closes the lanes of these peers. Their redial goes through admission again. */
+  disconnect(isUnwanted: (hello: PeerHello) => boolean): void {
+    const unwanted = [...this.#peers.values()].filter(({ hello }) => isUnwanted(hello))
+    for (const { hello } of unwanted) this.#transport.disconnect(hello.node)
   }
 
   /** Sends the messages in order and in few frames. Returns those that were certainly not sent. */
@@ -126,7 +122,7 @@ export class PeerLinks implements TransportEvents {
 
   opened(peer: PeerHello, lane: string, wire: number): void {
     const { lanes } = this.#peers.get(peer.node) ?? { lanes: new Set() }
-    this.#peers.set(peer.node, { lanes: lanes.add(lane), clusterId: peer.clusterId, level: peer.featureLevel ?? 1 })
+    this.#peers.set(peer.node, { lanes: lanes.add(lane), hello: peer, level: peer.featureLevel ?? 1 })
     this.#options.log('debug', 'lane-opened', { peer: peer.node, lane, wire })
     this.#options.opened(peer, lane)
   }
@@ -170,7 +166,7 @@ export class PeerLinks implements TransportEvents {
       else this.#reject(peer, reading.malformed)
       return
     }
-    const envelope = { from: peer, to: this.#options.self }
+    const envelope = { from: peer, to: this.#options.self, directory: this.#peers.get(peer)?.hello.directory }
     const decoded =
       type === frameTypes.proposals ? decodeProposals(payload, envelope) : decodeMessage(type, payload, envelope)
     if ('malformed' in decoded) this.#reject(peer, decoded.malformed)
@@ -178,8 +174,8 @@ export class PeerLinks implements TransportEvents {
     else this.#options.message(decoded)
   }
 
-  denied(peer: NodeId, clusterId: ClusterId | null): void {
-    this.#options.denied(peer, clusterId)
+  denied(peer: NodeId, clusterId: ClusterId | null, isReplaced = false): void {
+    this.#options.denied(peer, clusterId, isReplaced)
   }
 
   refused(refusal: Parameters<TransportEvents['refused']>[0]): void {
@@ -256,8 +252,8 @@ export type PeerLinksOptions = {
   readonly snapshotMessage: (from: NodeId, message: SnapshotMessage) => void
   /** The peer's host reports that its process has exited. */
   readonly gone: (peer: NodeId) => void
-  /** The peer refused this node, which was removed or not yet added. `clusterId` is the peer's cluster. */
-  readonly denied: (peer: NodeId, clusterId: ClusterId | null) => void
+  /** The peer refused this node, which was removed, replaced or not yet added. `clusterId` is the peer's cluster. */
+  readonly denied: (peer: NodeId, clusterId: ClusterId | null, isReplaced: boolean) => void
   /** This node must stop. */
   readonly fatal: (error: OperatingError) => void
 }

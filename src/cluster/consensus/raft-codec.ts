@@ -3,8 +3,8 @@ import { entryKinds } from '../raft/entry.ts'
 import type { Entry, Index, Term } from '../raft/entry.ts'
 import type { ConfigurationChange } from '../raft/configuration.ts'
 import type { Message, MessageBody, ProposalContent, RefusalReason } from '../raft/messages.ts'
-import { isNodeId } from '../../model/ids.ts'
-import type { NodeId, ProposalId } from '../../model/ids.ts'
+import { isDirectoryId, isNodeId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { Malformed } from '../../net/wire/frame.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { copyBytes, isIndex, pack, unpack } from '../../net/wire/pack.ts'
@@ -21,19 +21,18 @@ export function encodeMessage(message: Message): { type: number; payload: Uint8A
   return { type: frameTypes[message.kind], payload: pack([message.term, ...fieldsOf(message)]) }
 }
 
-export function decodeMessage(
-  type: number,
-  payload: Uint8Array,
-  envelope: { from: NodeId; to: NodeId },
-): Message | Malformed {
+export function decodeMessage(type: number, payload: Uint8Array, envelope: Envelope): Message | Malformed {
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const term = fields[0]
   if (!isIndex(term)) return { malformed: `frame type ${type}: term` }
   const body = bodyOf(type, term, fields)
   if (body === null) return { malformed: `frame type ${type} has an invalid payload` }
-  return { from: envelope.from, to: envelope.to, term, ...body }
+  return { from: envelope.from, to: envelope.to, directory: envelope.directory, term, ...body }
 }
+
+/** What the connection says about a message. */
+type Envelope = { readonly from: NodeId; readonly to: NodeId; readonly directory?: DirectoryId | undefined }
 
 /** Encodes forwarded commands of one term as `[term, [id, data, id, data, ...]]`. */
 export function encodeProposals(term: Term, commands: readonly Command[]): { type: number; payload: Uint8Array } {
@@ -43,10 +42,7 @@ export function encodeProposals(term: Term, commands: readonly Command[]): { typ
 }
 
 /** Returns one `propose` message per command. Their data shares one copy of the payload. */
-export function decodeProposals(
-  payload: Uint8Array,
-  { from, to }: { from: NodeId; to: NodeId },
-): Message[] | Malformed {
+export function decodeProposals(payload: Uint8Array, { from, to, directory }: Envelope): Message[] | Malformed {
   const fields = unpack(copyBytes(payload))
   if ('malformed' in fields) return fields
   const [term, commands] = fields
@@ -56,7 +52,7 @@ export function decodeProposals(
     const id: unknown = commands[at]
     const data: unknown = commands[at + 1]
     if (!isProposalId(id) || !(data instanceof Uint8Array)) return { malformed: 'proposals: invalid id or command' }
-    messages.push({ from, to, term, kind: 'propose', id, content: { kind: 'command', data } })
+    messages.push({ from, to, directory, term, kind: 'propose', id, content: { kind: 'command', data } })
   }
   return messages
 }
@@ -96,7 +92,7 @@ function fieldsOf(message: Message): readonly PackedValue[] {
     case 'timeout-now':
       return []
     case 'recovery-request':
-      return [message.nonce]
+      return message.isEmpty === true ? [message.nonce, true] : [message.nonce]
     case 'recovery-response':
       return [message.nonce, message.index]
     default:
@@ -156,7 +152,7 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     case frameTypes['timeout-now']:
       return { kind: 'timeout-now' }
     case frameTypes['recovery-request']:
-      return isIndex(a) ? { kind: 'recovery-request', nonce: a } : null
+      return isIndex(a) ? { kind: 'recovery-request', nonce: a, ...(b === true && { isEmpty: true }) } : null
     case frameTypes['recovery-response']:
       return isIndex(a) && isIndex(b) ? { kind: 'recovery-response', nonce: a, index: b } : null
     default:
@@ -206,24 +202,31 @@ function dataBytes(packed: readonly unknown[]): number {
   return bytes
 }
 
-/** `['command', data]`, `['add-learner', node, promote]`, or `[kind, node]` for the other changes. */
+/**
+ * `['command', data]`, `['add-learner', node, promote, isVacant?]`, `['record', node, directory]`, or `[kind, node]` for the
+ * other changes.
+ */
 function packContent(content: ProposalContent): readonly PackedValue[] {
   if (content.kind === 'command') return [content.kind, content.data]
   const { change } = content
-  return change.kind === 'add-learner' ? [change.kind, change.node, change.promote] : [change.kind, change.node]
+  if (change.kind === 'record') return [change.kind, change.node, change.directory]
+  if (change.kind !== 'add-learner') return [change.kind, change.node]
+  return [change.kind, change.node, change.promote, ...(change.isVacant === true ? [true] : [])]
 }
 
 function unpackContent(value: unknown): ProposalContent | null {
   if (!Array.isArray(value)) return null
-  const [kind, what, promote] = value as readonly unknown[]
+  const [kind, what, ...details] = value as readonly unknown[]
   if (kind === 'command') return what instanceof Uint8Array ? { kind, data: copyBytes(what) } : null
-  const change = typeof what === 'string' && isNodeId(what) ? changeOf(kind, what, promote) : null
+  const change = typeof what === 'string' && isNodeId(what) ? changeOf(kind, what, details) : null
   return change && { kind: 'change', change }
 }
 
-function changeOf(kind: unknown, node: NodeId, promote: unknown): ConfigurationChange | null {
+function changeOf(kind: unknown, node: NodeId, [first, second]: readonly unknown[]): ConfigurationChange | null {
   if (kind === 'promote' || kind === 'demote' || kind === 'remove') return { kind, node }
-  return kind === 'add-learner' && typeof promote === 'boolean' ? { kind, node, promote } : null
+  if (kind === 'record') return isDirectoryId(first) ? { kind, node, directory: first } : null
+  if (kind !== 'add-learner' || typeof first !== 'boolean') return null
+  return { kind, node, promote: first, ...(second === true && { isVacant: true }) }
 }
 
 const refusalReasons: Record<RefusalReason, true> = {

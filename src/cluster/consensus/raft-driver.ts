@@ -2,7 +2,7 @@ import type { Persist, RaftEvent, RaftStatus } from '../raft/effects.ts'
 import { entryBytes, type Index } from '../raft/entry.ts'
 import type { Message } from '../raft/messages.ts'
 import { Raft } from '../raft/raft.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId } from '../../model/ids.ts'
 import type { Timer } from '../../std/clock.ts'
 import type { ConsensusEvents, ConsensusOptions } from './consensus.ts'
 import type { DiskSpace } from './disk-space.ts'
@@ -40,7 +40,7 @@ export class RaftDriver {
   constructor(options: RaftDriverOptions) {
     const { id, settings, recovered, ports, links, writer, counters, disk, events, guard, isEnding, failed } = options
     this.#runTurn = () => guard(() => this.#turn())
-    const given = raftOptions({ id, seed: ports.seed, recovered, options: settings })
+    const given = raftOptions({ id, directory: options.directory, seed: ports.seed, recovered, options: settings })
     this.#options = options
     this.#raft = new Raft(given)
     this.#pacer = new RoundPacer({
@@ -203,6 +203,7 @@ export class RaftDriver {
 
 export type RaftDriverOptions = {
   readonly id: NodeId
+  readonly directory: DirectoryId
   readonly settings: ConsensusOptions
   readonly recovered: Recovered
   readonly ports: ConsensusPorts

@@ -1,5 +1,5 @@
 import type { RaftOptions } from '../raft/effects.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId } from '../../model/ids.ts'
 import type { ConsensusOptions } from './consensus.ts'
 import * as limits from './limits.ts'
 import type { Recovered } from './recovery.ts'
@@ -9,6 +9,7 @@ import type { Recovered } from './recovery.ts'
  */
 export function raftOptions(given: {
   readonly id: NodeId
+  readonly directory: DirectoryId
   readonly seed: number
   readonly recovered: Recovered
   readonly options: ConsensusOptions
@@ -18,6 +19,7 @@ export function raftOptions(given: {
   const ticks = Math.round((electionTimeoutMs * heartbeatTicks) / heartbeatMs)
   return {
     id: given.id,
+    directory: given.directory,
     seed: given.seed,
     ...given.recovered,
     heartbeatTicks,

@@ -1,4 +1,4 @@
-import type { Configuration } from '../raft/configuration.ts'
+import { isVacant, type Configuration } from '../raft/configuration.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 import { isMember, tallyVotes } from '../raft/quorum.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -35,29 +35,32 @@ export class Removals {
  * one of the denying voters has a later configuration.
  */
 export class Denials {
-  readonly #removed: () => void
-  readonly #by = new Set<NodeId>()
+  readonly #removed: (error: OperatingError) => void
+  /** For each peer that has denied this node, whether it has given the id to another directory. */
+  readonly #by = new Map<NodeId, boolean>()
   #status: RaftStatus | null = null
   /** The last configuration that this node knows to be committed. */
   #members: Configuration | null = null
   /** The node expects to be denied until it first hears from a leader. */
   #awaitsAdmission: boolean
 
-  constructor(removed: () => void, awaitsAdmission = false) {
+  constructor(removed: (error: OperatingError) => void, awaitsAdmission = false) {
     this.#removed = removed
     this.#awaitsAdmission = awaitsAdmission
   }
 
-  denied(peer: NodeId): void {
+  denied(peer: NodeId, isReplaced = false): void {
     const members = this.#members
     if (this.#status === null || members === null || this.#awaitsAdmission) return
     const { id, configuration, leader, isRecovering } = this.#status
     if (isRecovering || leader !== null) return
     // A joining node is in no committed configuration that it knows of, and keeps waiting for admission.
-    if (members.voters.length === 0 || (isMember(configuration, id) && !isMember(members, id))) return
-    this.#by.add(peer)
-    const denials = new Map([...this.#by].map((voter) => [voter, false]))
-    if (tallyVotes(members, denials) === 'lost') this.#removed()
+    const isJoining = isMember(configuration, id) && !isVacant(configuration, id) && !isMember(members, id)
+    if (members.voters.length === 0 || isJoining) return
+    this.#by.set(peer, isReplaced)
+    const denials = new Map([...this.#by.keys()].map((voter) => [voter, false]))
+    if (tallyVotes(members, denials) !== 'lost') return
+    this.#removed([...this.#by.values()].includes(true) ? replacedError(id) : removedError(id))
   }
 
   admitted(peer: NodeId): void {
@@ -78,6 +81,13 @@ export function removedError(node: NodeId): OperatingError {
   return new OperatingError(
     'removed',
     `node ${node} was removed from the cluster; to rejoin, run "quorate token create" on a member and start the node with that token and an empty node.dataDir, or add --replace to the join command if it prints one; to keep its data, run "quorate raft add-learner ${node}" on a member and restart the node`,
+  )
+}
+
+function replacedError(node: NodeId): OperatingError {
+  return new OperatingError(
+    'removed',
+    `node ${node} was replaced, and this is its old data directory, which is unchanged; keep this machine off; to use it as a new node, run "quorate token create" on a member and start it with that token, another node.id and an empty node.dataDir, or add --replace to the join command if it prints one`,
   )
 }
 

@@ -14,7 +14,8 @@ export async function startConsensus(
     const { stored, recovered } = await recoverStores(opened, ports, (...line) => events.log(...line))
     const loop = new ConsensusLoop({ options, events, ports, stored, recovered })
     const raftAddress = await loop.start()
-    return { consensus: loop, node: stored.nodeId, generation: stored.generation, boot: ports.boot, raftAddress }
+    const { nodeId: node, directory, generation } = stored
+    return { consensus: loop, node, directory, generation, boot: ports.boot, raftAddress }
   } catch (error) {
     await ports.snapshots.close()
     await ports.store.close()

@@ -1,5 +1,5 @@
-import type { NodeId, ProposalId } from '../../model/ids.ts'
-import { changeConfiguration, encodeConfiguration, isJoint, leaveJoint } from './configuration.ts'
+import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
+import { changeConfiguration, directoryOf, encodeConfiguration, isJoint, leaveJoint } from './configuration.ts'
 import type { Configuration, ConfigurationChange } from './configuration.ts'
 import type { Core } from './core.ts'
 import type { Entry } from './entry.ts'
@@ -19,14 +19,29 @@ import { furthestVoter, sendTimeoutNow } from './transfer.ts'
 /** A learner has caught up once it has had all committed entries for this many consecutive heartbeat rounds. */
 const caughtUpRounds = 3
 
-/** The configuration that results from the change, or the reason to refuse it. */
-export function planChange(core: Core, change: ConfigurationChange): Configuration | RefusalReason {
+/**
+ * The configuration that results from the change, or the reason to refuse it. `isEmpty` says that a directory without a
+ * log has asked for the record.
+ */
+export function planChange(
+  core: Core,
+  change: ConfigurationChange,
+  { isEmpty = false } = {},
+): Configuration | RefusalReason {
   const { configuration, configurationIndex } = core.log
   const isSettled = configurationIndex <= core.commitIndex && !isJoint(configuration)
   if (!isSettled || !core.hasCommittedOwnTerm) return 'change-under-way'
   if (change.kind === 'promote' && !isPromotable(core, change.node)) return 'change-refused'
+  if (change.kind === 'record') {
+    const isAllowed = isEmpty
+      ? configuration.learners.includes(change.node)
+      : isProven(core, change.node, change.directory)
+    if (!isAllowed) return 'change-refused'
+  }
   const changed = changeConfiguration(configuration, change)
   if (changed === undefined) return 'change-refused'
+  // The record of a learner that may be promoted follows within moments.
+  if (change.kind === 'promote' && lacksRecord(configuration, change.node)) return 'change-under-way'
   // A missing healthy majority is usually temporary, so the refusal is retryable.
   return hasMajority(core, changed) ? changed : 'change-under-way'
 }
@@ -51,6 +66,20 @@ function isPromotable(core: Core, learner: NodeId): boolean {
   const progress = core.progress.get(learner)
   if (progress?.state !== 'replicate' || !isHealthy(core, progress)) return false
   return progress.match >= core.log.configurationIndex
+}
+
+function lacksRecord(configuration: Configuration, node: NodeId): boolean {
+  return configuration.directories !== undefined && directoryOf(configuration, node) === undefined
+}
+
+/** Whether a member without a record has shown that this directory holds the log, up to an entry of this term. */
+function isProven(core: Core, node: NodeId, directory: DirectoryId): boolean {
+  const { log, term, options } = core
+  if (log.configuration.directories?.some((record) => record[0] === node) === true) return false
+  if (node === core.id) return directory === options.directory
+  const progress = core.progress.get(node)
+  if (progress?.directory !== directory || !countsTowardQuorum(progress)) return false
+  return progress.match >= log.baseIndex && log.term(progress.match) === term
 }
 
 export function appendConfiguration(core: Core, id: ProposalId, configuration: Configuration): Entry {

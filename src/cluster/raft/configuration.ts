@@ -1,5 +1,5 @@
-import { compareIds, isNodeId } from '../../model/ids.ts'
-import type { ClusterId, NodeId } from '../../model/ids.ts'
+import { compareIds, isDirectoryId, isNodeId } from '../../model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId } from '../../model/ids.ts'
 
 /**
  * The cluster's membership, stored in `configuration` entries. Every log starts with one, which all initial voters
@@ -18,6 +18,30 @@ export type Configuration = {
    * other configuration has the bytes that releases below feature level 10 write.
    */
   readonly learnersNext?: readonly NodeId[]
+  /** The members' data directories (directories.ts). Absent unless there are any, as always below feature level 11. */
+  readonly directories?: readonly DirectoryRecord[]
+}
+
+/** `vacant` keeps a learner's place for an empty directory. */
+export type DirectoryRecord = readonly [node: NodeId, directory: DirectoryId | 'vacant']
+
+export function directoryOf(configuration: Configuration, node: NodeId): DirectoryId | undefined {
+  const recorded = recordOf(configuration, node)
+  return recorded === 'vacant' ? undefined : recorded
+}
+
+export function isVacant(configuration: Configuration, node: NodeId): boolean {
+  return recordOf(configuration, node) === 'vacant'
+}
+
+/** Whether this directory may act under the node id. Any may, if the configuration has no record of that id. */
+export function mayBe(configuration: Configuration, node: NodeId, directory: DirectoryId | undefined): boolean {
+  const recorded = recordOf(configuration, node)
+  return recorded === undefined || recorded === directory
+}
+
+function recordOf({ directories }: Configuration, node: NodeId): DirectoryRecord[1] | undefined {
+  return directories?.find((record) => record[0] === node)?.[1]
 }
 
 /** The configuration of a joining node that has not received any entries yet. */
@@ -37,8 +61,10 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 export function encodeConfiguration(configuration: Configuration): Uint8Array {
-  const { clusterId, voters, votersOutgoing, learners, promotable, learnersNext } = configuration
-  return encoder.encode(JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable, learnersNext }))
+  const { clusterId, voters, votersOutgoing, learners, promotable, learnersNext, directories } = configuration
+  return encoder.encode(
+    JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable, learnersNext, directories }),
+  )
 }
 
 /** Returns undefined if the bytes are not a valid configuration. */
@@ -50,18 +76,46 @@ export function decodeConfiguration(data: Uint8Array): Configuration | undefined
     return undefined
   }
   if (typeof value !== 'object' || value === null) return undefined
-  const { clusterId, voters, votersOutgoing, learners, promotable, learnersNext } = value as Record<string, unknown>
+  const { clusterId, voters, votersOutgoing, learners, promotable, learnersNext, directories } = value as Record<
+    string,
+    unknown
+  >
   if (typeof clusterId !== 'string' || clusterId === '') return undefined
   if (!isIdList(voters) || voters.length === 0 || !isIdList(votersOutgoing)) return undefined
   if (!isIdList(learners) || !isIdList(promotable)) return undefined
   const voting = new Set([...voters, ...votersOutgoing])
   const learning = new Set(learners)
   if (learners.some((id) => voting.has(id)) || promotable.some((id) => !learning.has(id))) return undefined
-  const configuration = { clusterId: clusterId as ClusterId, voters, votersOutgoing, learners, promotable }
+  if (directories !== undefined && !areRecordsOf(directories, voting, learning)) return undefined
+  const configuration: Configuration = {
+    clusterId: clusterId as ClusterId,
+    voters,
+    votersOutgoing,
+    learners,
+    promotable,
+    ...(directories !== undefined && { directories }),
+  }
   if (learnersNext === undefined) return configuration
   if (!isIdList(learnersNext) || learnersNext.length === 0) return undefined
   if (learnersNext.some((id) => voters.includes(id) || !votersOutgoing.includes(id))) return undefined
   return { ...configuration, learnersNext }
+}
+
+function areRecordsOf(
+  value: unknown,
+  voters: ReadonlySet<NodeId>,
+  learners: ReadonlySet<NodeId>,
+): value is DirectoryRecord[] {
+  if (!Array.isArray(value) || value.length === 0 || !value.every((each) => Array.isArray(each))) return false
+  const records = value as readonly (readonly unknown[])[]
+  const nodes = records.map(([node]) => node)
+  if (!isIdList(nodes)) return false
+  return nodes.every((node, at) => {
+    const directory = records[at]?.[1]
+    return directory === 'vacant'
+      ? learners.has(node)
+      : isDirectoryId(directory) && (voters.has(node) || learners.has(node))
+  })
 }
 
 function isIdList(value: unknown): value is NodeId[] {
@@ -74,8 +128,13 @@ function isIdList(value: unknown): value is NodeId[] {
 
 /** A single membership change. */
 export type ConfigurationChange =
-  /** A learner receives the log but does not vote. With `promote`, it becomes a voter once it has caught up. */
-  | { readonly kind: 'add-learner'; readonly node: NodeId; readonly promote: boolean }
+  /**
+   * A learner receives the log but does not vote. With `promote`, it becomes a voter once it has caught up. With
+   * `isVacant`, only an empty directory may become that learner. Without it, a vacant place is opened to any directory.
+   */
+  | { readonly kind: 'add-learner'; readonly node: NodeId; readonly promote: boolean; readonly isVacant?: boolean }
+  /** Binds a member to its data directory. */
+  | { readonly kind: 'record'; readonly node: NodeId; readonly directory: DirectoryId }
   | { readonly kind: 'promote'; readonly node: NodeId }
   /** Makes a voter a learner. A leader that demotes itself steps down once that is committed. */
   | { readonly kind: 'demote'; readonly node: NodeId }
@@ -93,22 +152,30 @@ export function changeConfiguration(from: Configuration, change: ConfigurationCh
   switch (change.kind) {
     case 'add-learner': {
       if (voters.includes(node) || !isNodeId(node)) return undefined
-      if (learners.includes(node) && promotable.includes(node) === change.promote) return undefined
+      const isLearner = learners.includes(node)
+      if (isLearner && change.isVacant === true) return undefined
+      if (isLearner && promotable.includes(node) === change.promote && !isVacant(from, node)) return undefined
       const others = without(promotable, node)
-      return {
+      const added = {
         ...from,
         learners: including(learners, node),
         promotable: change.promote ? including(others, node) : others,
       }
+      return withRecord(added, node, change.isVacant === true ? 'vacant' : directoryOf(from, node))
+    }
+    case 'record': {
+      const recorded = recordOf(from, node)
+      const mayChange = learners.includes(node) || (voters.includes(node) && recorded === undefined)
+      return mayChange && recorded !== change.directory ? withRecord(from, node, change.directory) : undefined
     }
     case 'promote':
-      if (!learners.includes(node)) return undefined
+      if (!learners.includes(node) || isVacant(from, node)) return undefined
       return { ...withoutNode(from, node), voters: including(voters, node), votersOutgoing: voters }
     case 'demote':
       if (!voters.includes(node) || voters.length === 1) return undefined
       return { ...withoutNode(from, node), votersOutgoing: voters, learnersNext: [node] }
     case 'remove':
-      if (learners.includes(node)) return withoutNode(from, node)
+      if (learners.includes(node)) return withRecord(withoutNode(from, node), node, undefined)
       if (!voters.includes(node) || voters.length === 1) return undefined
       return { ...withoutNode(from, node), votersOutgoing: voters }
     default:
@@ -122,7 +189,19 @@ export function isJoint(configuration: Configuration): boolean {
 
 /** The configuration that follows a committed joint one. */
 export function leaveJoint({ learnersNext = [], ...joint }: Configuration): Configuration {
-  return { ...joint, votersOutgoing: [], learners: [...joint.learners, ...learnersNext].sort(compareIds) }
+  const left = { ...joint, votersOutgoing: [], learners: [...joint.learners, ...learnersNext].sort(compareIds) }
+  const removed = joint.votersOutgoing.filter((node) => !left.voters.includes(node) && !left.learners.includes(node))
+  return removed.reduce<Configuration>((configuration, node) => withRecord(configuration, node, undefined), left)
+}
+
+function withRecord(
+  { directories = [], ...rest }: Configuration,
+  node: NodeId,
+  directory: DirectoryRecord[1] | undefined,
+): Configuration {
+  const records = directories.filter((record) => record[0] !== node)
+  if (directory !== undefined) records.push([node, directory])
+  return records.length === 0 ? rest : { ...rest, directories: records.sort((a, b) => compareIds(a[0], b[0])) }
 }
 
 function withoutNode(from: Configuration, node: NodeId): Configuration {

@@ -1,6 +1,7 @@
 import { assert } from '../../std/assert.ts'
 import { Random } from '../../std/random.ts'
-import type { NodeId, ProposalId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
+import { mayBe } from './configuration.ts'
 import type { RaftEffects, RaftOptions, Role } from './effects.ts'
 import type { HardState, Index, Term } from './entry.ts'
 import { RaftLog } from './log.ts'
@@ -38,6 +39,8 @@ export class Core {
   term: Term
   /** The vote cast in `term`. It never changes within a term. */
   vote: NodeId | null
+  /** The directory that got that vote. Null if the vote is from before this node's start (directories.ts). */
+  voteDirectory: DirectoryId | undefined | null = null
   /** This node may have lost acknowledged state, so it does not vote or count toward a quorum (recovery.ts). */
   isRecovering: boolean
   /** Set while recovering under a known leader. */
@@ -134,14 +137,15 @@ export class Core {
    */
   get isVoter(): boolean {
     const { log } = this
-    if (this.isRecovering) return false
+    if (this.isRecovering || !mayBe(log.configuration, this.id, this.options.directory)) return false
     if (isVoter(log.configuration, this.id)) return true
     const isUncommitted = log.configurationIndex > this.commitIndex
     return isUncommitted && isVoter(log.configurationAt(log.configurationIndex - 1), this.id)
   }
 
-  knows(id: NodeId): boolean {
-    return id !== this.id && isMember(this.log.configuration, id)
+  knows(id: NodeId, directory: DirectoryId | undefined): boolean {
+    const { configuration } = this.log
+    return id !== this.id && isMember(configuration, id) && mayBe(configuration, id, directory)
   }
 
   /** A leader knows the true commit index only once it has committed an entry of its own term (thesis 6.4). */

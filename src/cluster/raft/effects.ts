@@ -1,4 +1,4 @@
-import type { NodeId, ProposalId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { Configuration } from './configuration.ts'
 import type { Entry, HardState, Index, Term } from './entry.ts'
 import type { Message, ProposalContent, RefusalReason } from './messages.ts'
@@ -141,6 +141,8 @@ export type MemberProgress = {
 /** The stored state at startup, and the limits. */
 export type RaftOptions = {
   readonly id: NodeId
+  /** This node's data directory. Without it, the node can act only while no configuration has a record of it. */
+  readonly directory?: DirectoryId | undefined
   readonly hardState: HardState
   /** Covers the compacted part of the log. Null if the log starts at entry 1. */
   readonly snapshot: SnapshotMeta | null

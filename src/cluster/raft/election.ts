@@ -134,12 +134,12 @@ export function onPreVoteRequest(core: Core, message: PreVoteRequest): void {
 export function onVoteRequest(core: Core, message: VoteRequest): void {
   // Check stickiness again: another message may have raised the term, which does not end a lease.
   const isFree = core.vote === null && core.leader === null && (message.transfer || !core.isSticky)
+  const isRepeat = core.vote === message.from && core.voteDirectory === message.directory
   const granted =
-    message.term === core.term &&
-    (core.vote === message.from || isFree) &&
-    core.log.isUpToDate(message.lastIndex, message.lastTerm)
+    message.term === core.term && (isRepeat || isFree) && core.log.isUpToDate(message.lastIndex, message.lastTerm)
   if (granted) {
     core.vote = message.from
+    core.voteDirectory = message.directory
     joinElection(core, core.term)
     core.electionElapsed = 0
   }

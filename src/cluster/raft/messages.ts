@@ -1,4 +1,4 @@
-import type { NodeId, ProposalId } from '../../model/ids.ts'
+import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { ConfigurationChange } from './configuration.ts'
 import type { Entry, Index, Term } from './entry.ts'
 
@@ -10,7 +10,13 @@ import type { Entry, Index, Term } from './entry.ts'
  * that the sender belongs to this cluster, but it may be absent from the receiver's configuration: a lagging node must
  * accept the leader and candidates of a configuration that it has not received yet.
  */
-export type Message = { readonly from: NodeId; readonly to: NodeId; readonly term: Term } & MessageBody
+export type Message = {
+  readonly from: NodeId
+  readonly to: NodeId
+  readonly term: Term
+  /** The sender's data directory. The receiver takes it from the handshake, in which older releases name none. */
+  readonly directory?: DirectoryId | undefined
+} & MessageBody
 
 export type MessageBody =
   | { readonly kind: 'pre-vote-request'; readonly lastIndex: Index; readonly lastTerm: Term }
@@ -67,8 +73,9 @@ export type MessageBody =
   /**
    * Sent instead of any other response by a node that lost acknowledged state. It asks the leader to stop counting it,
    * and to name the index from which it counts again (recovery.ts). `nonce` identifies the attempt and is echoed.
+   * `isEmpty` says that the sender has no log at all (directories.ts).
    */
-  | { readonly kind: 'recovery-request'; readonly nonce: number }
+  | { readonly kind: 'recovery-request'; readonly nonce: number; readonly isEmpty?: true }
   /** The receiver counts again once it has the entry at `index`, and this leader reports it committed in this term. */
   | { readonly kind: 'recovery-response'; readonly nonce: number; readonly index: Index }
 

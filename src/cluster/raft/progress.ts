@@ -1,8 +1,11 @@
+import type { DirectoryId } from '../../model/ids.ts'
 import { Inflights } from './inflights.ts'
 import type { Index, Term } from './entry.ts'
 
 /** The leader's view of one other member. It is created on election, or when the member is added. */
 export type Progress = {
+  /** The data directory that all of this describes. Unknown until the member has answered. */
+  directory: DirectoryId | undefined
   /**
    * The highest index known to be durable and matching. Within a term, it decreases only if the member reports a loss.
    */
@@ -58,6 +61,7 @@ export function countsTowardQuorum({ recovery }: Progress): boolean {
 /** A leader first assumes that the member has its whole log (paper 5.3), and probes that. */
 export function newProgress(lastIndex: Index): Progress {
   return {
+    directory: undefined,
     match: 0,
     next: lastIndex + 1,
     state: 'probe',

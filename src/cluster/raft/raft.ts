@@ -42,6 +42,7 @@ import { onTargetUnreachable, startTransfer } from './transfer.ts'
  * - log.ts, persistence.ts and snapshots.ts: the in-memory log, write batches and compaction.
  * - reads.ts: ReadIndex and lease reads.
  * - configuration-change.ts and quorum.ts: learners and joint consensus.
+ * - directories.ts: what tells a member from an earlier one with the same id.
  * - recovery.ts, full-disk.ts and slow-disk.ts extend Raft to disks that lose data, fill up or are slow.
  *
  * ## Rules

@@ -1,5 +1,6 @@
 import { unreachable } from '../../std/assert.ts'
 import type { Core } from './core.ts'
+import { noteDirectory } from './directories.ts'
 import { onPreVoteRequest, onTimeoutNow, onVoteRequest, onVoteResponse } from './election.ts'
 import { onAppendRequest, onHeartbeatRequest } from './follower.ts'
 import type { Message } from './messages.ts'
@@ -17,7 +18,8 @@ import { joinElection } from './slow-disk.ts'
 
 /** Adopts a higher term where required (paper 5.1), then dispatches the message. */
 export function receive(core: Core, message: Message): void {
-  if (message.to !== core.id || !isWellFormed(message) || !acceptsSender(core, message)) return
+  if (message.to !== core.id || !isWellFormed(message)) return
+  if (!noteDirectory(core, message) || !acceptsSender(core, message)) return
   if (message.term < core.term) {
     receiveStale(core, message)
     return
@@ -146,7 +148,7 @@ function acceptsSender(core: Core, message: Message): boolean {
   if (message.from === core.id) return false
   const isCandidate = message.kind === 'pre-vote-request' || message.kind === 'vote-request'
   if (isCandidate && core.isRecovering) return false
-  if (core.knows(message.from) || core.leader === message.from) return true
+  if (core.knows(message.from, message.directory) || core.leader === message.from) return true
   if (message.kind === 'append-request' || message.kind === 'heartbeat-request') return message.term >= core.term
   if (message.kind === 'append-accepted' || message.kind === 'append-rejected') {
     return message.term === core.term && core.progress.has(message.from)

@@ -68,7 +68,12 @@ export function isHeldBack(core: Core): boolean {
   core.recovery ??= { nonce: core.drawNonce(), index: null }
   if (core.recovery.index !== null) return false
   assert(core.leader !== null, 'only a leader is asked')
-  core.sendWhenDurable(core.leader, { kind: 'recovery-request', nonce: core.recovery.nonce })
+  const { nonce } = core.recovery
+  core.sendWhenDurable(core.leader, {
+    kind: 'recovery-request',
+    nonce,
+    ...(core.log.lastIndex === 0 && { isEmpty: true }),
+  })
   return true
 }
 

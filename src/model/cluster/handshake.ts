@@ -1,5 +1,5 @@
 import type { Addresses } from '../addresses.ts'
-import type { ClusterId, NodeId } from '../ids.ts'
+import type { ClusterId, DirectoryId, NodeId } from '../ids.ts'
 import type { ErrorCode, OperatingError } from '../operating-error.ts'
 import type { LevelSupport } from './feature-level.ts'
 
@@ -12,6 +12,10 @@ import type { LevelSupport } from './feature-level.ts'
 /** A node's identity in the handshake. Both proofs cover it. */
 export type PeerHello = LevelSupport & {
   readonly node: NodeId
+  /** The id of its data directory. Releases before 0.11.0 send neither this nor `commitIndex`. */
+  readonly directory?: DirectoryId | undefined
+  /** How much of the log it knows to be committed. 0 if it has no log. */
+  readonly commitIndex?: number | undefined
   /** Boot counter of the data directory. */
   readonly generation: number
   /** Random process id. It distinguishes two live processes that have the same node id. */

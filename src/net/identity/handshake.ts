@@ -12,6 +12,7 @@ import type {
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
+import { areNamesakes } from './namesakes.ts'
 import type { ClusterSecret } from './secret.ts'
 
 /**
@@ -146,6 +147,10 @@ export class Handshake {
       return this.#refuse(new OperatingError('wrong-cluster', message), false)
     }
     if (peer.boot === own.peer.boot) return this.#end({ why: 'self' }, [])
+    if (peer.node === own.peer.node && areNamesakes(peer, own.peer)) {
+      const message = `two data directories have the node id ${peer.node}; the members admit one of them, and tell the other to stop`
+      return this.#refuse(new OperatingError('bad-config', message), false)
+    }
     if (peer.node === own.peer.node) {
       const message = `two live processes have the node id ${peer.node}; ${duplicateAdvice(peer.node)}`
       return this.#refuse(new OperatingError('duplicate-node', message), yieldsTo(own.peer, peer))

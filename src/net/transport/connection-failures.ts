@@ -25,7 +25,9 @@ export class ConnectionFailures {
 
   refused({ address, role }: Pick<LaneConnection, 'address' | 'role'>, end: Refused): void {
     const peer = end.node
-    if (end.by === 'peer' && peer !== null && end.error.code === 'denied') this.#events()?.denied?.(peer, end.clusterId)
+    const { code } = end.error
+    if (end.by === 'peer' && peer !== null && (code === 'denied' || code === 'removed'))
+      this.#events()?.denied?.(peer, end.clusterId, code === 'removed')
     // An incoming connection's port changes with every attempt, so identify it by node id or host.
     const from = role === 'dialer' ? address : (peer ?? address.slice(0, address.lastIndexOf(':')))
     const emit = (fatal: boolean): void => {

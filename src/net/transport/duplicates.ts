@@ -7,6 +7,7 @@ import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
 import { duplicateAdvice } from '../identity/handshake.ts'
+import { areNamesakes } from '../identity/namesakes.ts'
 
 /** A process at the same address is most likely a restart, so it waits less than one from elsewhere. */
 const elsewhereFactor = 5
@@ -31,9 +32,10 @@ export class IdReservations {
   }
 
   /** Whether the id is reserved for another process. If so, `retry` is called a moment later. */
-  defers({ node, boot, addresses }: PeerHello, retry: () => void): boolean {
+  defers(hello: PeerHello, retry: () => void): boolean {
+    const { node, boot, addresses } = hello
     const silent = this.#silent.get(node)
-    if (silent === undefined || silent.hello.boot === boot) return false
+    if (silent === undefined || silent.hello.boot === boot || areNamesakes(silent.hello, hello)) return false
     const factor = addresses.raft === silent.hello.addresses.raft ? 1 : elsewhereFactor
     if (this.#clock.monotonic() - silent.sinceMs >= factor * this.#reservedMs) return false
     this.#clock.after(retryMs, retry)

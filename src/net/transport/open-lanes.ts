@@ -1,6 +1,7 @@
-import type { PeerHello } from '../../model/cluster/handshake.ts'
+import type { AdmitPeer, PeerHello } from '../../model/cluster/handshake.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { areNamesakes, displaces } from '../identity/namesakes.ts'
 import { duplicateError, type IdReservations } from './duplicates.ts'
 import type { LaneConnection } from './lane-connection.ts'
 import { LaneMove } from './relay/lane-move.ts'
@@ -40,6 +41,8 @@ export class OpenLanes {
   decide(connection: Contender, peer: PeerHello): void {
     if (connection.isClosed) return
     const older = [...(this.#open.get(peer.node)?.values() ?? [])].filter((open) => open.peer?.boot !== peer.boot)
+    const namesake = older.find((open) => open.peer !== null && areNamesakes(open.peer, peer))?.peer
+    if (namesake) return this.#meetNamesake(connection, peer, { namesake, older })
     if (older.length > 0) return this.#probeOlder(connection, peer, older)
     if (this.#options.reservations.defers(peer, () => this.decide(connection, peer))) return
     if (this.#givesWay(connection, peer)) return connection.giveWay()
@@ -114,6 +117,19 @@ export class OpenLanes {
     return true
   }
 
+  /** Another data directory with the same node id is connected. Neither is a duplicate, but only one can have the lanes. */
+  #meetNamesake(
+    connection: Contender,
+    peer: PeerHello,
+    { namesake, older }: { namesake: PeerHello; older: readonly Contender[] },
+  ): void {
+    const refusal = this.#options.admit(peer)
+    if (refusal !== null) return connection.refuse(refusal)
+    // The next attempt finds the lanes free.
+    if (displaces(peer, namesake)) for (const open of older) open.terminate()
+    connection.giveWay()
+  }
+
   /** Another process with the same node id is connected. If it still responds, the new one is a duplicate. */
   #probeOlder(connection: Contender, peer: PeerHello, older: readonly Contender[]): void {
     let waiting = older.length
@@ -160,6 +176,7 @@ export type Contender = Pick<
 
 export type OpenLanesOptions = {
   readonly node: NodeId
+  readonly admit: AdmitPeer
   readonly probeTimeoutMs: number
   readonly reservations: IdReservations
   readonly closed: (node: NodeId, lane: string) => void

@@ -52,10 +52,10 @@ export type TransportEvents = {
    */
   gone?(peer: NodeId): void
   /**
-   * An authenticated peer refused this node with `denied`. `clusterId` is the peer's cluster. Emitted every time, in
-   * addition to `refused`.
+   * An authenticated peer refused this node with `denied`, or with `removed` because it was replaced. `clusterId` is the
+   * peer's cluster. Emitted every time, in addition to `refused`.
    */
-  denied?(peer: NodeId, clusterId: ClusterId | null): void
+  denied?(peer: NodeId, clusterId: ClusterId | null, isReplaced?: boolean): void
   /**
    * Either side refused a handshake. `peer` is set if it has proven the secret. `fatal` means that this node must stop,
    * because it is wiped or a duplicate.

@@ -82,6 +82,7 @@ export class WebSocketTransport implements Transport {
     const reservations = new IdReservations(options.clock, Math.min(2 * options.livenessMs, probeTimeoutMsMax))
     this.#lanes = new OpenLanes({
       reservations,
+      admit: options.admit,
       node: options.hello().node,
       probeTimeoutMs: Math.min(options.livenessMs, probeTimeoutMsMax),
       closed: (peer, lane) => this.#events?.closed(peer, lane),

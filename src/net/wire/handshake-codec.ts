@@ -1,17 +1,18 @@
 import { unreachable } from '../../std/assert.ts'
-import { isNodeId } from '../../model/ids.ts'
+import { isDirectoryId, isNodeId } from '../../model/ids.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { errorCodes } from '../../model/operating-error.ts'
 import type {
   ConnectionHello,
   HandshakeMessage,
   HandshakeRefusalCode,
+  PeerHello,
   SentHello,
   WireVersions,
 } from '../../model/cluster/handshake.ts'
 import type { Malformed } from './frame.ts'
 import { frameTypes } from './frame-types.ts'
-import { copyBytes, isIndex, isText, pack, unpack } from './pack.ts'
+import { copyBytes, isIndex, isText, pack, unpack, type PackedValue } from './pack.ts'
 
 /**
  * Encodes handshake messages. A hello is nested as a byte string, because the proofs cover it as sent. Its first six
@@ -63,9 +64,19 @@ export function encodeHello(hello: ConnectionHello): SentHello {
     peerAddress,
     raft,
     peer.version,
-    ...(peer.featureLevel === undefined ? [] : [peer.featureLevel, peer.featureLevelMax ?? null]),
+    ...laterFields(peer),
   ])
   return { versions, node: peer.node, hello, bytes: copyBytes(bytes) }
+}
+
+/** The fields that later releases have appended. */
+function laterFields({ featureLevel, featureLevelMax = null, directory, commitIndex = 0 }: LaterFields): PackedValue[] {
+  if (directory !== undefined) return [featureLevel ?? null, featureLevelMax, directory, commitIndex]
+  return featureLevel === undefined ? [] : [featureLevel, featureLevelMax]
+}
+
+type LaterFields = Pick<PeerHello, 'featureLevel' | 'directory' | 'commitIndex'> & {
+  readonly featureLevelMax?: number | null | undefined
 }
 
 export function encodeHandshakeMessage(message: HandshakeMessage): { type: number; payload: Uint8Array } {
@@ -131,14 +142,15 @@ function decodeHello(value: unknown): SentHello | Malformed {
   const [nonce, kind, lane, node, generation, boot, clusterName, id, promised, http, peer, raft, version] =
     rest as unknown as Guarded<typeof helloFields>
   const addresses = { http, peer, raft }
-  const [featureLevel, featureLevelMax] = rest.slice(helloFields.length)
+  const [featureLevel, featureLevelMax, directory, commitIndex] = rest.slice(helloFields.length)
   const support = isIndex(featureLevel) && { featureLevel, ...(isIndex(featureLevelMax) && { featureLevelMax }) }
+  const log = isDirectoryId(directory) && isIndex(commitIndex) && { directory, commitIndex }
   const hello: ConnectionHello = {
     versions,
     nonce: copyBytes(nonce),
     kind,
     lane,
-    peer: { node, generation, boot, clusterName, clusterId: id, promised, addresses, version, ...support },
+    peer: { node, generation, boot, clusterName, clusterId: id, promised, addresses, version, ...support, ...log },
   }
   return { versions, node, hello, bytes }
 }

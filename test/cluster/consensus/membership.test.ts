@@ -255,6 +255,7 @@ describe('admission', () => {
     admitPeer({
       hello,
       configuration,
+      known: { configuration, commitIndex: 10 },
       joined: null,
       neverBootstraps: false,
       leader: n1,
@@ -263,7 +264,28 @@ describe('admission', () => {
       ...change_,
     })?.code ?? 'welcome'
 
+  const [own, other] = ['a'.repeat(16), 'b'.repeat(16)] as never[]
+  const recorded = {
+    ...configuration,
+    directories: [
+      [n2, own],
+      [n3, 'vacant'],
+    ],
+  } as never
+  const bound = { configuration: recorded, known: { configuration: recorded, commitIndex: 10 } }
+  const withLog = (node: string, directory, commitIndex = 5) => helloOf(node, { clusterId: c1, directory, commitIndex })
+  const joined = (node: string, directory) => helloOf(node, { promised: c1, directory, commitIndex: 0 })
+
   it.each([
+    ['a voter with its own directory', withLog('n2', own), bound, 'welcome'],
+    ['a voter that has lost its log, but not its directory', joined('n2', own), bound, 'welcome'],
+    ['a replaced machine', withLog('n2', other), bound, 'removed'],
+    ['a replaced machine while no leader is known', withLog('n2', other), { ...bound, leader: null }, 'removed'],
+    ['a replaced machine with an older release', helloOf('n2', { clusterId: c1 }), bound, 'removed'],
+    ['a directory that knows more than this node', withLog('n2', other, 11), bound, 'welcome'],
+    ['an empty directory that another member has admitted as this voter', joined('n2', other), bound, 'denied'],
+    ['an empty directory for a vacant place', joined('n3', other), bound, 'welcome'],
+    ['a directory with a log for a vacant place', withLog('n3', other), bound, 'removed'],
     ['a voter with its data', helloOf('n2', { clusterId: c1 }), {}, 'welcome'],
     ['an initial voter that has only promised', helloOf('n2', { promised: c1 }), {}, 'welcome'],
     ['a voter without data', helloOf('n2'), {}, 'wiped-node'],

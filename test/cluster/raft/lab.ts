@@ -11,7 +11,7 @@ import type { Message } from '../../../src/cluster/raft/messages.ts'
 import { Raft } from '../../../src/cluster/raft/raft.ts'
 import { assert } from '../../../src/std/assert.ts'
 import { compareIds } from '../../../src/model/ids.ts'
-import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
+import type { ClusterId, DirectoryId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { assertKept, diskOf, lastIndexOf, writeInto } from './lab-disk.ts'
 import type { Disk, LogImage, Remains } from './lab-disk.ts'
 
@@ -42,6 +42,8 @@ export type SnapshotInFlight = { from: NodeId; to: NodeId; term: number; snapsho
 
 export class LabNode {
   readonly id: NodeId
+  /** Without one, the node stands for an older release. */
+  directory: DirectoryId | undefined
   disk: Disk
   /** The disk before each recent write, oldest first: the states that it may roll back to. */
   before: Disk[] = []
@@ -118,11 +120,11 @@ export class Lab {
   }
 
   /** Adds a joining node with an empty disk, replacing any node with this id. */
-  join(id: string): void {
+  join(id: string, directory?: DirectoryId): void {
     const hardState = { term: 0, vote: null, commit: 0, isRecovering: true }
     const starts = this.nodes.get(id as NodeId)?.starts ?? 0
     const node = new LabNode(id as NodeId, { hardState, snapshot: null, entries: [] })
-    node.starts = starts
+    Object.assign(node, { starts, directory })
     this.nodes.set(node.id, node)
     this.start(id)
   }
@@ -140,6 +142,7 @@ export class Lab {
       ...this.#limits,
       ...limits,
       id: node.id,
+      directory: node.directory,
       hardState: node.disk.hardState,
       snapshot: node.disk.snapshot,
       entries: [...node.disk.entries],
@@ -228,7 +231,8 @@ export class Lab {
   /** Puts messages into the network. None may promise what the sender's disk does not hold (R1). */
   send(id: string, messages: readonly Message[]): void {
     for (const message of messages) assertKept(this.node(id).disk, message)
-    this.network.push(...messages)
+    const { directory } = this.node(id)
+    this.network.push(...messages.map((each) => (directory === undefined ? each : { ...each, directory })))
   }
 
   persistAll(id: string): void {

@@ -221,6 +221,30 @@ describe('a second process with the same node id', () => {
   })
 })
 
+describe('another data directory with the same node id', () => {
+  const twin = (letter: string, commitIndex: number) =>
+    station('twin', { clusterId: 'cccc' as ClusterId, directory: letter.repeat(16) as never, commitIndex })
+
+  it('takes the lanes if it has committed more, and neither must stop', async () => {
+    const [a, old, successor] = [await station('a'), await twin('a', 5), await twin('b', 9)]
+    old.transport.dial(a.address)
+    await linked(a, old)
+    successor.transport.dial(a.address)
+    const hasAnswer = () => successor.recorder.refusals.length > 0 || successor.transport.isOpen(a.node, 'ctl')
+    await waitFor('an answer', hasAnswer)
+    expect([...successor.recorder.refusals, ...old.recorder.refusals]).toEqual([])
+    await linked(a, successor)
+    expect(old.transport.isOpen(a.node, 'ctl')).toBe(false)
+  })
+
+  it('is no duplicate when the two connect', async () => {
+    const [old, successor] = [await twin('a', 5), await twin('b', 9)]
+    old.transport.dial(successor.address)
+    await waitFor('both refusals', () => old.recorder.refusals.length > 0 && successor.recorder.refusals.length > 0)
+    expect([old.recorder.refusals, successor.recorder.refusals]).toMatchObject([[{ fatal: false }], [{ fatal: false }]])
+  })
+})
+
 describe('two nodes that dial each other', () => {
   it('end up with one connection per lane, and close none that the other keeps', async () => {
     for (let round = 0; round < 50; round += 1) {

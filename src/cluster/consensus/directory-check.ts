@@ -1,0 +1,36 @@
+/** Keeps a replaced machine off both listeners. raft/directories.ts explains what a directory id is for. */
+import type { PeerHello } from '../../model/cluster/handshake.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { mayBe } from '../raft/configuration.ts'
+import type { RaftStatus } from '../raft/effects.ts'
+import { isMember } from '../raft/quorum.ts'
+
+export type KnownMembers = Pick<RaftStatus, 'configuration' | 'committedConfiguration' | 'commitIndex'>
+
+/**
+ * Whether the peer has the id of a member, but not that member's data directory. A peer that has committed more than this
+ * node gets the benefit of the doubt, because it may be the successor of the member that this node knows.
+ */
+export function isOtherDirectory({ node, directory, commitIndex = 0 }: PeerHello, known: KnownMembers | null): boolean {
+  if (known === null || commitIndex > known.commitIndex) return false
+  const { configuration, committedConfiguration: committed = configuration } = known
+  // The newest configuration may still be undone.
+  return !mayBe(configuration, node, directory) && !(isMember(committed, node) && mayBe(committed, node, directory))
+}
+
+/**
+ * Refuses another directory that has a log. One without a log is admitted, because it may be about to get its place, and
+ * has no state from which it could serve.
+ */
+export function refuseReplaced(hello: PeerHello, known: KnownMembers | null): OperatingError | null {
+  if (!hasLog(hello) || !isOtherDirectory(hello, known)) return null
+  return new OperatingError(
+    'removed',
+    `node ${hello.node} was replaced, and this is not the data directory of its replacement; keep this machine off, or let it join as a new node with an empty data directory`,
+  )
+}
+
+/** Releases before feature level 11 send no commit index. */
+export function hasLog({ commitIndex, clusterId }: PeerHello): boolean {
+  return commitIndex === undefined ? clusterId !== null : commitIndex > 0
+}

@@ -1,0 +1,20 @@
+/** Decides between two processes that have one node id but different data directories, such as a machine and its successor. */
+import type { PeerHello } from '../../model/cluster/handshake.ts'
+
+/**
+ * Whether the two are such a pair, and so no duplicates. A directory that is bound to no cluster does not count: it is
+ * far more often a second node with a mistaken id, and it loses nothing if it stops.
+ */
+export function areNamesakes(a: PeerHello, b: PeerHello): boolean {
+  const isBound = ({ directory, clusterId, promised }: PeerHello): boolean =>
+    directory !== undefined && (clusterId ?? promised) !== null
+  return isBound(a) && isBound(b) && a.directory !== b.directory
+}
+
+/**
+ * Whether a newcomer takes the links of its namesake, if admission lets in both. A replaced machine gets no entries after
+ * its removal, so its successor has committed more.
+ */
+export function displaces(newcomer: PeerHello, linked: PeerHello): boolean {
+  return (newcomer.commitIndex ?? 0) > (linked.commitIndex ?? 0)
+}
