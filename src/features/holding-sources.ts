@@ -98,6 +98,7 @@ export const impersonalTables: readonly string[] = [
   'outages.down',
   'leader-moves.moves',
   'leader-moves.choices',
+  'token-uses.machines',
   'processes.servers',
   'audit.chains',
   'audit.closed',

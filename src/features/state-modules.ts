@@ -3,6 +3,7 @@ import { forcedDrainsState } from './cluster/drain/state.ts'
 import { enrolmentState } from './cluster/enrolment/state.ts'
 import { leaderMovesState } from './cluster/membership/state/leader-moves.ts'
 import { outagesState } from './cluster/membership/state/outages.ts'
+import { tokenUsesState } from './cluster/membership/state/token-uses.ts'
 import { placementState } from './servers/placement/state.ts'
 import { affinityState, processesState } from './servers/bindings/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
@@ -66,6 +67,7 @@ export const stateModules: readonly StateModule[] = [
   forcedDrainsState,
   outagesState,
   leaderMovesState,
+  tokenUsesState,
   enrolmentState,
   settingsState,
 ]

@@ -35,6 +35,10 @@ export type JoinRequest = {
   readonly key: Uint8Array
   /** 32 random bytes, new for each request. */
   readonly nonce: Uint8Array
+  /** A random id that the joiner stores before its first request, and repeats. Since feature level 11. */
+  readonly machine?: string | undefined
+  /** It also has a cluster secret, which it tries if the cluster awaits it but refuses the token. */
+  readonly hasSecret?: boolean | undefined
   /** Sent by `quorate join`. The member then decides the id, and `node` only names the request. */
   readonly enrol?: EnrolmentRequest | undefined
 }

@@ -7,7 +7,7 @@ import { JoinAttempt } from '../identity/join-exchange.ts'
 import type { JoinKey } from '../identity/join-key.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
-import type { EnrolmentRequest, JoinGrant } from '../../model/cluster/join.ts'
+import type { EnrolmentRequest, JoinGrant, JoinRequest } from '../../model/cluster/join.ts'
 import { parseAddress } from '../../model/addresses.ts'
 import { notForNodes } from '../../model/cluster/port-mixups.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
@@ -52,7 +52,7 @@ export async function joinCluster(options: JoiningOptions): Promise<JoinGrant> {
   }
 }
 
-export type JoiningOptions = {
+export type JoiningOptions = Pick<JoinRequest, 'machine' | 'hasSecret'> & {
   /** HOST:PORT of peer listeners. */
   readonly addresses: readonly string[]
   readonly token: { readonly id: string; readonly clusterId: ClusterId; readonly key: JoinKey }
@@ -102,6 +102,8 @@ async function tryJoin(address: string, options: JoiningOptions): Promise<Outcom
     clock: clock.now(),
     version,
     enrol: options.enrol,
+    machine: options.machine,
+    hasSecret: options.hasSecret,
   })
   const sent = encodeJoinRequest(attempt.request)
   const body = encodeJoinBody({ bytes: sent, proof: attempt.prove(token.key, sent) })

@@ -63,6 +63,8 @@ const requestRest = z.object({
   featureLevel: z.int().positive().optional(),
   key: bytes(32, 32),
   nonce: bytes(32, 32),
+  machine: z.string().max(64).optional(),
+  hasSecret: z.boolean().optional(),
   enrol: enrol.optional(),
 })
 const answer = z.discriminatedUnion('kind', [
@@ -101,7 +103,8 @@ export function encodeJoinRequest(request: JoinRequest): Uint8Array {
   const nonce = text(request.nonce)
   const said = { versions, tokenId, clusterId: request.clusterId, clusterName, node, clock, version, key, nonce }
   const asked = request.enrol && { ...request.enrol, publicKey: text(request.enrol.publicKey) }
-  return new Uint8Array(Buffer.from(JSON.stringify({ ...said, featureLevel: request.featureLevel, enrol: asked })))
+  const { featureLevel, machine, hasSecret } = request
+  return new Uint8Array(Buffer.from(JSON.stringify({ ...said, featureLevel, enrol: asked, machine, hasSecret })))
 }
 
 export function encodeJoinBody(sent: { readonly bytes: Uint8Array; readonly proof: Uint8Array }): string {

@@ -3,6 +3,7 @@ import type { Dispatch } from '../../mcp/calls/dispatch.ts'
 import { startAutopilot, startLeaderMover } from './autopilot.ts'
 import { wireDrainRequests } from './draining.ts'
 import { Directory } from '../../features/cluster/membership/directory.ts'
+import { DirectoryRecords } from '../../features/cluster/membership/directory-records.ts'
 import { NamingDifferences } from '../../features/cluster/membership/naming-differences.ts'
 import { NodeCommands } from '../../features/cluster/membership/node-commands.ts'
 import { Publisher } from '../../features/servers/registry/publisher.ts'
@@ -95,7 +96,7 @@ export function wireMembership(
     raft: () => consensus.status().raft,
     votersMax: config.consensus.maxVoters,
     mayVote,
-    promote: (learner) => changeMembers({ kind: 'promote', node: learner }, promotionMs),
+    promote: (learner) => changeMembers({ kind: 'promote', node: learner }, changeMs),
     clock,
     random,
     log,
@@ -103,6 +104,7 @@ export function wireMembership(
   stops.add('promotions', () => promotions.stop())
   consensus.onStatus(() => promotions.reconcile())
   promotions.reconcile()
+  startDirectoryRecords(parts)
   drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
   peers.gossip.onEnded((phase) => failed(evictedByGossip(node, phase)))
   consensus.onNews(watchOwnRecord({ node, generation }, () => cluster.state.members(), failed))
@@ -131,4 +133,22 @@ export function wireMembership(
   }
 }
 
-const promotionMs = 5000
+function startDirectoryRecords(parts: Parts<'consensus' | 'cluster' | 'peers'>): void {
+  const { consensus, cluster, peers, stops, clock, random, log } = parts
+  const records = new DirectoryRecords({
+    self: consensus.started,
+    raft: () => consensus.status().raft,
+    state: cluster.state,
+    linked: () => peers.linked(),
+    record: (node, directory) => cluster.change({ kind: 'record', node, directory }, changeMs),
+    clock,
+    random,
+    log,
+  })
+  stops.add('directory-records', () => records.stop())
+  consensus.onStatus(() => records.reconcile())
+  consensus.levels.onRaised(() => records.reconcile())
+  records.reconcile()
+}
+
+const changeMs = 5000

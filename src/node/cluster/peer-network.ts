@@ -12,6 +12,7 @@ import { ControlRouter, LocalControl } from '../../mcp/calls/control-messages.ts
 import type { CancellableCalls } from '../../mcp/calls/control-messages.ts'
 import type { NotificationQueues } from '../../mcp/calls/notification-queues.ts'
 import type { Config } from '../../config/schema.ts'
+import { refuseReplaced } from '../../cluster/consensus/directory-check.ts'
 import { isLive } from '../../cluster/gossip/member.ts'
 import { memberIdsOf } from '../../cluster/raft/quorum.ts'
 import { parseSecrets } from '../../net/identity/secret.ts'
@@ -86,13 +87,14 @@ export type PeerNetwork = {
 
 export async function openPeerNetwork(options: PeerNetworkOptions): Promise<PeerNetwork> {
   const { config, version, consensus, here, waiting, http, clock, random, log, failed } = options
-  const { node, generation, boot, raftAddress, consensus: thread } = consensus.started
+  const { node, directory, generation, boot, raftAddress, consensus: thread } = consensus.started
   const { listen, advertise, cluster } = config
   // The port is known only once the listener is bound, and no handshake can happen earlier.
   let addresses: Addresses = { http, peer: listen.peer, raft: raftAddress }
 
   const { levels, secrets } = consensus
   const linked = new Map<NodeId, PeerHello>()
+  const gossiping = new Map<NodeId, PeerHello>()
   let gossip: GossipDriver | null = null
   let distances: GossipedDistances | null = null
   const joins = new Joins({
@@ -103,6 +105,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     clusterId: () => consensus.status().clusterId,
     cluster: consensus.cluster,
     enrolments: options.enrolments,
+    statefulSet: cluster.statefulSet,
     isAlive: (peer) =>
       peer === node ||
       linked.has(peer) ||
@@ -114,6 +117,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   })
   const linkTimeouts = new LinkTimeouts({ self: node, clock })
   const members = (): readonly NodeId[] => consensus.status().committedMembers
+  const refusalOf = (hello: PeerHello): OperatingError | null =>
+    refuseOutdated(hello, levels.current) ?? refuseReplaced(hello, consensus.status().raft)
   const transport = await options.network.peerTransport({
     ...transportDefaults,
     heartbeatMs: peerHeartbeatMs,
@@ -123,9 +128,11 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     kind: 'peer',
     lanes: peerLanes,
     hello: (): PeerHello => {
-      const { clusterId, promised } = consensus.status()
+      const { clusterId, promised, raft } = consensus.status()
       return {
         node,
+        directory,
+        commitIndex: raft?.commitIndex ?? 0,
         generation,
         boot,
         clusterName: cluster.name,
@@ -138,7 +145,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     },
     ...parseSecrets(secrets.texts),
     dialsPlaintext: () => levels.current < levelOf.peerTls,
-    admit: (hello) => refuseOutdated(hello, levels.current),
+    admit: refusalOf,
     relayPolicy: {
       isEnabled: cluster.relay,
       featureLevel: () => levels.current,
@@ -151,9 +158,17 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     random,
   })
   secrets.onChange(() => transport.setSecrets(parseSecrets(secrets.texts)))
-  levels.onRaised((level) => {
-    for (const hello of linked.values()) if (refuseOutdated(hello, level) !== null) transport.disconnect(hello.node)
-  })
+  /** Links stay open while the feature level and the members change. */
+  const dropRefused = (): void => {
+    for (const hello of [...linked.values(), ...gossiping.values()]) {
+      if (refusalOf(hello) === null) continue
+      // The lanes close a moment later. Until then, nothing may register the peer as a member.
+      linked.delete(hello.node)
+      transport.disconnect(hello.node)
+    }
+  }
+  levels.onRaised(dropRefused)
+  consensus.onStatus(dropRefused)
   const asked: CancellableCalls = { cancelRequest: (...request) => lane.calls.cancelRequest(...request) }
   const control = new LocalControl({ calls: [here.resumableCalls, asked, waiting], upstreams: here.upstreams })
   const { serve, notificationQueues } = here
@@ -185,8 +200,14 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const mismatch = new VersionMismatch(failed)
   const bound = await links.open({
     gossip: {
-      opened: (hello) => gossip?.opened(hello),
-      closed: (peer) => gossip?.closed(peer),
+      opened(hello) {
+        gossiping.set(hello.node, hello)
+        gossip?.opened(hello)
+      },
+      closed(peer) {
+        gossiping.delete(peer)
+        gossip?.closed(peer)
+      },
       frame: (...frame) => gossip?.frame(...frame),
       gone: (peer) => gossip?.gone(peer),
     },

@@ -18,6 +18,7 @@ export function startScaling(
   const scaling = new Scaling({
     ...parts,
     statefulSet,
+    directory: consensus.started.directory,
     readScale: () => readScale(statefulSet, serviceAccountDir, process.env),
     status: () => consensus.status(),
     setFounders: (founders) => consensus.started.consensus.setFounders(founders),

@@ -5,6 +5,7 @@
  */
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
+import { areNamesakes, displaces } from '../../../src/net/identity/namesakes.ts'
 import { Dialer } from '../../../src/net/transport/dialer.ts'
 import { RefusalReports } from '../../../src/net/transport/refusal-reports.ts'
 import type { Transport, TransportEvents } from '../../../src/net/transport/transport.ts'
@@ -22,6 +23,8 @@ type End = {
   owner: SimulatedTransport
   other: End
   peer
+  /** What the other end said in the handshake. */
+  hello?
   lane
   dialer
   openedAt
@@ -334,6 +337,7 @@ export class SimulatedTransport implements Transport {
     if (error !== null) return dialer.ended({ why: 'refused', error } as never)
     const result = this.#open(target, dialer.lane, dialer, null)
     if (result === 'taken') dialer.park(peer.node)
+    if (result === 'busy') dialer.ended(null)
     if (result === 'stale') this.#attempt(dialer, 0)
   }
 
@@ -350,6 +354,7 @@ export class SimulatedTransport implements Transport {
 
   #open(target: SimulatedTransport, lane: string, dialer: Dialer | null, tunnel: Tunnel | null) {
     const [own, peer] = [this.options.hello(), target.options.hello()]
+    if (own.node === peer.node || this.#givesWayToNamesake(peer) || target.#givesWayToNamesake(own)) return 'busy'
     if (this.#ends.get(`${peer.node} ${lane}`)?.other.isOpen) return 'taken'
     // A connection that one end has given up yields to the new one, which opens once both have said so.
     const stale = [this.#ends.get(`${peer.node} ${lane}`), target.#ends.get(`${own.node} ${lane}`)]
@@ -357,11 +362,21 @@ export class SimulatedTransport implements Transport {
     if (stale.some(Boolean)) return 'stale'
     const [here, there] = [this.#newEnd(peer.node, lane, dialer, tunnel), target.#newEnd(own.node, lane, null, tunnel)]
     ;[here.other, there.other] = [there, here]
+    ;[here.hello, there.hello] = [peer, own]
     there.isAccepted = true
     tunnel?.ends.push(here, there)
     target.#events.opened(own, lane, wireVersions.max)
     this.#events.opened(peer, lane, wireVersions.max)
     return 'opened'
+  }
+
+  /** Whether another machine with the peer's node id has the lanes. As in `OpenLanes`, it may lose them now. */
+  #givesWayToNamesake(peer): boolean {
+    const others = [...this.#ends.values()].filter(
+      ({ hello }) => hello.node === peer.node && hello.directory !== peer.directory,
+    )
+    for (const end of others) if (areNamesakes(end.hello, peer) && displaces(peer, end.hello)) this.#close(end)
+    return others.some((end) => areNamesakes(end.hello, peer) || end.other.isOpen)
   }
 
   #newEnd(peer: string, lane: string, dialer: Dialer | null, tunnel: Tunnel | null): End {
@@ -387,7 +402,8 @@ export class SimulatedTransport implements Transport {
   }
 
   #refused({ address, role, error }, { node, clusterId }, isByPeer: boolean): void {
-    if (isByPeer && error.code === 'denied') this.#events.denied?.(node, clusterId)
+    if (isByPeer && ['denied', 'removed'].includes(error.code))
+      this.#events.denied?.(node, clusterId, error.code === 'removed')
     const fatal = isByPeer && (error.code === 'wiped-node' || error.code === 'duplicate-node')
     const from = role === 'dialer' ? address : node
     const report = this.#refusals.report({ from, address, role, peer: node, error, fatal })

@@ -1,5 +1,6 @@
 import type { Mutant } from './mutant.ts'
 import { clusterMutants } from './cluster-mutants.ts'
+import { directoryMutants } from './directory-mutants.ts'
 import { distanceMutants } from './distance-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
@@ -251,7 +252,7 @@ export const mutants: readonly Mutant[] = [
     name: 'everybody-is-heard',
     what: 'messages of nodes that are no members count',
     file: 'src/cluster/raft/receive.ts',
-    search: 'if (core.knows(message.from) || core.leader === message.from) return true',
+    search: 'if (core.knows(message.from, message.directory) || core.leader === message.from) return true',
     replace: 'if (message.from !== core.id) return true',
     within: 'test/cluster/raft/paper.test.ts',
   },
@@ -513,4 +514,5 @@ export const mutants: readonly Mutant[] = [
   ...rightsMutants,
   ...healthMutants,
   ...outageMutants,
+  ...directoryMutants,
 ]

@@ -17,8 +17,8 @@ export const outageMutants: readonly Mutant[] = [
     name: 'demotion-is-not-written',
     what: 'the log does not say which outgoing voter becomes a learner',
     file: 'src/cluster/raft/configuration.ts',
-    search: 'learners, promotable, learnersNext }))',
-    replace: 'learners, promotable }))',
+    search: 'JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable, learnersNext,',
+    replace: 'JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable,',
     within: scenario('the next leader finishes a demotion'),
   },
   {
@@ -33,8 +33,8 @@ export const outageMutants: readonly Mutant[] = [
     name: 'removal-keeps-the-token',
     what: 'a removed node can join again with the token that admitted it',
     file: changes,
-    search: "cause === 'requested' && !isStatefulSet ? used : []",
-    replace: 'used.slice(0, 0)',
+    search: "cause === 'requested' || ",
+    replace: '',
     within: scenario('a node that an admin has removed stays out'),
   },
   {

@@ -123,8 +123,8 @@ export const storageMutants: readonly Mutant[] = [
     name: 'recovering-node-campaigns',
     what: 'a node that has lost what it promised asks for votes',
     file: 'src/cluster/raft/core.ts',
-    search: 'if (this.isRecovering) return false',
-    replace: '',
+    search: 'this.isRecovering || !mayBe',
+    replace: '!mayBe',
     within: 50,
   },
   {
@@ -212,8 +212,8 @@ export const storageMutants: readonly Mutant[] = [
     name: 'stranger-that-leads-is-not-heard',
     what: 'a recovering node drops the answer of a leader that it does not know yet',
     file: 'src/cluster/raft/receive.ts',
-    search: 'if (core.knows(message.from) || core.leader === message.from) return true',
-    replace: 'if (core.knows(message.from)) return true',
+    search: 'if (core.knows(message.from, message.directory) || core.leader === message.from) return true',
+    replace: 'if (core.knows(message.from, message.directory)) return true',
     within: 200,
   },
   {

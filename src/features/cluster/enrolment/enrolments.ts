@@ -31,8 +31,8 @@ export type EnrolmentsOptions = {
   readonly clock: Clock
 }
 
-/** Adds the node to the cluster, and spends a use of the token on it. */
-type Admit = (node: NodeId, isResumed: boolean) => Promise<void>
+/** Adds the node to the cluster, and spends a use of the token on it. `machine` is the hash of its key. */
+type Admit = (node: NodeId, isResumed: boolean, machine: string) => Promise<void>
 
 export class Enrolments {
   readonly #options: EnrolmentsOptions
@@ -59,7 +59,7 @@ export class Enrolments {
     const host = [request.host, request.address].find((each) => mayCertify(stored, each))
     if (host === undefined) throw refusal(`the CA of the cluster cannot certify ${request.host}; give an IP address`)
     const certificate = await signer.certify(node, certificateNames(host, stored.aliases), request.publicKey)
-    await admit(node, node === admittedAs)
+    await admit(node, node === admittedAs, key)
     const areOpen = await Promise.all(request.ports.map((port) => canConnect(host, port)))
     return {
       node,

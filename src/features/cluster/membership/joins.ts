@@ -1,4 +1,5 @@
 import { assert, InvariantError } from '../../../std/assert.ts'
+import { isVacant } from '../../../cluster/raft/configuration.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
@@ -12,13 +13,15 @@ import { joinKeyOf } from '../../../net/identity/join-token.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Enrolments } from '../enrolment/enrolments.ts'
+import { tokenUsesState } from './state/token-uses.ts'
 import { tokenRefused } from './tokens.ts'
 import type { AnswerPost } from '../../../net/transport/plain-posts.ts'
 import { RefusalReports } from '../../../net/transport/refusal-reports.ts'
 import { wireVersions } from '../../../net/wire/handshake-codec.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../net/wire/join-codec.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
-import { refuseOutdated } from '../../../model/cluster/feature-level.ts'
+import { ordinalOf } from '../../../model/cluster/pod-names.ts'
+import { levelOf, refuseOutdated } from '../../../model/cluster/feature-level.ts'
 import { refusePlaintext } from '../../../net/identity/handshake.ts'
 
 /**
@@ -93,9 +96,9 @@ export class Joins {
       await this.#admit(request, false)
       return undefined
     }
-    return this.#options.enrolments.enrol(enrol, tokenId, (node, isResumed) => {
+    return this.#options.enrolments.enrol(enrol, tokenId, (node, isResumed, machine) => {
       this.#refuseEarlier({ ...request, node })
-      return this.#admit({ ...request, node }, isResumed)
+      return this.#admit({ ...request, node, machine }, isResumed)
     })
   }
 
@@ -113,7 +116,8 @@ export class Joins {
    * One attempt. It throws either a permanent refusal or a transient error. `isResumed` says that this very machine was
    * admitted before, perhaps with another token.
    */
-  async #admit({ node, tokenId, featureLevel }: JoinRequest, isResumed: boolean): Promise<void> {
+  async #admit(request: JoinRequest, isResumed: boolean): Promise<void> {
+    const { node, tokenId, featureLevel } = request
     const { cluster } = this.#options
     const stepMs = cluster.patienceMs(leastStepMs)
     await cluster.barrier(stepMs)
@@ -121,16 +125,37 @@ export class Joins {
     if (outdated !== null) throw outdated
     const wasUsed = cluster.state.token(tokenId)?.usedBy.includes(node) === true
     this.#refuseKnown(node, wasUsed || isResumed)
-    const used = await cluster.propose({ kind: 'token-use', id: tokenId, node }, stepMs)
+    const used = (await this.#mayUse(request, stepMs))
+      ? await cluster.propose({ kind: 'token-use', id: tokenId, node }, stepMs)
+      : ({ kind: 'refused', reason: 'used-up' } as const)
     const isAwaited = this.#configuration().learners.includes(node)
-    if (used.kind === 'refused' && isAwaited && used.reason !== 'revoked')
+    if (used.kind === 'refused' && isAwaited && (used.reason !== 'revoked' || request.hasSecret === true))
       throw new OperatingError(
         'wiped-node',
         `the cluster awaits node ${node}, but ${tokenRefused(tokenId, used.reason).message}`,
       )
     if (used.kind === 'refused') throw tokenRefused(tokenId, used.reason)
     if (isAwaited) return
-    await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)
+    // A node joins with a token only while its directory is empty.
+    const place = cluster.state.featureLevel >= levelOf.directoryIds && { isVacant: true }
+    await cluster.change({ kind: 'add-learner', node, promote: false, ...place }, stepMs)
+  }
+
+  /**
+   * A one-use token belongs to the first machine that asks. Returns false for any other. All other refusals are left to
+   * the token's own record. A pod is admitted by its name, and comes back without its disk.
+   */
+  async #mayUse({ tokenId, node, machine = '' }: JoinRequest, timeoutMs: number): Promise<boolean> {
+    const { cluster, statefulSet } = this.#options
+    const token = cluster.state.token(tokenId)
+    if (cluster.state.featureLevel < levelOf.directoryIds || token?.usesMax !== 1) return true
+    const isPod = statefulSet !== null && ordinalOf(statefulSet, node) !== null
+    if (isPod || token.isRevoked || token.expiresAt <= cluster.state.logTime) return true
+    const uses = cluster.module(tokenUsesState)
+    // A use from before that level names no machine. It can be repeated only while its join is unfinished.
+    const isFromBefore = token.usedBy.length > 0 && !uses.tables.machines.has(tokenId)
+    if (isFromBefore) return this.#configuration().learners.includes(node)
+    return uses.propose('claim', { token: tokenId, machine, expiresAt: token.expiresAt }, { timeoutMs })
   }
 
   /** Exempts a learner that has not started yet: this same join has admitted it, or `node replace` has. */
@@ -143,7 +168,8 @@ export class Joins {
       if (!isListed) return
       throw new OperatingError('change-under-way', `node ${node} was just removed; try again`)
     }
-    if (!isVoter && !isListed && !isAlive(node)) {
+    // While the place is vacant, a live process with this id can be the machine that is being replaced.
+    if (!isVoter && !isListed && (isVacant(this.#configuration(), node) || !isAlive(node))) {
       const earlier = cluster.state
         .tokens()
         .find(({ usedBy, isRevoked, expiresAt }) => usedBy.includes(node) && !isRevoked && expiresAt > clock.now())
@@ -209,7 +235,9 @@ export type JoinsOptions = {
   readonly secret: string
   /** Null before this node belongs to a cluster. */
   readonly clusterId: () => ClusterId | null
-  readonly cluster: Pick<Cluster, 'barrier' | 'patienceMs' | 'propose' | 'change' | 'position' | 'state'>
+  readonly cluster: Pick<Cluster, 'barrier' | 'patienceMs' | 'propose' | 'change' | 'position' | 'state' | 'module'>
+  /** `cluster.statefulSet`. */
+  readonly statefulSet: string | null
   readonly enrolments: Pick<Enrolments, 'enrol'>
   readonly isAlive: (node: NodeId) => boolean
   /** The generation of the node's last departed process that gossip remembers, or 0. */

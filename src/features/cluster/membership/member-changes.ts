@@ -5,6 +5,7 @@
 import type { BlobCopies } from '../../../blobs/copies.ts'
 import type { ConfigurationChange } from '../../../cluster/raft/configuration.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -15,7 +16,7 @@ import type { RemovalCause } from './state/outages.ts'
 import type { Voting } from './voting.ts'
 
 export type MemberChange =
-  | Exclude<ConfigurationChange, { kind: 'remove' }>
+  | Exclude<ConfigurationChange, { kind: 'remove' | 'record' }>
   | { readonly kind: 'remove'; readonly node: NodeId; readonly cause: RemovalCause }
 
 /** `force` accepts that blobs are left with too few copies. */
@@ -33,6 +34,7 @@ export type MemberChangesOptions = {
 }
 
 const gossipWaitMs = 3000
+const recordsWaitMs = 1000
 const pollMs = 50
 
 export class MemberChanges {
@@ -46,15 +48,34 @@ export class MemberChanges {
     const { cluster, copies } = this.#options
     if (change.kind === 'add-learner') {
       if (change.promote) this.#refuseNonVoter(change.node)
-      return cluster.change(change, timeoutMs)
+      const { isVacant, ...byName } = change
+      return this.#propose(
+        isVacant === true && cluster.state.featureLevel >= levelOf.directoryIds ? change : byName,
+        timeoutMs,
+      )
     }
     const { kind, node } = change
     if (kind === 'promote') await this.#awaitGossip(node, Math.min(gossipWaitMs, timeoutMs / 2))
     return (await copies).change({ kind, node }, { timeoutMs, force }, async (leftMs) => {
       if (kind === 'promote') this.#checkPromotion(node)
       if (change.kind === 'remove') await this.#prepareRemoval(node, change.cause, leftMs)
-      await cluster.change({ kind, node }, leftMs)
+      await this.#propose({ kind, node }, leftMs)
     })
+  }
+
+  /** The leader records directories by changes of its own. They take moments, and must not fail an operator's request. */
+  async #propose(change: ConfigurationChange, timeoutMs: number): Promise<void> {
+    const { cluster, clock } = this.#options
+    const startMs = clock.monotonic()
+    for (let leftMs = timeoutMs; ; leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startMs))) {
+      try {
+        return await cluster.change(change, Math.max(1, leftMs))
+      } catch (error) {
+        const isUnderWay = error instanceof OperatingError && error.code === 'change-under-way'
+        if (!isUnderWay || clock.monotonic() - startMs >= Math.min(recordsWaitMs, timeoutMs / 2)) throw error
+      }
+      await pause(pollMs, { clock })
+    }
   }
 
   /** A node that has just joined may not have said yet whether it may vote. */
@@ -84,9 +105,9 @@ export class MemberChanges {
   }
 
   /**
-   * This comes before the removal, so that no crash can leave a removed node with a token that admits it again. Only
-   * an admin's removal revokes tokens. In the other cases the node is welcome back, and a group of machines that come and
-   * go often shares one token.
+   * This comes before the removal, so that no crash can leave a removed node with a token that admits it again. An
+   * admin's removal revokes all tokens that the node has used, and a replacement those that were for it alone. In the
+   * other cases the node is welcome back, and a group of machines that come and go often shares one token.
    */
   async #prepareRemoval(node: NodeId, cause: RemovalCause, timeoutMs: number): Promise<void> {
     const { cluster, outages, isStatefulSet } = this.#options
@@ -97,7 +118,9 @@ export class MemberChanges {
       .filter(
         ({ usedBy, isRevoked, expiresAt }) => usedBy.includes(node) && !isRevoked && expiresAt > cluster.state.logTime,
       )
-    const revoked = cause === 'requested' && !isStatefulSet ? used : []
+    const revoked = isStatefulSet
+      ? []
+      : used.filter(({ usesMax }) => cause === 'requested' || (cause === 'replaced' && usesMax === 1))
     await Promise.all([
       ...revoked.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)),
       outages.isEnabled && outages.propose('removing', { node, cause }, { timeoutMs }).catch(unlessDiskFull),

@@ -17,6 +17,8 @@ import { syncFolder, type Files } from '../../../std/os/files.ts'
  */
 export type StoredMembership = {
   readonly node: NodeId
+  /** Until the node is admitted: what tells this machine from another that has the same token and node id. */
+  readonly machine?: string | undefined
   /** Null until the node is admitted. */
   readonly joined: JoinGrant | null
   /** The addresses configured when the node joined. config/kept-addresses.ts applies them to later starts. */
@@ -100,9 +102,9 @@ function parsed(text: string): StoredMembership | null {
     return null
   }
   if (!isObject(value)) return null
-  const { node } = value
+  const { node, machine } = value
   if (typeof node !== 'string' || !isNodeId(node)) return null
-  if (!('secret' in value)) return { node, joined: null }
+  if (!('secret' in value)) return { node, joined: null, ...(typeof machine === 'string' && { machine }) }
   const joined = decodeJoinGrant(Buffer.from(text))
   if ('malformed' in joined) return null
   const { listen, advertise, outdatedSecretId, tokenClusterId, tokenId } = value

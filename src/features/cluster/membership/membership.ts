@@ -43,7 +43,9 @@ export async function settleMembership(config: Config, options: SettleOptions): 
   }
   const token = parseToken(tokenFile, await readToken(files, tokenFile, options.log))
   const node = settleNodeId({ given: config.node.id, stored: kept?.node ?? null, where: dataDir })
-  if (kept === null) await writeMembership(files, dataDir, { node, joined: null }, { first: true })
+  const machine = kept?.machine ?? options.random.uuid()
+  if (kept?.machine === undefined)
+    await writeMembership(files, dataDir, { node, machine, joined: null }, { first: kept === null })
   const { listen, advertise, cluster } = config
   const addresses = cluster.join.filter((address) => address !== (advertise.peer ?? listen.peer))
   const { log } = options
@@ -53,6 +55,8 @@ export async function settleMembership(config: Config, options: SettleOptions): 
     addresses,
     token,
     node,
+    machine,
+    hasSecret: secret !== null,
     clusterName: options.isNameGiven ? cluster.name : null,
   }).catch((error: unknown) => {
     // The cluster knows this id, so the token is the one from before the disk was lost. The secret may still do.

@@ -90,7 +90,7 @@ export class NodeCommands {
     this.#removeFromGossip(node)
   }
 
-  /** As a learner, the id has no vote until its new log has caught up, so it cannot vote twice. */
+  /** The id becomes a learner's place that only an empty directory can fill, so the old machine stays out. */
   async replace(id: string, limits: Limits & { readonly force: boolean }): Promise<void> {
     const { clock, state, raft, changeConfiguration } = this.#options
     const node = this.checkRemove(id, limits.force, 'replace')
@@ -102,7 +102,11 @@ export class NodeCommands {
     while (state.members().some((member) => member.node === node) && clock.monotonic() + retryMs < endMs)
       await pause(retryMs, { clock })
     try {
-      await changeConfiguration({ kind: 'add-learner', node, promote }, Math.max(1, endMs - clock.monotonic()), false)
+      await changeConfiguration(
+        { kind: 'add-learner', node, promote, isVacant: true },
+        Math.max(1, endMs - clock.monotonic()),
+        false,
+      )
     } catch (cause) {
       const next = `finish with: quorate raft add-learner ${node}${promote ? ' --promote' : ''}`
       throw new OperatingError(

@@ -1,3 +1,4 @@
+import { directoryOf } from '../../../cluster/raft/configuration.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -35,6 +36,7 @@ export async function admit(applicant: Applicant, options: AdmissionOptions): Pr
     role: isMember(configuration, node) ? role : 'none',
     listedGeneration: cluster.state.members().find((member) => member.node === node)?.generation,
     drain: cluster.state.drains().get(node),
+    recorded: directoryOf(configuration, node),
   })
   if (step === 'wait' || step === 'none') return
   if (step === 'cancel-leave') await cancelDrain(node, stepMs)

@@ -1,6 +1,6 @@
 import type { ConsensusStatus } from '../../../cluster/consensus/consensus.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { DirectoryId, NodeId } from '../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { ordinalOf } from '../../../model/cluster/pod-names.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
@@ -89,13 +89,13 @@ export class Scaling {
   }
 
   async #askForAdmission(): Promise<void> {
-    const { generation, status, isCaughtUp, peers, rpc } = this.#options
+    const { generation, directory, status, isCaughtUp, peers, rpc } = this.#options
     if (isCaughtUp() || this.#isLeaving) return void this.#problems.delete('admission')
     const candidates = peers()
     const peer = candidates[this.#requests++ % candidates.length]
     if (peer === undefined) return
     const { clusterId, promised } = status()
-    const applicant = { generation, isEmpty: clusterId === null && promised === null }
+    const applicant = { generation, directory, isEmpty: clusterId === null && promised === null }
     await this.#attempt('admission', `${peer} has not admitted this node`, () =>
       rpc.request(peer, admitPod, applicant, { timeoutMs: 2 * stepMs, signal: this.#stopped }),
     )
@@ -195,6 +195,7 @@ export class Scaling {
 export type ScalingOptions = AdmissionOptions & {
   readonly node: NodeId
   readonly generation: number
+  readonly directory: DirectoryId
   readonly readScale: () => Promise<Scale>
   readonly status: () => Pick<ConsensusStatus, 'clusterId' | 'promised' | 'raft'>
   readonly setFounders: (founders: readonly NodeId[] | null) => void

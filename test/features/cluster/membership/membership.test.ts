@@ -176,7 +176,11 @@ describe('a node with a join token', () => {
     )
     const { address, asked } = await clusterNode()
     expect(await refusal(configured({ cluster: { join: address, tokenFile: file } }))).toContain('token-refused')
-    expect(await readMembership(realFiles, dataDir())).toEqual({ node: asked[0], joined: null })
+    expect(await readMembership(realFiles, dataDir())).toEqual({
+      node: asked[0],
+      machine: expect.any(String),
+      joined: null,
+    })
     expect(await refusal(configured({ cluster: { join: address, tokenFile: file }, node: { id: 'n9' } }))).toContain(
       `it belongs to node ${asked[0]}, but the configuration says n9`,
     )

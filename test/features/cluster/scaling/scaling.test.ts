@@ -154,9 +154,16 @@ it.each([
     { role: 'voter', listedGeneration: 4, drain: 'leave' },
     'cancel-leave',
   ],
+  [
+    'a voter with another directory that has no log yet',
+    false,
+    { role: 'voter', listedGeneration: 4, recorded: 'b' },
+    'remove',
+  ],
+  ['a voter with its own directory', false, { role: 'voter', listedGeneration: 4, recorded: 'a' }, 'none'],
   ['a pod that an operator has drained', false, { role: 'voter', listedGeneration: 4, drain: 'drain' }, 'none'],
 ])('the admission of %s', (_, isEmpty, membership, step) => {
-  expect(admissionStep({ node: 'q-1', generation: 5, isEmpty }, membership)).toBe(step)
+  expect(admissionStep({ node: 'q-1', generation: 5, directory: 'a', isEmpty }, membership)).toBe(step)
 })
 
 it.each([

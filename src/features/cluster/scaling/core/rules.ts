@@ -1,6 +1,6 @@
 /** What the size of a StatefulSet means for the members of its cluster. */
 import type { Configuration } from '../../../../cluster/raft/configuration.ts'
-import type { NodeId } from '../../../../model/ids.ts'
+import type { DirectoryId, NodeId } from '../../../../model/ids.ts'
 import type { Drain } from '../../../../model/cluster/member.ts'
 import { ordinalOf, podName } from '../../../../model/cluster/pod-names.ts'
 
@@ -37,6 +37,8 @@ export type Applicant = {
   readonly generation: number
   /** It had no data and had promised nothing when it asked. */
   readonly isEmpty: boolean
+  /** Absent from an older release. */
+  readonly directory?: DirectoryId | undefined
 }
 
 export type Membership = {
@@ -44,15 +46,21 @@ export type Membership = {
   /** The generation of its entry in the member directory, if it has one. */
   readonly listedGeneration: number | undefined
   readonly drain: Drain | undefined
+  /** The directory that the configuration records for it, if any. */
+  readonly recorded?: DirectoryId | undefined
 }
 
 export type AdmissionStep = 'add' | 'remove' | 'cancel-leave' | 'wait' | 'none'
 
 /** The next step for a pod that has started and not caught up. It asks again until it has. */
-export function admissionStep(applicant: Applicant, { role, listedGeneration, drain }: Membership): AdmissionStep {
+export function admissionStep(
+  applicant: Applicant,
+  { role, listedGeneration, drain, recorded }: Membership,
+): AdmissionStep {
   // The leader deletes the entry of a removed member, together with its replicas and its drain.
   if (role === 'none') return listedGeneration === undefined ? 'add' : 'wait'
   // A voter that has lost its disk could vote twice. If this very process is listed, its request is merely old.
-  if (role === 'voter' && applicant.isEmpty && (listedGeneration ?? -1) < applicant.generation) return 'remove'
+  const hasLostDisk = applicant.isEmpty || (recorded !== undefined && recorded !== applicant.directory)
+  if (role === 'voter' && hasLostDisk && (listedGeneration ?? -1) < applicant.generation) return 'remove'
   return drain === 'leave' && (listedGeneration ?? -1) < applicant.generation ? 'cancel-leave' : 'none'
 }
