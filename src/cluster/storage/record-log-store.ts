@@ -325,7 +325,8 @@ export class RecordLogStore implements LogStore {
     await this.#vote.saveDurably(this.#voteRecord(meta))
   }
 
-  #voteRecord({ quarantine: _, ...identity }: OpenMeta): VoteRecord {
+  #voteRecord(meta: OpenMeta): VoteRecord {
+    const { quarantine: _, ...identity } = meta
     const { seq, hardState, lastIndex, lastHash } = this.#head
     const { term, vote, isRecovering } = hardState
     const condemned = this.#condemned

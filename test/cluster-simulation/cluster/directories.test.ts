@@ -83,6 +83,7 @@ it.each(['replace', 'remove'])('"raft add-learner" takes back a directory that w
     await cluster.admin('POST /raft/learners', { id: 'n3', promote: true })
     await cluster.start()
     await allVote(cluster)
+    expect(await hasKey(cluster, 'first', old)).toBe(true)
   }),
 )
 
@@ -99,6 +100,7 @@ it('"raft add-learner" takes back a directory whose successor has come and gone'
     old.log.generation = successor.log.generation + 1
     await cluster.start()
     await allVote(cluster)
+    expect(await hasKey(cluster, 'first', old)).toBe(true)
   }))
 
 it('a learner that has lost its disk returns without a command, and its old disk then stays out', () =>

@@ -26,7 +26,7 @@ function cluster({ isRecorded = true } = {}): Lab {
   const lab = new Lab({ size: 3 })
   lab.ids.forEach((id, at) => (lab.node(id).directory = idOf(at + 1)))
   lab.startAll().elect('n1')
-  if (isRecorded) for (const id of lab.ids) expect(record(lab, id)).toBeUndefined()
+  for (const id of isRecorded ? lab.ids : []) expect(record(lab, id)).toBeUndefined()
   return lab
 }
 

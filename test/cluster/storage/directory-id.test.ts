@@ -38,7 +38,7 @@ it('a directory keeps its id through restarts and a move', async () => {
   expect([await idOf(), await idOf(path.join(root, 'moved'))]).toEqual([first, first])
 })
 
-it.each(['raft', 'vote'])('it keeps the id if only "%s" is lost', async (name) => {
+it.each(['raft', 'vote'])('a directory keeps its id if only "%s" is lost', async (name) => {
   await rm(at(name), { recursive: true })
   expect([await idOf(), await idOf()]).toEqual([first, first])
 })
@@ -48,7 +48,7 @@ it('a wiped log gets another id', async () => {
   expect(await idOf()).not.toBe(first)
 })
 
-it('it keeps the id if an older release has rewritten the meta record and the vote file', async () => {
+it('a directory keeps its id if an older release has rewritten the meta record and the vote file', async () => {
   const level = new Level<Uint8Array, Uint8Array>(at('raft'), { keyEncoding: 'view', valueEncoding: 'view' })
   await level.put(metaKey, encodeMeta({ ...decodeMeta(await level.get(metaKey)), directory: undefined } as never))
   await level.close()
