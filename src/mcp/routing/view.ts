@@ -35,6 +35,8 @@ export type ViewOptions = {
   readonly keepsUsers?: (server: ServerName, node: NodeId) => boolean
   /** Whether the replica is being moved or removed, and only finishes its sessions. */
   readonly leaving?: (server: ServerName, node: NodeId) => boolean
+  /** Whether the server keeps users' volumes, and the node's disk is too full to store their writes. */
+  readonly cannotStore?: (server: ServerName, node: NodeId) => boolean
   /** Whether a running update has yet to reach the replica. */
   readonly outdated?: (server: ServerName, node: NodeId) => boolean
   /** The peer's gossip state. Null if it is dead, has left or is unknown. */
@@ -54,6 +56,7 @@ export class View {
   readonly #doubted: ViewOptions['doubted']
   readonly #closed: ViewOptions['closed']
   readonly #leaving: ViewOptions['leaving']
+  readonly #cannotStore: ViewOptions['cannotStore']
   readonly #outdated: ViewOptions['outdated']
   readonly #present = new WeakMap<object, { readonly version: number; readonly replicas: readonly Replica[] }>()
 
@@ -65,6 +68,7 @@ export class View {
     this.#doubted = options.doubted
     this.#closed = options.closed
     this.#leaving = options.leaving
+    this.#cannotStore = options.cannotStore
     this.#outdated = options.outdated
     this.#reachable = (node) => options.reachable(node)
     this.#draining = (node) => options.draining(node)
@@ -117,6 +121,7 @@ export class View {
 
   /** Whether a call should prefer any other replica. `pin` is the node that holds its session. */
   avoids(server: ServerName, node: NodeId, pin: NodeId | undefined): boolean {
+    if (this.#cannotStore?.(server, node) === true) return true
     if (this.#draining(node)) return node !== pin || !(this.#servesSessions?.(node) || this.#keepsUsers?.(server, node))
     return node !== pin && this.#leaving?.(server, node) === true
   }

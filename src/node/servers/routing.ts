@@ -2,6 +2,7 @@ import { Dispatch } from '../../mcp/calls/dispatch.ts'
 import { headroomOf } from '../../mcp/routing/headroom.ts'
 import { Router, type ReplicaState } from '../../mcp/routing/router.ts'
 import { levelOf } from '../../model/cluster/feature-level.ts'
+import { hasUserVolumes } from '../../model/server/volume.ts'
 import type { ServerName } from '../../model/ids.ts'
 import { routingPolicies } from '../../model/server/routing-policy.ts'
 import { callsOtherHost } from '../../model/server/other-host.ts'
@@ -76,6 +77,8 @@ export function wireRouting(
       (other === node ? draining.keepsUsers : drainingMembers.keepsUsers(other)) &&
       servers.policyOf(server)?.isolation === 'principal',
     leaving: servers.isLeaving,
+    cannotStore: (server, other) =>
+      hasUserVolumes(servers.policyOf(server)) && parts.selfChecks.isFailing(other, 'disk'),
     outdated: (server, other) => awaitsTurn(servers.registry.entries.get(server), other),
     liveness(other) {
       const found = peers.gossip.members().find((known) => known.node === other)?.status

@@ -82,6 +82,44 @@ it.each([0, withinReserve])('replaces a server without a lease, and fails no cal
   }),
 )
 
+it.each([0, withinReserve])('moves users with their own volumes off a disk with %i free bytes', (bytes) =>
+  simulate({ scripts }, async (cluster) => {
+    await addServer(cluster, 'own', { volume: { per: 'principal' } })
+    await cluster.serverWhen('own', ({ replicas }) => replicas.filter(({ isServing }) => isServing).length === 3)
+    const [full, machine] = othersThan(cluster, leaderOf(cluster))
+    const hire = async (name: string) =>
+      (await cluster.admin('POST /keys', { name, roles: ['client'] }, { machine })).key
+    const append = async (key: string, note: number) => {
+      const send = () => cluster.send(key, 'POST /tools/own__append/call', { arguments: { note } }, { machine })
+      const first = await send()
+      // A user learns first that their process has been replaced.
+      const { body, text } = first.body.error?.details?.wasSent === false ? await send() : first
+      return body.result?.structuredContent ?? text
+    }
+    const [keys, hosts] = [[], []]
+    for (let user = 0; user < 6; user += 1) keys.push(await hire(`user${user}`))
+    for (const key of keys) hosts.push((await append(key, 1)).node)
+    expect(hosts).toContain(full.id)
+    full.fillDisk(bytes)
+    await cluster.time.sleep(5000)
+    const node = expect.not.stringMatching(full.id)
+    for (const key of keys) expect(await append(key, 2)).toEqual({ node, list: [1, 2] })
+    for (let user = 6; user < 12; user += 1)
+      expect(await append(await hire(`user${user}`), 1)).toEqual({ node, list: [1] })
+  }),
+)
+
+it('updates a server that has left a full disk', () =>
+  simulate({ scripts }, async (cluster) => {
+    const host = await addServer(cluster, 'plain', { placement: { replicas: 1 }, rollout: { healthyMs: 200 } })
+    const [machine] = othersThan(cluster, host)
+    host.fillDisk()
+    await cluster.time.sleep(5000)
+    await cluster.admin('PATCH /servers/plain', { env: { VERSION: '2' } }, { machine })
+    await cluster.time.sleep(10_000)
+    expect((await cluster.admin('GET /servers/plain', undefined, { machine })).rollout.status).toBe('complete')
+  }))
+
 it('places no new server on a full disk, and says so if no other node may run it', () =>
   simulate({ scripts }, async (cluster) => {
     const [full, machine] = othersThan(cluster, leaderOf(cluster))
@@ -134,9 +172,10 @@ it.each(seedsOf(bySuite(4, 200)))('agrees with the clients whichever disks are f
       const found = await Promise.all(asked.map((machine) => verdictAgainstClient(cluster, machine, options)))
       expect(found.flat()).toEqual([])
       // A node that takes writes also reaches the servers, wherever they ran before.
-      for (const machine of asked)
-        if ((await verdictOn(cluster, machine)).state !== 'unavailable')
-          expect(await call(cluster, machine, 'kept__append'), `a call through ${machine.id}`).toBeDefined()
+      for (const machine of asked) {
+        const isUnavailable = (await verdictOn(cluster, machine)).state === 'unavailable'
+        expect(isUnavailable || (await call(cluster, machine, 'kept__append')), machine.id).toBeTruthy()
+      }
     }
     for (let round = 0; round < 3; round += 1) {
       const full = machines.filter(() => random.below(5) < 2)

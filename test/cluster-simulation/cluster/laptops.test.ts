@@ -90,6 +90,6 @@ it.each(['n1', 'n4'])('keeps runs that start on %s, and their calls of an API, a
     for (const { id } of runs) expect((await settled(id)).status).toBe('succeeded')
     const { runs: stored } = laptop.parts.cluster.module(workflowState).tables
     expect(stored.entries().map(([, { owner }]) => owner?.node)).not.toContain('n4')
-    expect([api.requests.length, [...callers].toSorted()]).toEqual([60, ['n1', 'n2', 'n3']])
+    expect([api.requests.length, callers]).toEqual([60, new Set(['n1', 'n2', 'n3'])])
   }),
 )

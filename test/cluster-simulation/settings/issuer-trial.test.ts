@@ -39,7 +39,7 @@ it('stores an issuer that is down with a warning, and names each node that lacks
     expect(await warnings(n1)).toMatch(/^n3 cannot fetch the keys.*cdn.example.com/m)
     const verdict = async () => (await cluster.admin('GET /status', undefined, { machine: n1 })).verdict
     await cluster.waitFor('the verdict', async () =>
-      /^Degraded: n3 cannot fetch the keys/.test((await verdict()).summary),
+      (await verdict()).summary.startsWith('Degraded: n3 cannot fetch the keys'),
     )
     await cluster.admin('DELETE /settings/auth.jwt')
     await cluster.time.sleep(2000)
