@@ -906,3 +906,43 @@ it('warns once of a node that ignores the choice of servers', async () => {
   node.url.search = '?servers=a'
   expect((await open([node])).said.filter((text) => text.includes('ignores your choice'))).toHaveLength(1)
 })
+
+describe('a node that drains', () => {
+  /** Like a real one, it still answers calls, but closes each connection and is not ready. */
+  const startDraining = () =>
+    startNode(({ path, response }) => {
+      response.setHeader('connection', 'close')
+      return path === '/readyz' && !!response.writeHead(503).end()
+    })
+
+  async function callUntil(under: UnderTest, what: string, isDone: () => boolean): Promise<void> {
+    await waitFor(what, async () => {
+      const count = under.lines.length + 1
+      await under.bridge.take(call(String(count)))
+      await answered(under, count)
+      return isDone()
+    })
+    expect(under.lines.filter((line) => !line.includes('"result"'))).toEqual([])
+  }
+
+  it('is left for a ready one, without a failed call', async () => {
+    const nodes = [await startDraining(), await startDraining(), await startNode(answerReady)]
+    const under = await open(nodes)
+    await callUntil(under, 'a call to the ready node', () => named(nodes[2], 'tools/call').length > 0)
+    expect(named(nodes[1], 'tools/call')).toEqual([])
+  })
+
+  it('is kept if no other is ready, and so is a ready node behind a proxy that closes connections', async () => {
+    const closing = await startNode((asked) => (asked.response.setHeader('connection', 'close'), answerReady(asked)))
+    for (const [first, other] of [
+      [await startDraining(), await startDraining()],
+      [closing, await startNode(answerReady)],
+    ]) {
+      const under = await open([first, other])
+      await callUntil(under, 'many calls', () => named(first, 'tools/call').length >= 10)
+      expect(named(other, 'tools/call')).toEqual([])
+    }
+  })
+
+  const answerReady = ({ path, response }: Asked): boolean => path === '/readyz' && !!response.writeHead(200).end()
+})

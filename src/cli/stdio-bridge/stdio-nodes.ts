@@ -24,6 +24,7 @@ import { choiceHeader, choiceIn } from '../../model/server/tool-choice.ts'
  *
  * It stays with one node until that fails or is late. A late node may only be busy, so it keeps the messages that it
  * has. It is left only if it does not answer a probe either, and only for a node that has just said that it is ready.
+ * A node that drains is left too, although it still answers, because it waits for its clients to go before it stops.
  *
  * A message that must not run twice is written only to a connection that the node has answered on. Until then it waits
  * here, so a saturated node is not flooded with connections, and the message can still go elsewhere or be refused. It
@@ -68,6 +69,7 @@ const messageBytesMax = 16 * 1024 * 1024
 const refusalBytesMax = 64 * 1024
 const connectTimeoutMs = 3000
 const probeLimitMs = 1500
+const drainCheckMs = 1000
 /** More than between nodes, because a ping costs a node an HTTP request, and it has many bridges. */
 const allowanceMinMs = 40
 
@@ -109,6 +111,7 @@ export class BridgedNodes {
   #isClosed = false
   #isProbing = false
   #leftLateAtMs = -Infinity
+  #nextDrainCheckAtMs = -Infinity
 
   constructor(options: BridgedNodesOptions) {
     const { urls, accessTo } = options
@@ -220,6 +223,7 @@ export class BridgedNodes {
       {
         accepted: (responseHeaders) => {
           if (method === 'POST' && !(choiceHeader in responseHeaders)) this.#choiceIgnored(target)
+          if (method === 'POST' && responseHeaders.connection === 'close') void this.#leaveIfDraining(node, target)
           request.accepted?.(responseHeaders)
         },
         message: (message) => request.message(message),
@@ -313,6 +317,22 @@ export class BridgedNodes {
     }
     await Promise.all(probes)
     this.#isProbing = false
+  }
+
+  /** A draining node closes each connection after its response. So do some proxies, so the node is asked first. */
+  async #leaveIfDraining(from: number, { probe }: Node): Promise<void> {
+    const isCurrent = (): boolean => !this.#isClosed && this.#at === from
+    if (this.#nodes.length === 1 || !isCurrent() || performance.now() < this.#nextDrainCheckAtMs) return
+    this.#nextDrainCheckAtMs = Infinity
+    const others = (await probe.isReady()) ? 0 : this.#nodes.length - 1
+    for (let step = 1; step <= others && isCurrent(); step += 1) {
+      const node = (from + step) % this.#nodes.length
+      if ((await this.#nodes[node]?.probe.isReadyWithin(probeLimitMs)) !== true || !isCurrent()) continue
+      this.#at = node
+      this.#options.say(`${this.names[from]} is not ready; sending new messages to ${this.names[node]}`)
+      this.#withdrawFrom(from)
+    }
+    this.#nextDrainCheckAtMs = performance.now() + drainCheckMs
   }
 
   /** Frees the messages that still wait for a node that has been left. */
