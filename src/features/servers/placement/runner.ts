@@ -73,11 +73,16 @@ export class Runner {
     return !this.#isActive || Boolean(this.#options.upstreams.get(name)?.state.published)
   }
 
-  /** Whether a drain should wait, because a replica here may still be handed over or has sessions to finish. */
+  /**
+   * Whether a drain should wait, because a replica here may still be handed over or has sessions to finish. A lease is
+   * awaited even after its process has exited: unless the node returns it, the successor must wait for it to run out.
+   */
   get hasReplicasToMove(): boolean {
     return this.#options.upstreams.all().some(({ name, state }) => {
-      if (state.instances.size === 0) return false
-      if ((this.#assignment(name)?.state ?? 'stranded') !== 'stranded') return true
+      const assignment = this.#assignment(name)
+      const isMovable = assignment !== undefined && assignment.state !== 'stranded'
+      if (state.instances.size === 0) return isMovable && assignment.leaseMs > 0
+      if (isMovable) return true
       return this.#awaitsSessions && this.#isServedElsewhere(name) && state.hasSessions
     })
   }
