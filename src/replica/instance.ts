@@ -63,6 +63,9 @@ export class Instance {
   readonly #backoff: Backoff
   /** Infinity unless it is connected. */
   #connectedAt = Infinity
+  #failedAt = -Infinity
+  /** Whether the next restart waits for the limit on restarts, and whether a call has brought it forward since. */
+  #pause: 'none' | 'paused' | 'cut-short' = 'none'
 
   constructor(spec: ReplicaSpec, version: number, agenda: Agenda, { newTraffic, limits, random }: InstanceOptions) {
     this.version = version
@@ -149,6 +152,19 @@ export class Instance {
     this.start()
   }
 
+  /**
+   * Brings the next restart forward, because a call needs the server and its fault may have been repaired. A restart that
+   * cuts a pause short does not count toward the limit, or it would lengthen the next pause.
+   */
+  hurry(): void {
+    const dueAt = this.#failedAt + hurriedDelayMs
+    if (this.phase !== 'failed' || this.isOpen || this.dueAt <= dueAt) return
+    this.dueAt = dueAt
+    if (this.#pause !== 'paused') return
+    this.#pause = 'cut-short'
+    this.restarts.pop()
+  }
+
   /** Returns whether any setting has changed. */
   reconfigure(spec: ReplicaSpec): boolean {
     const isChanged = !sameValue(this.spec.server, spec.server)
@@ -179,16 +195,19 @@ export class Instance {
     const { restartsMax, restartsWindowMs, restartDelayMaxMs } = this.#limits
     const { now } = this.#agenda
     this.#disconnect('failed')
+    this.#failedAt = now
     Object.assign(this, { reason, cause, dueAt: now + this.#backoff.next() })
     if (this.spec.server.link.kind !== 'stdio') return
     if (isUnverified) this.dueAt = Math.max(this.dueAt, now + Math.min(unverifiedDelayMs, restartDelayMaxMs))
     const restarts = this.restarts.filter((at) => now - at < restartsWindowMs)
     const pauseMs = restarts.length < restartsMax ? 0 : (restarts[0] ?? 0) + restartsWindowMs - now
     this.restarts = [...restarts, now + pauseMs]
+    const wasReported = this.#pause === 'cut-short'
+    this.#pause = pauseMs === 0 ? 'none' : 'paused'
     if (pauseMs === 0) return
     this.dueAt += pauseMs
     this.reason += `; restarts are paused after ${restartsMax} restarts within ${restartsWindowMs / 60_000} minutes and resume automatically`
-    this.#agenda.log('error', 'upstream-resting', { reason: this.reason })
+    if (!wasReported) this.#agenda.log('error', 'upstream-resting', { reason: this.reason })
   }
 
   /** A connection that lasted long enough clears the backoff and the count of restarts. */
@@ -232,4 +251,6 @@ export const sessionCheckMs = 250
  * failed.
  */
 const unverifiedDelayMs = 10_000
+/** While calls ask for a server that keeps failing, it is started this long after each failure. */
+const hurriedDelayMs = 10_000
 const sleepRetryMs = 500

@@ -149,6 +149,8 @@ export class ReplicaLifecycle {
         return event.problem === null ? this.#passTrial(event.instance) : this.#failTrial(event.problem)
       case 'needed':
         return event.instance.wake()
+      case 'missed':
+        return event.instance.hurry()
       case 'slept':
         return event.instance.onSlept()
       case 'stopped':

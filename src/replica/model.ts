@@ -38,7 +38,7 @@ export type Lease = { readonly leftMs: number; readonly killAfterMs: number }
 
 /**
  * What happens to the replica. `tick`: `wakeAt` has come, the queue is empty, or a stopping instance's last call has
- * ended.
+ * ended. `missed`: a call has found no replica that works.
  */
 export type Observation =
   | { readonly kind: 'tick' }
@@ -46,7 +46,7 @@ export type Observation =
       | { readonly kind: 'step'; readonly phase: 'fetching' | 'starting'; readonly reason: string }
       | { readonly kind: 'status'; readonly status: ConnectionStatus }
       | { readonly kind: 'checked'; readonly problem: string | null }
-      | { readonly kind: 'needed' | 'slept' | 'stopped' }
+      | { readonly kind: 'needed' | 'missed' | 'slept' | 'stopped' }
     ))
 
 export type Effect =

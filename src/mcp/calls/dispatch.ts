@@ -38,7 +38,7 @@ export type DispatchOptions = PinOptions & {
   readonly here: Calls & Resumable
   readonly peers: Peers
   readonly waiting: WaitingCalls
-  /** Called repeatedly while a call waits for a server that no replica runs yet. */
+  /** Called whenever a call finds no replica that can take it, and repeatedly while it waits for one. */
   readonly hurryStart?: (server: ServerName, pin: NodeId | undefined) => void
   readonly random: Random
   readonly log: Log
@@ -57,6 +57,8 @@ export type ChoiceHints = {
   readonly run?: Affinity | undefined
   /** Saves the hop if this node has a healthy replica, unless an affinity, a limit or a chosen strategy decides. */
   readonly mayStay?: boolean
+  /** With `mayStay`: no other run shares the run's replicas, so its first call may pin it to this node. */
+  readonly isLoneRun?: boolean
   /** It is for a step of a workflow's run, whose call has no context of its own yet. */
   readonly isOfRun?: boolean
 }
@@ -120,7 +122,7 @@ export class Dispatch implements Calls {
    */
   choose(
     call: Pick<Call, 'server' | 'method' | 'params' | 'resources' | 'context'>,
-    { prefer, run, mayStay = false, isOfRun = false }: ChoiceHints = {},
+    { prefer, run, mayStay = false, isLoneRun = false, isOfRun = false }: ChoiceHints = {},
   ): NodeId | OperatingError {
     const { router, clock, view, principals } = this.#options
     if (call.server === builtinServerName) return view.self
@@ -133,17 +135,23 @@ export class Dispatch implements Calls {
     const pin = attempts.affinity?.pin
     if (pin !== undefined && view.awayOf(call.server, pin) === 'alive') return pinAwayError(call.server, pin)
     const { isLimited, policy } = attempts
-    const stays = mayStay && affinity === null && !isLimited && !policy.hasChosenBalancing
+    const isFree = affinity === null || (isLoneRun && affinity.principal === null && pin === undefined)
+    const stays = mayStay && isFree && !isLimited && !policy.hasChosenBalancing
     // The caller cannot look for a free slot as `call` does, so it gets the least busy node.
     const strategy = isLimited ? ('least_connections' as const) : undefined
     const hints = { prefer: prefer ?? (stays ? view.self : undefined), strategy }
     const target = route.choose(attempts, clock.monotonic(), hints)
     if (target instanceof OperatingError) {
-      if (route.isStarting) this.#options.hurryStart?.(call.server, pin)
+      this.hurryStart(call.server, pin)
       return target
     }
     if (affinity?.principal && prefer === undefined) principals.pin(affinity.principal.id, call.server, target.node)
     return target.node
+  }
+
+  /** Also for a caller who names a tool that is not listed, because its server has never started. */
+  hurryStart(server: ServerName, pin?: NodeId): void {
+    this.#options.hurryStart?.(server, pin)
   }
 
   /** Whether a call of this workflow run has no affinity, and `choose` now finds it a node that is responding. */
@@ -233,11 +241,11 @@ export class Dispatch implements Calls {
       let delayMs: number
       if (target instanceof OperatingError) {
         delayMs = replicaPollMs
+        this.hurryStart(call.server, pin)
         if (!attempts.awaitsReplica(target, { nowMs, startedAt }) || leftMs < delayMs + attemptLeastMs)
           return failure === null || failure.error.code === 'not-here'
             ? unroutedOutcome(call, affinity, target)
             : failure
-        this.#options.hurryStart?.(call.server, pin)
       } else if (failure !== null && attempts.awaitsWithdrawal(target.replica, nowMs)) {
         delayMs = replicaPollMs
       } else if (failure !== null && attempts.owesBackoff(target.node)) {

@@ -21,8 +21,10 @@ export function missingNameLookup(
     return !stops.isRunning && (status === 'starting' || (status === 'pending' && pending?.blocked === false))
   }
   const catchUp = (): Promise<unknown> => ignoreRefusal(cluster.barrier(catchUpMs))
+  const hurry = (server: ServerName): void => parts.calls.hurryStart(server)
+  const ports = { catalog, defined: () => registry.entries, isStarting, hurry, catchUp, clock }
   return async (missing, limits) => {
-    await awaitStartingOwners({ catalog, defined: () => registry.entries, isStarting, catchUp, clock }, missing, limits)
+    await awaitStartingOwners(ports, missing, limits)
     await refreshOwners(peers.rpc, catalog(), missing)
   }
 }

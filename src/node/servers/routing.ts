@@ -122,6 +122,7 @@ export function wireRouting(
       view,
       distances: peers.distances,
       startTurns: servers.connections.pool.startTurns,
+      upstreams: servers.upstreams,
       rpc: peers.rpc,
       featureLevel: () => cluster.state.featureLevel,
       clock,

@@ -60,8 +60,19 @@ describe.each(['auto', 'none'])('runs of one client, with affinity %s', (affinit
     expect(entriesPerStep).toBeLessThan(0.4)
   })
 
-  it('spread their calls also when each run finds the node idle', async () => {
-    const { shares } = await load(await routedCluster({ affinity }), chain(2), { isSerial: true })
+  it('call only the replica of their owner if they run one at a time', async () => {
+    const { framesPerStep } = await load(await routedCluster({ affinity }), chain(3), { isSerial: true })
+    expect(framesPerStep).toBe(0)
+  })
+
+  it('spread their calls if they overlap, also when each run finds the node idle', async () => {
+    const cluster = await routedCluster({ affinity })
+    await cluster.apply({ steps: { first: act, nap: { sleepMs: 60_000, dependsOn: ['first'] } } })
+    for (let run = 0; run < 60; run += 1) {
+      await cluster.play(() => cluster.invoke('workflow.run', { name: 'w' }, { node: cluster.node('n1') }))
+      await cluster.advance(200)
+    }
+    const shares = nodes.map((node) => cluster.effects.filter((effect) => effect.node === node).length / 60)
     for (const share of shares) expect(Math.abs(share - 1 / 3)).toBeLessThan(0.25)
   })
 
@@ -86,6 +97,32 @@ describe('steps without affinity', () => {
     const { ids } = await load(cluster, steps, { runs: 9, isSerial: true })
     for (const id of ids) expect(new Set(nodesOf(effectsOf(cluster, id))).size).toBe(3)
   })
+})
+
+it('keeps a lone run on the replica of its first owner when another node takes it over', async () => {
+  const cluster = await routedCluster({ affinity: 'auto' })
+  const steps = { first: act, nap: { sleepMs: 30_000, dependsOn: ['first'] }, last: { ...act, dependsOn: ['nap'] } }
+  for (let round = 0; round < 3; round += 1) {
+    const { ids } = await load(cluster, steps, {
+      runs: 1,
+      async meanwhile() {
+        await cluster.advance(1000)
+        cluster.cut('n1')
+        await cluster.advance(15_000)
+        cluster.connect('n1')
+      },
+    })
+    expect(cluster.tables.runs.get(ids[0]).epoch).toBeGreaterThan(1)
+    expect(nodesOf(effectsOf(cluster, ids[0]))).toEqual(['n1', 'n1'])
+  }
+})
+
+it('keeps a lone run on the replica that its child has used', async () => {
+  const cluster = await routedCluster({ affinity: 'auto' })
+  await cluster.apply({ name: 'child', steps: chain(1) })
+  const steps = { first: { workflow: 'child' }, own: { ...act, dependsOn: ['first'] } }
+  const { ids } = await load(cluster, steps, { runs: 12, isSerial: true })
+  for (const id of ids) expect(new Set(nodesOf(effectsOf(cluster, id))).size).toBe(1)
 })
 
 it('keeps a run and its children on one replica, also after its owner is replaced', async () => {

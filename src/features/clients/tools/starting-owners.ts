@@ -12,6 +12,8 @@ export type StartingOwnersPorts = {
   /** Every server that is defined, whether or not it has a replica yet. */
   readonly defined: () => ReadonlyMap<string, { readonly policy: Pick<ServerPolicy, 'name' | 'timeoutMs'> }>
   readonly isStarting: (server: ServerName) => boolean
+  /** Asks for the server's next start soon, if it has failed. */
+  readonly hurry: (server: ServerName) => void
   /** Never rejects. */
   readonly catchUp: () => Promise<unknown>
   readonly clock: Clock
@@ -36,7 +38,9 @@ export async function awaitStartingOwners(
   const published = catalog().servers
   // The server may have just been added through another node.
   if (unknown.scope.naming !== 'always' || definedOwners(ports, unknown, published).length === 0) await ports.catchUp()
-  const owners = definedOwners(ports, unknown, published).filter(({ name }) => isStarting(name))
+  const possible = definedOwners(ports, unknown, published)
+  for (const { name } of possible) if (!isStarting(name)) ports.hurry(name)
+  const owners = possible.filter(({ name }) => isStarting(name))
   const isListed = (): boolean =>
     owners.some(({ name }) => catalog().servers.get(name)?.[unknown.list].find(unknown.name) !== undefined)
   const isAwaited = (owner: (typeof owners)[number]): boolean =>

@@ -204,17 +204,20 @@ export function makeTools(options: ToolsOptions): Tools {
       const entry = find(tool)
       return entry === undefined ? null : calls.router.of(entry.server).latencyOf(entry.own)
     },
-    route(action, prefer, mayStay, affinity) {
+    route(action, prefer, mayStay, affinity, isLoneRun) {
       if (action.model !== undefined) return { kind: 'node', target: self }
       const call = callOf(action)
-      if (call === null) return notSent(unknownTool(catalog(), action.tool))
+      if (call === null) {
+        calls.hurryStart(action.tool.split('__')[0] as ServerName)
+        return notSent(unknownTool(catalog(), action.tool))
+      }
       if (options.isWorkflowServer(call.server))
         return notSent(
           new OperatingError('bad-request', `"${action.tool}" is a workflow; run it with a "workflow" step`),
         )
       const run = calls.router.of(call.server).affinity === 'auto' ? affinity.of(call.server) : undefined
       const planned = { context: affinity.context, ...call }
-      const own = calls.choose(planned, { prefer, run, mayStay, isOfRun: true })
+      const own = calls.choose(planned, { prefer, run, mayStay, isLoneRun, isOfRun: true })
       const mayFallBack = own instanceof OperatingError && !action.until && !action.files
       const node = (mayFallBack ? nodeOfFallback(planned) : undefined) ?? own
       if (node instanceof OperatingError) return notSent(node)

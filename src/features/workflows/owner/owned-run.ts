@@ -80,6 +80,8 @@ export type RunServices = {
   readonly liveness: Liveness
   readonly watchers: RunWatchers
   readonly masks: RunMasks
+  /** Whether this node owns, or is starting, any run but this one. */
+  hasOtherRuns(run: string): boolean
 }
 
 /**
@@ -262,8 +264,13 @@ export class OwnedRun {
     const { options, tables, definitions, liveness } = this.#services
     const spec = this.#spec
     const affinity = new RunAffinity(spec, tables)
-    // An idle node owns whatever it receives. If all those runs called its replicas, one client would load one node.
+    const workflow = definitions.compiled(spec)
+    // An idle node owns whatever it receives. If all those runs called its replicas, one client would load one node. So a
+    // run stays only at its home, or while the node has no other.
     const isAtHome = liveness.ownerFor(spec.id)?.node === options.self.node
+    // A parent and its children find the same replica by a hash, without asking each other.
+    const hasFamily =
+      spec.parent !== undefined || [...workflow.steps.values()].some(({ action }) => action.kind === 'workflow')
     const ports: EnginePorts = {
       host: {
         now: () => this.#now(),
@@ -282,7 +289,10 @@ export class OwnedRun {
       output: (result) => this.#values.output(result),
       takeWork: () => this.#values.takeWork(),
       cached: (key, build) => this.#values.cached(key, build),
-      route: (action, preferred, mayStay) => options.tools.route(action, preferred, mayStay && isAtHome, affinity),
+      route: (action, preferred, mayStay) => {
+        const isLone = !hasFamily && !this.#services.hasOtherRuns(spec.id)
+        return options.tools.route(action, preferred, mayStay && (isAtHome || isLone), affinity, isLone)
+      },
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       withdraw: (task, attempt) => this.#services.attempts.withdraw(spec.id, task, attempt),
       isUnderParentKey: () => (this.#isUnderParentKey ??= isUnderParentKey(tables, spec)),
@@ -304,7 +314,7 @@ export class OwnedRun {
       },
     }
     const tasks = tasksOf(tables, spec.id)
-    return new RunEngine({ spec, run, tasks, workflow: definitions.compiled(spec), ports, now: options.clock.now() })
+    return new RunEngine({ spec, run, tasks, workflow, ports, now: options.clock.now() })
   }
 
   #now(): number {

@@ -138,7 +138,9 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
     /** False if the server is gone, or its results no longer mask a value of this setting. */
     readonly stillMasks: (server: string, setting: string) => boolean
   }
-  route(...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity]): ReturnType<EnginePorts['route']>
+  route(
+    ...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity, isLoneRun: boolean]
+  ): ReturnType<EnginePorts['route']>
   has(tool: string): boolean
   /** By the server's entry or its own annotation, as the caller's listing has it. */
   isReadOnly(tool: string, caller: RequestContext): boolean

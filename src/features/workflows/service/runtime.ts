@@ -147,6 +147,10 @@ export class WorkflowRuntime implements RunServices {
     return update
   }
 
+  hasOtherRuns(run: string): boolean {
+    return this.#starting > 1 || [this.#owned, this.#prepared].some((runs) => runs.size > Number(runs.has(run)))
+  }
+
   leadershipChanged(): void {
     for (const job of Object.values(this.#jobs)) job.runWithin(0)
   }

@@ -12,6 +12,7 @@ it('waits for a server whose first replica is published while the node catches u
       defined.set('new', { policy: { name: 'new', timeoutMs: 1000 } })
       servers.set('new', { tools: { find: (name) => (tools.has(name) ? {} : undefined) } })
     },
+    hurry() {},
     clock: {
       monotonic: () => 0,
       after(_, fire) {
