@@ -6,9 +6,15 @@ import type { NodeAccess } from '../api/client/transport.ts'
 import { isReachableFrom, loginPassedOver, trustedCa, urlsOf } from './cluster-address.ts'
 import { savedAccess, withoutUnsaved } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
-import { usesTls, type Destination } from './saved-logins.ts'
+import { SavedLogins, usesTls, type Destination } from './saved-logins.ts'
 
 const connectHint = 'start a node there, or choose another with --url or QUORATE_URL'
+
+const movedHint = (self: string): string => `; if its address has changed, run "${self} login --url" with the new URL`
+
+function isAtSavedLogin({ env }: Terminal, [url = '']: readonly string[]): boolean {
+  return !env['QUORATE_API_KEY']?.trim() && SavedLogins.of(env)?.find(url)?.caFile !== undefined
+}
 
 /** `list` is comma-separated. QUORATE_API_KEY takes precedence over a saved login. */
 export function makeClient(terminal: Terminal, list?: string, signal = terminal.interrupted): ApiClient {
@@ -27,7 +33,7 @@ export function makeClient(terminal: Terminal, list?: string, signal = terminal.
   const passedOver = list === undefined ? loginPassedOver(env) : undefined
   const hint =
     passedOver === undefined
-      ? connectHint
+      ? connectHint + (isAtSavedLogin(terminal, urls) ? movedHint(self) : '')
       : `QUORATE_API_KEY is set, so the address of your saved login is not used; if the key is for that cluster, set QUORATE_URL=${passedOver}`
   return new ApiClient({ urls, ca, env, connectHint: hint, apiKey: env['QUORATE_API_KEY']?.trim(), accessTo, signal })
 }

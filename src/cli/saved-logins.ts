@@ -66,6 +66,10 @@ export class SavedLogins {
     throw new OperatingError('not-configured', 'there is no place to save a login; set HOME or XDG_CONFIG_HOME')
   }
 
+  get all(): SavedLogin[] {
+    return this.#read().flatMap((login) => withoutSecrets(login) ?? [])
+  }
+
   get default(): SavedLogin | undefined {
     return withoutSecrets(this.#read().find(({ isDefault }) => isDefault))
   }

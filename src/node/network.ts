@@ -1,6 +1,7 @@
 /** The sockets of a node's main thread. Consensus has its own, and servers are reached through `programs`. */
 import { createServer } from 'node:http'
 import type { HttpListenerOptions } from '../api/http/http-listener.ts'
+import { machineInterfaces } from '../features/cluster/address/interfaces.ts'
 import { connectOnce } from '../net/peers/connect-once.ts'
 import { postJoin } from '../net/peers/join-post.ts'
 import type { FetchJson } from '../features/security/access/issuer-metadata.ts'
@@ -12,6 +13,8 @@ export type Network = {
   readonly postJoin: typeof postJoin
   /** Whether a joining machine accepts a connection on this port. */
   readonly canConnect: (host: string, port: number) => Promise<boolean>
+  /** The machine's network interfaces. Null if the system does not tell. */
+  readonly interfaces: typeof machineInterfaces
   /** Fetches a document of a token issuer. */
   readonly fetchJson: FetchJson
   readonly peerTransport: (
@@ -25,6 +28,7 @@ const connectMs = 2000
 export const realNetwork: Network = {
   createServer,
   postJoin,
+  interfaces: machineInterfaces,
   canConnect: async (host, port) => 'from' in (await connectOnce(host, port, connectMs)),
   fetchJson: async (...request) =>
     (await import('../features/security/access/issuer-metadata.ts')).fetchJson(...request),

@@ -30,6 +30,7 @@ import type { NamingDifferences } from '../features/cluster/membership/naming-di
 import type { NodeCommands } from '../features/cluster/membership/node-commands.ts'
 import type { Publisher } from '../features/servers/registry/publisher.ts'
 import type { SelfReport } from '../features/cluster/membership/self-report.ts'
+import type { CertificateWatcher } from '../features/security/tls/certificate-watcher.ts'
 import type { SelfChecks } from '../features/observability/status/self-checks.ts'
 import type { Scaling } from '../features/cluster/scaling/scaling.ts'
 import type { Reloader } from '../features/cluster/reload/reloader.ts'
@@ -113,6 +114,8 @@ export type NodeNetwork = NodeBase & {
   readonly servers: LocalServers
   readonly peers: PeerNetwork
   readonly selfChecks: SelfChecks
+  /** Null without TLS. */
+  readonly certificates: CertificateWatcher | null
   readonly storedLimits: StoredLimits
 } & BlobParts
 

@@ -22,6 +22,7 @@ import { makeEnrolments } from './cluster/enrolment.ts'
 import { ClusterAuthority } from '../features/cluster/enrolment/cluster-authority.ts'
 import { enrolmentState } from '../features/cluster/enrolment/state.ts'
 import { wireDraining } from './cluster/draining.ts'
+import { checkOwnAddress } from './cluster/own-address.ts'
 import { wireRouting } from './servers/routing.ts'
 import { wireMembership } from './cluster/membership.ts'
 import { wireGateway } from './clients/gateway.ts'
@@ -265,6 +266,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     servers,
     peers,
     selfChecks,
+    certificates,
     storedLimits,
     ...startBlobs(base, peers),
   }
@@ -350,6 +352,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     pins: wirePinning(parts),
     notifyStream: wireModernMcp(parts),
   }
+  await checkOwnAddress(parts, foundation.network, http)
   await startFeatures(parts)
   parts.blobsRegistered()
   builtin.publish()

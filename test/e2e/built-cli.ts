@@ -1,4 +1,7 @@
-/** Runs the built CLI in a process of its own. An `env` in the options replaces the whole environment. */
+/**
+ * Runs the built CLI in a process of its own. An `env` in the options replaces the whole environment, and
+ * `via` is a command that runs the CLI, such as `nsenter`.
+ */
 import { execFile, execFileSync, spawn } from 'node:child_process'
 import { promisify } from 'node:util'
 import { builtCli } from '../../scripts/lib/node-process.ts'
@@ -7,7 +10,7 @@ export type CliResult = { code: unknown; stdout: string; stderr: string }
 
 /** Rejects unless the command exits with 0. The promise's `child` is the process. */
 export const execCli = (args: readonly string[], options = {}) =>
-  promisify(execFile)(process.execPath, [builtCli, ...args], options)
+  promisify(execFile)(...commandOf(args, options), options)
 
 /** Resolves with any exit code, or with the signal that ended the command. */
 export const tryCli = (args: readonly string[], options = {}): Promise<CliResult> =>
@@ -20,4 +23,9 @@ export const execCliSync = (args: readonly string[], options = {}) =>
   execFileSync(process.execPath, [builtCli, ...args], options)
 
 /** For a command that keeps running. */
-export const spawnCli = (args: readonly string[], options = {}) => spawn(process.execPath, [builtCli, ...args], options)
+export const spawnCli = (args: readonly string[], options = {}) => spawn(...commandOf(args, options), options)
+
+function commandOf(args: readonly string[], { via = [] }: { via?: readonly string[] }): [string, string[]] {
+  const [command, ...rest] = [...via, process.execPath, builtCli, ...args]
+  return [command, rest]
+}

@@ -10,10 +10,19 @@ import { waitFor } from '../wait.ts'
 import { spawnCli, tryCli } from './built-cli.ts'
 import { roomyAddresses } from './roomy-addresses.ts'
 
+/** Further variables for a machine's commands, and a command through which they run. */
+type Setup = { readonly env?: Record<string, string>; readonly via?: readonly string[] }
+
 export class CreatedCluster {
   readonly root = mkdtempSync(path.join(tmpdir(), 'quorate-created-'))
   readonly #children = new Map<string, ChildProcess>()
   readonly #ports = new Map<string, number>()
+
+  readonly #setupOf: (machine: string) => Setup
+
+  constructor(setupOf: (machine: string) => Setup = () => ({})) {
+    this.#setupOf = setupOf
+  }
 
   at(machine: string, ...names: string[]): string {
     return path.join(this.root, machine, 'node', ...names)
@@ -29,8 +38,8 @@ export class CreatedCluster {
   }
 
   /** Runs a command that ends by itself. The machine `a` has the admin's login. */
-  run(args: readonly string[], machine = 'a') {
-    return tryCli(args, this.#options(machine))
+  run(args: readonly string[], machine = 'a', env = {}) {
+    return tryCli(args, this.#options(machine, env))
   }
 
   /** Runs a command as in a terminal, where tables have headings. Resolves to both outputs, in their order. */
@@ -107,10 +116,11 @@ export class CreatedCluster {
     rmSync(this.root, { recursive: true, force: true })
   }
 
-  #options(machine: string) {
+  #options(machine: string, extra = {}) {
     const home = path.join(this.root, machine)
     mkdirSync(home, { recursive: true })
-    return { cwd: home, env: { PATH: process.env['PATH'], HOME: home } }
+    const { env, via } = this.#setupOf(machine)
+    return { cwd: home, via, env: { PATH: process.env['PATH'], HOME: home, ...env, ...extra } }
   }
 }
 

@@ -88,6 +88,10 @@ export class HttpListener {
     this.#server.on('connection', listener)
   }
 
+  onRequest(listener: (req: IncomingMessage) => void): void {
+    this.#server.prependListener('request', listener)
+  }
+
   serve(serve: Serve, isMcp = this.#isMcp): void {
     this.#serve = serve
     this.#isMcp = isMcp

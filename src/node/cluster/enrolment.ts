@@ -5,10 +5,10 @@ import { Enrolments, type EnrolmentsOptions } from '../../features/cluster/enrol
 import { sharedSettings } from '../../features/cluster/enrolment/shared-settings.ts'
 import { enrolmentState } from '../../features/cluster/enrolment/state.ts'
 import { secretReplaceCa } from '../../features/security/tls/operations.ts'
-import { parseAddress } from '../../model/addresses.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
 import type { NodeBase, Parts } from '../parts.ts'
+import { advertisedHost, checkCertificate } from '../security/https.ts'
 
 export function makeEnrolments(
   base: NodeBase,
@@ -19,8 +19,10 @@ export function makeEnrolments(
   return new Enrolments({ state: cluster.module(enrolmentState), cluster, authority, settings, clock, ...ports })
 }
 
-export function startAuthority(parts: Parts<'authority' | 'cluster' | 'operations' | 'peers'>): void {
-  const { node, config, cluster, authority, operations, peers, disk, stops, clock, random, log } = parts
+export function startAuthority(
+  parts: Parts<'authority' | 'cluster' | 'operations' | 'peers' | 'selfChecks' | 'certificates'>,
+): void {
+  const { config, cluster, authority, operations } = parts
   operations.register(secretReplaceCa, async (_, { timeoutMs }) => {
     if (cluster.module(keyringState).tables.rotation.get('latest')?.completedAt === null)
       throw new OperatingError(
@@ -29,11 +31,15 @@ export function startAuthority(parts: Parts<'authority' | 'cluster' | 'operation
       )
     return { ca: await authority.replace(timeoutMs) }
   })
-  if (!hasClusterCertificate(config)) return
+  checkCertificate(parts, hasClusterCertificate(config) ? startRenewal(parts) : null)
+}
+
+function startRenewal(parts: Parts<'authority' | 'cluster' | 'peers'>): CertificateRenewal {
+  const { node, config, cluster, authority, disk, stops, clock, random, log } = parts
   const state = cluster.module(enrolmentState)
   const renewal = new CertificateRenewal({
     node,
-    host: parseAddress(peers.addresses.http)?.host ?? '',
+    host: advertisedHost(parts),
     file: clusterCertificateFile(config.node.dataDir),
     files: disk.files,
     authority,
@@ -45,4 +51,5 @@ export function startAuthority(parts: Parts<'authority' | 'cluster' | 'operation
   stops.add('certificate-renewal', () => renewal.stop())
   state.watch(({ keys }) => keys.authority.size > 0 && renewal.trigger())
   renewal.trigger()
+  return renewal
 }

@@ -1,5 +1,11 @@
 import type { HttpListener } from '../../api/http/http-listener.ts'
 import type { ServerCertificate } from '../../config/certificates.ts'
+import type { CertificateRenewal } from '../../features/cluster/enrolment/certificate-renewal.ts'
+import {
+  certificateFacts,
+  certificateFinding,
+  type CertificateFacts,
+} from '../../features/security/tls/certificate-check.ts'
 import { CertificateWatcher } from '../../features/security/tls/certificate-watcher.ts'
 import { clientCertificateEnds, hasClientCertificate } from '../../features/security/tls/client-certificates.ts'
 import {
@@ -8,6 +14,8 @@ import {
   type CertificateEnd,
   type NodeCertificates,
 } from '../../features/security/tls/expiry.ts'
+import { parseAddress } from '../../model/addresses.ts'
+import { certifiableHost } from '../../model/hosts.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import { memberIds } from '../observability/history.ts'
@@ -40,6 +48,35 @@ export function watchCertificate(
     () => watcher.expiresAt / 1000,
   )
   return watcher
+}
+
+/** The host at which clients reach this node, as they compare it with a certificate. */
+export function advertisedHost({ peers }: Parts<'peers'>): string {
+  const host = parseAddress(peers.addresses.http)?.host ?? ''
+  return certifiableHost(host) ?? host
+}
+
+/** Tells the verdict when clients must reject the listener's certificate. `renewal` is null if the operator renews it. */
+export function checkCertificate(
+  parts: Parts<'peers' | 'selfChecks' | 'certificates'>,
+  renewal: CertificateRenewal | null,
+): void {
+  const { node, config, certificates, selfChecks, clock } = parts
+  if (certificates === null) return
+  const host = advertisedHost(parts)
+  const { publicUrl, allowedHosts } = config.http
+  const setting = { node, host, hasPublicUrl: publicUrl !== null, hasAliases: allowedHosts.length > 0, renewal }
+  let parsed: { readonly cert: string; readonly facts: CertificateFacts } | undefined
+  let lastMessage: string | undefined
+  selfChecks.add('certificate', () => {
+    const { cert, leaf } = certificates.current
+    if (parsed?.cert !== cert) parsed = { cert, facts: certificateFacts(cert, leaf, host) }
+    const finding = certificateFinding(parsed.facts, setting, clock.now())
+    // A corrected clock makes a certificate invalid at once, long before the renewal would look at it again.
+    if (finding !== null && finding.message !== lastMessage) renewal?.trigger()
+    lastMessage = finding?.message
+    return finding
+  })
 }
 
 const settleMs = 1000

@@ -224,6 +224,7 @@ export class Machine {
         createServer: (options, listener) => new SimulatedServer(network, this, options, listener),
         peerTransport: async (options) => new SimulatedTransport(network, this, options),
         postJoin: (address, options) => this.#postJoin(process, address, options),
+        interfaces: () => null,
         canConnect: async (host) => !network.dialsOnly.has(host),
         fetchJson: async (url, guard) => {
           guard?.check(url)

@@ -10,6 +10,7 @@ import { addRedirectOptions, openReceiver, type RedirectOptions } from '../../br
 import { clientAt } from '../../client.ts'
 import { isReachableFrom, urlsOf } from '../../cluster-address.ts'
 import type { CommandContext, NodeOptions } from '../../command.ts'
+import { moveLogin, type MovedLogin } from '../../moved-login.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, timeText } from '../../printers/printers.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
@@ -42,7 +43,12 @@ const slow = { waitMs: 40_000 }
 
 async function signIn({ terminal, options }: Invocation<LoginOptions>): Promise<void> {
   const store = SavedLogins.require(terminal.env)
-  const { to } = await signInAt(terminal, store, { urls: urlsOf(terminal, options.url) }, options.force)
+  const urls = urlsOf(terminal, options.url)
+  const [only, ...others] = urls
+  const isNewSignIn = others.length > 0 || options.keyFile !== undefined || Boolean(terminal.env['QUORATE_CA_FILE'])
+  const moved = only === undefined || isNewSignIn ? null : await moveLogin(terminal, store, only)
+  if (moved?.isKey === true) return confirmKey(terminal, moved, options)
+  const { to } = await signInAt(terminal, store, { urls }, options.force)
   const client = clientAt(terminal, to, terminal.interrupted)
   try {
     await login(terminal, client, to, options)
@@ -76,6 +82,12 @@ async function login(terminal: Terminal, client: ApiClient, to: Destination, opt
   } finally {
     receiver.close()
   }
+}
+
+async function confirmKey(terminal: Terminal, { to }: MovedLogin, options: LoginOptions): Promise<void> {
+  const { principal, roles } = (await callOnce(terminal, to, authWhoami, {})).result
+  if (options.json) return printJson(terminal, { principal, roles, expiresAt: null, refreshable: false })
+  say(terminal, `signed in as ${principal} (${roles.join(', ') || 'no role'}); your login now uses ${to.urls.join()}`)
 }
 
 async function loginWithKey(terminal: Terminal, node: Node, options: LoginOptions): Promise<void> {

@@ -7,6 +7,7 @@ import { dayOf } from '../../../features/security/tls/expiry.ts'
 import type { Renewal } from '../../../features/security/tls/renewal.ts'
 import { formatAddress } from '../../../model/addresses.ts'
 import { formatLink } from '../../../model/cluster/cluster-link.ts'
+import { certifiableHost } from '../../../model/hosts.ts'
 import { printJson } from '../../printers/printers.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { existingNodes, readInitFile, replaceAll } from './init-files.ts'
@@ -18,7 +19,11 @@ export async function renew(terminal: Terminal, { dir, isNewCa, json }: RenewReq
   const { parseMember, peersWithoutDirectory } = await import('../../../features/security/tls/added-node.ts')
   const read = (name: string): string => readInitFile(path.join(dir, name), '--renew')
   const members = existingNodes(dir, '--renew').map(parseMember)
-  const certified = members.map(({ id }) => ({ id, cert: read(`${id}/cert.pem`) }))
+  const certified = members.map(({ id, http }) => ({
+    id,
+    cert: read(`${id}/cert.pem`),
+    host: certifiableHost(http.host) ?? undefined,
+  }))
   const now = Date.now()
   const renewal = isNewCa
     ? await replaceAuthority(certified, now)

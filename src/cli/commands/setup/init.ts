@@ -53,7 +53,10 @@ export function addInit(program: Command, context: CommandContext): void {
     .option('--node-id <id>', 'id of the added node (default: the next of n1, n2, ...)')
     .option('--from <id>', 'node whose settings the added node gets (default: the first)')
     .addOption(
-      new Option('--renew', 'give the nodes in the directory new certificates with the same names').conflicts(ofLayout),
+      new Option(
+        '--renew',
+        'give the nodes in the directory new certificates, with the same names and any new address',
+      ).conflicts(ofLayout),
     )
     .option('--new-ca', 'with --renew: replace the CA and all its keys too; every client must then trust the new CA')
     .action((dir: string, options: InitOptions) => context.run(() => run(context.terminal, path.resolve(dir), options)))

@@ -7,6 +7,7 @@ import { parseAddress } from '../../../model/addresses.ts'
 import { usualFile } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { say, type Terminal } from '../../printers/terminal.ts'
+import { warnOfLostAddress } from './lost-address.ts'
 import { awaitService } from './new-node.ts'
 import { checkService, serviceEnvironment, servicePlace, startService } from './service.ts'
 import { badUsage } from './setup-options.ts'
@@ -27,6 +28,7 @@ export async function startAsService(terminal: Terminal): Promise<ExitCode> {
     flags: [{ key: 'node.dataDir', flag: '--data-dir', value: place.dataDir }],
     needsSecret: false,
   })
+  await warnOfLostAddress(terminal, config)
   const listen = parseAddress(config.listen.http)
   const address = parseAddress(config.advertise.http ?? config.listen.http)
   const sayNext = (): void =>

@@ -19,6 +19,7 @@ import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { missingInitWarning } from '../../../std/os/missing-init.ts'
 import type { Reloaded } from '../../../features/cluster/reload/reloader.ts'
 import { notifyStarted, serveReloads } from '../../supervisor.ts'
+import { warnOfLostAddress } from './lost-address.ts'
 
 /** `startNode` of node/node.ts, or a test double. */
 export type StartNode = (config: Config, options: NodeOptions) => Promise<RunningNode>
@@ -89,6 +90,7 @@ export async function runNode(
   // The node logs a failure, and a signal has nobody else to tell.
   if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void reload().catch(() => undefined))
   checkStart(config, { insecure: options.insecure === true })
+  await warnOfLostAddress(terminal, config)
   const noInit = missingInitWarning()
   if (noInit !== null) warn(terminal, noInit)
   const reloads = options.reloadSocket === undefined ? null : await serveReloads(options.reloadSocket, reload)

@@ -1,10 +1,19 @@
 /** Reads the addresses of a machine's network interfaces. */
-import type { NetworkInterfaceInfo } from 'node:os'
+import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { parseIp } from '../../../model/hosts.ts'
 
 type InterfaceAddress = Pick<NetworkInterfaceInfo, 'address' | 'family' | 'internal'>
 /** By the name of the interface. */
 export type Interfaces = Readonly<Record<string, readonly InterfaceAddress[] | undefined>>
+
+/** Null if the system does not tell, as under a systemd unit that forbids netlink sockets. */
+export function machineInterfaces(): Interfaces | null {
+  try {
+    return networkInterfaces()
+  } catch {
+    return null
+  }
+}
 
 /** Other machines cannot reach the bridges of containers and virtual machines. */
 const localBridges = /^(?:docker|br-|virbr|podman|cni|flannel|lxcbr|lxdbr|vboxnet|vmnet)/

@@ -3,12 +3,11 @@
  * cluster's CA, and replaces its file, which the listener then reloads like any other.
  */
 import { X509Certificate } from 'node:crypto'
-import { isIP } from 'node:net'
 import path from 'node:path'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { syncFolder, withFile, type Files } from '../../../std/os/files.ts'
-import { endOf } from '../../security/tls/chain.ts'
+import { endOf, isValidFor, startOf } from '../../security/tls/chain.ts'
 import { certificateNames } from '../../security/tls/node-addresses.ts'
 import { mayCertify, type ClusterAuthority } from './cluster-authority.ts'
 
@@ -26,17 +25,24 @@ export type CertificateRenewalOptions = LoopPorts & {
 /** Half of a certificate's life, so that a machine may be off for a year. */
 export const renewBeforeMs = 365 * 86_400_000
 const checkMs = 3_600_000
+const retryMs = 10_000
 
 export class CertificateRenewal {
   readonly #options: CertificateRenewalOptions
   readonly #loop: ReconcileLoop
+  #failure: string | null = null
 
   constructor(options: CertificateRenewalOptions) {
     this.#options = options
     this.#loop = new ReconcileLoop(() => this.#pass(), options)
   }
 
-  /** Call at the start, and when the CA may have changed. */
+  /** Why a renewal that is due has failed. */
+  get failure(): string | null {
+    return this.#failure
+  }
+
+  /** Call at the start, and when the CA may have changed or the certificate has become invalid. */
   trigger(): void {
     this.#loop.trigger()
   }
@@ -49,7 +55,15 @@ export class CertificateRenewal {
     const { barrier, log } = this.#options
     await barrier()
     this.#loop.trigger(checkMs)
-    await this.#renewIfDue().catch((error: unknown) => log.error('certificate-renewal-failed', { error }))
+    try {
+      await this.#renewIfDue()
+      this.#failure = null
+    } catch (error) {
+      const failure = describeError(error)
+      if (failure !== this.#failure) log.error('certificate-renewal-failed', { error })
+      this.#failure = failure
+      this.#loop.trigger(retryMs)
+    }
   }
 
   async #renewIfDue(): Promise<void> {
@@ -57,13 +71,18 @@ export class CertificateRenewal {
     const { stored } = authority
     if (stored === undefined) return
     const leaf = new X509Certificate(await files.readFile(file))
-    const hasHost = (isIP(host) === 0 ? leaf.checkHost(host) : leaf.checkIP(host)) !== undefined
-    const isCurrent = leaf.verify(new X509Certificate(stored.cert).publicKey)
-    if (hasHost && isCurrent && endOf(leaf) - clock.now() > renewBeforeMs) return
+    const ca = new X509Certificate(stored.cert)
+    const now = clock.now()
+    // A certificate begins in the future if it was made while the clock was ahead.
+    const isInTime = startOf(leaf) <= now && endOf(leaf) - now > renewBeforeMs
+    if (isInTime && isValidFor(leaf, host) && leaf.verify(ca.publicKey)) return
+    // A clock that has been reset to 1970 would replace a good certificate with one that has long expired.
+    if (now < startOf(ca))
+      throw new OperatingError('clock-skew', 'its clock shows a time before the CA of the cluster was made')
     if (!mayCertify(stored, host))
       throw new OperatingError(
         'bad-config',
-        `the CA of the cluster may certify only ${stored.dnsNames.join(', ')} and IP addresses, not ${host}; put an IP address in advertise.http`,
+        `the CA of the cluster may certify only ${stored.dnsNames.join(', ')} and IP addresses, not ${host}; put an IP address in advertise.http, and restart the node`,
       )
     const signer = await authority.open(stored)
     const { cert, key } = await signer.issue(node, certificateNames(host, stored.aliases))

@@ -8,7 +8,7 @@ import * as asn1 from '@peculiar/asn1-x509'
 import * as x509 from '@peculiar/x509'
 import { certifiableHost } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { authorityPrefix, endOf } from './chain.ts'
+import { authorityPrefix, endOf, isValidFor } from './chain.ts'
 import { dayOf } from './expiry.ts'
 
 export type PemPair = { readonly cert: string; readonly key: string }
@@ -16,10 +16,10 @@ export type Authority = PemPair & {
   issue(name: string, hosts: readonly string[]): Promise<PemPair>
   /** A certificate for a key that stays with its owner. `publicKey` is SPKI. */
   certify(name: string, hosts: readonly string[], publicKey: Uint8Array): Promise<string>
-  /** A certificate with the names and the key of `leaf`. */
-  renew(leaf: X509Certificate): Promise<string>
-  /** A certificate with the names of `leaf`, and a new key. */
-  rekey(leaf: X509Certificate): Promise<PemPair>
+  /** A certificate with the names and the key of `leaf`. It is also valid for `host`, in case the node has moved. */
+  renew(leaf: X509Certificate, host?: string): Promise<string>
+  /** Like `renew`, with a new key. */
+  rekey(leaf: X509Certificate, host?: string): Promise<PemPair>
 }
 
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
@@ -100,18 +100,24 @@ function authorityOf(pair: PemPair, issuer: Issuer): Authority {
       const extensions = serverExtensions([namesOf(hosts)])
       return sign(issuer, { subject: [{ CN: [name] }], publicKey, days: serverDays, extensions })
     },
-    renew: (leaf) => sign(issuer, requestLike(leaf)),
-    rekey: (leaf) => withNewKey(requestLike(leaf)),
+    renew: (leaf, host) => sign(issuer, requestLike(leaf, host)),
+    rekey: (leaf, host) => withNewKey(requestLike(leaf, host)),
   }
 }
 
 const subjectAltNameOid = '2.5.29.17'
 
 /** Copies the names as they are encoded, so that every kind survives. */
-function requestLike(leaf: X509Certificate): Request {
+function requestLike(leaf: X509Certificate, host: string | undefined): Request {
   const { subjectName: subject, publicKey, extensions } = new x509.X509Certificate(leaf.raw)
   const names = extensions.filter(({ type }) => type === subjectAltNameOid)
-  return { subject, publicKey, days: serverDays, extensions: serverExtensions(names) }
+  const all = host === undefined || isValidFor(leaf, host) ? names : [joinedNames([namesOf([host]), ...names])]
+  return { subject, publicKey, days: serverDays, extensions: serverExtensions(all) }
+}
+
+function joinedNames(extensions: readonly x509.Extension[]): x509.Extension {
+  const names = extensions.flatMap(({ value }) => [...AsnConvert.parse(value, asn1.SubjectAlternativeName)])
+  return new x509.Extension(subjectAltNameOid, false, AsnConvert.serialize(new asn1.SubjectAlternativeName(names)))
 }
 
 async function sign(issuer: Issuer, { subject, publicKey, days, extensions }: Request): Promise<string> {

@@ -26,6 +26,10 @@ export class CertificateWatcher {
     return this.#current.cert
   }
 
+  get current(): ServerCertificate {
+    return this.#current
+  }
+
   get expiresAt(): number {
     return Date.parse(this.#current.leaf.validTo)
   }

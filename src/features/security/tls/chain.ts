@@ -1,5 +1,6 @@
-/** Reads the end dates of a certificate chain. */
+/** Reads the dates and names of a certificate chain. */
 import type { X509Certificate } from 'node:crypto'
+import { isIP } from 'node:net'
 import { certificatesIn } from '../invitations/certificates.ts'
 import type { CertificateEnd } from './expiry.ts'
 
@@ -16,7 +17,7 @@ const nameLengthMax = 64
  * The server certificate and its issuers, as far as the text has them. Other certificates in it do not matter to a
  * client.
  */
-export function chainEnds(pem: string): CertificateEnd[] {
+export function chainOf(pem: string): X509Certificate[] {
   const [leaf, ...others] = certificatesIn(pem)
   if (leaf === undefined) return []
   // If a CA has been issued again, clients can use the later certificate.
@@ -29,12 +30,19 @@ export function chainEnds(pem: string): CertificateEnd[] {
     chain.push(issuer)
     last = issuer
   }
+  return chain
+}
+
+export function chainEnds(pem: string): CertificateEnd[] {
+  const chain = chainOf(pem)
+  const [leaf] = chain
+  if (leaf === undefined) return []
   return chain.map((each) => ({
     kind: each === leaf ? 'node' : isRoot(each) ? 'ca' : 'intermediate',
     name: each === leaf ? '' : commonName(each),
     expiresAt: endOf(each),
     isFromInit: isFromInit(leaf),
-    ...(isIssuedBy(leaf, clusterAuthorityPrefix) && { isFromCluster: true }),
+    ...(isFromCluster(leaf) && { isFromCluster: true }),
   }))
 }
 
@@ -42,9 +50,21 @@ export function isFromInit(leaf: X509Certificate): boolean {
   return isIssuedBy(leaf, authorityPrefix)
 }
 
+export function isFromCluster(certificate: X509Certificate): boolean {
+  return isIssuedBy(certificate, clusterAuthorityPrefix)
+}
+
+export function isValidFor(leaf: X509Certificate, host: string): boolean {
+  return (isIP(host) === 0 ? leaf.checkHost(host.replace(/\.$/, '')) : leaf.checkIP(host)) !== undefined
+}
+
 function isIssuedBy({ issuer }: X509Certificate, prefix: string): boolean {
   // An empty name is undefined, despite its type.
   return (issuer as string | undefined)?.startsWith(`CN=${prefix}`) === true
+}
+
+export function startOf({ validFrom }: X509Certificate): number {
+  return Date.parse(validFrom)
 }
 
 export function endOf({ validTo }: X509Certificate): number {

@@ -7,8 +7,8 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { createAuthority, newAuthorityName, openAuthority, type PemPair } from './authority.ts'
 import { endOf, isFromInit } from './chain.ts'
 
-/** A node directory, and the text of its cert.pem. */
-export type CertifiedNode = { readonly id: string; readonly cert: string }
+/** A node directory, the text of its cert.pem, and the host that its cluster.yaml advertises. */
+export type CertifiedNode = { readonly id: string; readonly cert: string; readonly host?: string | undefined }
 
 export type Renewal = {
   /** Contents by relative path. */
@@ -34,13 +34,13 @@ export async function renewCertificates(nodes: readonly CertifiedNode[], pair: P
       'bad-request',
       `${stray.id}/cert.pem is from another CA than ca.pem; restore the files that belong together, or add --new-ca`,
     )
-  return renewAll(nodes, authority.cert, isOwn, async (leaf) => ({ cert: await authority.renew(leaf) }))
+  return renewAll(nodes, authority.cert, isOwn, async (leaf, host) => ({ cert: await authority.renew(leaf, host) }))
 }
 
 /** Every key is new, because a leaked one is a reason to replace the CA. The old CA's key is not needed. */
 export async function replaceAuthority(nodes: readonly CertifiedNode[], now: number): Promise<Renewal> {
   const authority = await createAuthority(newAuthorityName(), now)
-  const renewal = await renewAll(nodes, authority.cert, isFromInit, (leaf) => authority.rekey(leaf))
+  const renewal = await renewAll(nodes, authority.cert, isFromInit, (leaf, host) => authority.rekey(leaf, host))
   return { ...renewal, files: new Map([['ca-key.pem', authority.key], ['ca.pem', authority.cert], ...renewal.files]) }
 }
 
@@ -48,7 +48,7 @@ async function renewAll(
   nodes: readonly CertifiedNode[],
   ca: string,
   isOwn: (leaf: X509Certificate) => boolean,
-  issue: (leaf: X509Certificate) => Promise<{ readonly cert: string; readonly key?: string }>,
+  issue: (leaf: X509Certificate, host?: string) => Promise<{ readonly cert: string; readonly key?: string }>,
 ): Promise<Renewal> {
   const own = nodes.filter((node) => isOwn(leafOf(node)))
   if (own.length === 0)
@@ -59,7 +59,7 @@ async function renewAll(
   const files = new Map<string, string>()
   const renewed = []
   for (const node of own) {
-    const { cert, key } = await issue(leafOf(node))
+    const { cert, key } = await issue(leafOf(node), node.host)
     if (key !== undefined) files.set(`${node.id}/key.pem`, key)
     files.set(`${node.id}/cert.pem`, cert + ca)
     renewed.push({ id: node.id, expiresAt: endOf(new X509Certificate(cert)) })

@@ -58,12 +58,14 @@ it.each([
 
 describe('the renewal of a certificate', () => {
   /** Resolves to the events of one pass, and to the certificate afterwards. */
-  async function renew({ ageDays = 0, host = '192.0.2.1', hasNewCa = false }) {
+  async function renew({ ageDays = 0, host = '192.0.2.1', hasNewCa = false, aheadDays = 0 }) {
     const dir = mkdtempSync(path.join(tmpdir(), 'quorate-renewal-'))
     onTestFinished(() => rmSync(dir, { recursive: true }))
     const file = path.join(dir, 'node.pem')
     const old = await newClusterAuthority(names, Date.now() - ageDays * dayMs)
-    const { cert, key } = await old.issue('n2', ['192.0.2.1'])
+    const { cert, key } = await (
+      aheadDays === 0 ? old : await openAuthority(old, Date.now() + aheadDays * dayMs)
+    ).issue('n2', ['192.0.2.1'])
     await writeCertificate(realFiles, file, { chain: cert + old.cert, key })
     const current = hasNewCa ? await newClusterAuthority(names, Date.now()) : old
     const events = []
@@ -90,7 +92,7 @@ describe('the renewal of a certificate', () => {
     expect((await renew({ ageDays: 364 })).events).toEqual([])
   })
 
-  it.each([{ ageDays: 366 }, { ageDays: 800 }, { hasNewCa: true }, { host: '192.0.2.2' }])(
+  it.each([{ ageDays: 366 }, { ageDays: 800 }, { hasNewCa: true }, { host: '192.0.2.2' }, { aheadDays: 400 }])(
     'replaces one with %j',
     async (given) => {
       const { events, leaf, ca } = await renew(given)
@@ -100,6 +102,10 @@ describe('the renewal of a certificate', () => {
       expect(leaf.subjectAltName).toContain(`IP Address:${given.host ?? '192.0.2.1'}, DNS:mcp.example.org`)
     },
   )
+
+  it('keeps the certificate while the clock shows a time before the CA was made', async () => {
+    expect((await renew({ ageDays: -5000 })).events).toEqual(['certificate-renewal-failed'])
+  })
 
   it('reports a host that the CA may not certify, and keeps the certificate', async () => {
     const { events, leaf } = await renew({ host: 'other.example' })

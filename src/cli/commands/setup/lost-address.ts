@@ -1,0 +1,14 @@
+import type { Config } from '../../../config/schema.ts'
+import { machineInterfaces } from '../../../features/cluster/address/interfaces.ts'
+import { OwnAddresses } from '../../../features/cluster/address/own-addresses.ts'
+import { silentLog } from '../../../std/log/log.ts'
+import { realFiles } from '../../../std/os/files.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
+
+/** The verdict reports a lost address too, but the admin's login may lead only to that address. */
+export async function warnOfLostAddress(terminal: Terminal, config: Config): Promise<void> {
+  const node = config.node.id ?? 'this node'
+  const options = { node, config, interfaces: machineInterfaces, files: realFiles, log: silentLog }
+  const finding = (await OwnAddresses.open(options))?.finding()
+  if (finding) warn(terminal, `${finding.message} ${finding.advice}`)
+}
