@@ -5,11 +5,19 @@ import type { Network } from '../network.ts'
 import type { Parts } from '../parts.ts'
 
 export async function checkOwnAddress(
-  { node, config, selfChecks, disk, stops, log }: Parts<'selfChecks'>,
+  { node, config, consensus, peers, selfChecks, disk, stops, log }: Parts<'consensus' | 'peers' | 'selfChecks'>,
   { interfaces }: Pick<Network, 'interfaces'>,
   http: Pick<HttpListener, 'onRequest'>,
 ): Promise<void> {
-  const addresses = await OwnAddresses.open({ node, config, interfaces, files: disk.files, log })
+  const addresses = await OwnAddresses.open({
+    node,
+    config,
+    interfaces,
+    isNew: !consensus.hadState,
+    isUnreached: () => peers.dialReports.closedPorts(node).includes('peer'),
+    files: disk.files,
+    log,
+  })
   if (addresses === null) return
   stops.add('own-addresses', () => addresses.close())
   http.onRequest((request) => addresses.requestArrived(request))

@@ -8,7 +8,15 @@ import { warn, type Terminal } from '../../printers/terminal.ts'
 /** The verdict reports a lost address too, but the admin's login may lead only to that address. */
 export async function warnOfLostAddress(terminal: Terminal, config: Config): Promise<void> {
   const node = config.node.id ?? 'this node'
-  const options = { node, config, interfaces: machineInterfaces, files: realFiles, log: silentLog }
+  const options = {
+    node,
+    config,
+    interfaces: machineInterfaces,
+    isNew: false,
+    isUnreached: () => false,
+    files: realFiles,
+    log: silentLog,
+  }
   const finding = (await OwnAddresses.open(options))?.finding()
   if (finding) warn(terminal, `${finding.message} ${finding.advice}`)
 }

@@ -4,6 +4,9 @@
  * An advertised address that no interface has is not a fault in itself: it may belong to a NAT or a load balancer. A node
  * cannot find out by dialling it either, because many NATs do not forward their own network's connections. So the node
  * records each advertised address that it sees on an interface. Only a recorded address can be lost.
+ *
+ * A data directory from release 0.10.0 or earlier has no record. Until it has one, an address that no interface has counts
+ * as lost only if the other nodes cannot connect to it either.
  */
 import path from 'node:path'
 import { listeners } from '../../../config/check.ts'
@@ -20,6 +23,10 @@ export type OwnAddressesOptions = {
   readonly config: Pick<Config, 'listen' | 'advertise'> & { readonly node: Pick<Config['node'], 'dataDir' | 'voter'> }
   /** Null if the system does not tell. */
   readonly interfaces: () => Interfaces | null
+  /** The node runs for the first time, so it cannot have lost an address yet. */
+  readonly isNew: boolean
+  /** Whether the other voters have all tried in vain to connect to this node. */
+  readonly isUnreached: () => boolean
   readonly files: Pick<Files, 'readFile' | 'writeFile'>
   readonly log: Log
 }
@@ -37,11 +44,11 @@ const fileName = 'own-addresses.json'
 export class OwnAddresses {
   readonly #options: OwnAddressesOptions
   readonly #advertised: readonly Advertised[]
-  #recorded: readonly string[]
+  #recorded: readonly string[] | null
   #lost: readonly Advertised[] = []
   #saved = Promise.resolve()
 
-  private constructor(options: OwnAddressesOptions, advertised: readonly Advertised[], recorded: readonly string[]) {
+  private constructor(options: OwnAddressesOptions, advertised: readonly Advertised[], recorded: string[] | null) {
     this.#options = options
     this.#advertised = advertised
     this.#recorded = recorded
@@ -57,22 +64,28 @@ export class OwnAddresses {
   check(): Finding | null {
     const interfaces = this.#options.interfaces()
     if (interfaces === null) return null
+    const { isNew } = this.#options
     const present = addressesOf(interfaces)
     const ips = new Set(this.#advertised.map(({ ip }) => ip))
-    this.#record([...ips].filter((ip) => present.has(ip) || this.#recorded.includes(ip)))
+    const own = [...ips].filter((ip) => present.has(ip) || this.#recorded?.includes(ip) === true)
+    if (own.length > 0 || this.#recorded !== null || isNew) this.#record(own)
     return this.finding(interfaces)
   }
 
   /** Changes nothing on disk, so a command may call it beside the node. */
   finding(interfaces = this.#options.interfaces()): Finding | null {
     if (interfaces === null) return null
-    const { node, config } = this.#options
+    const { node, config, isUnreached } = this.#options
     const present = addressesOf(interfaces)
-    this.#lost = this.#advertised.filter(({ ip }) => this.#recorded.includes(ip) && !present.has(ip))
+    const wasOwn = (ip: string): boolean => this.#recorded?.includes(ip) ?? (config.node.voter && isUnreached())
+    this.#lost = this.#advertised.filter(({ ip }) => !present.has(ip) && wasOwn(ip))
     if (this.#lost.length === 0) return null
     const ips = [...new Set(this.#lost.map(({ ip }) => ip))].join(' and ')
     return {
-      message: `${node} advertises ${ips}, but its machine no longer has that address.`,
+      message:
+        this.#recorded === null
+          ? `${node} advertises ${ips}, but its machine does not have that address, and no other voter can connect to it.`
+          : `${node} advertises ${ips}, but its machine no longer has that address.`,
       advice: adviceFor(node, this.#lost, interfaces),
       // It may be a laptop, which changes networks every day and only dials out.
       ...(!config.node.voter && { severity: 'warning' }),
@@ -88,7 +101,7 @@ export class OwnAddresses {
     const { host = '' } = request.headers
     const asked = canonical(parseAddress(host)?.host ?? host)
     if (!this.#lost.some(({ ip }) => ip === asked) || canonical(request.socket.localAddress ?? host) === asked) return
-    this.#record(this.#recorded.filter((ip) => ip !== asked))
+    this.#record(this.#recorded?.filter((ip) => ip !== asked) ?? [])
   }
 
   /** Resolves when the record is written. */
@@ -97,7 +110,7 @@ export class OwnAddresses {
   }
 
   #record(ips: readonly string[]): void {
-    if (ips.join() === this.#recorded.join()) return
+    if (ips.join() === this.#recorded?.join()) return
     const { config, files, log } = this.#options
     this.#recorded = ips
     this.#saved = this.#saved
@@ -138,12 +151,12 @@ function canonical(host: string): string | null {
   return parseIp(host)?.toString() ?? null
 }
 
-/** A missing or damaged record can only hide a lost address, so it does not stop the node. */
-async function readRecord({ config, files }: OwnAddressesOptions): Promise<string[]> {
+/** Null if it is missing or damaged. That can only hide a lost address, so it does not stop the node. */
+async function readRecord({ config, files }: OwnAddressesOptions): Promise<string[] | null> {
   try {
     const ips: unknown = JSON.parse((await files.readFile(path.join(config.node.dataDir, fileName))).toString())
-    return Array.isArray(ips) ? ips.filter((ip) => typeof ip === 'string') : []
+    return Array.isArray(ips) ? ips.filter((ip) => typeof ip === 'string') : null
   } catch {
-    return []
+    return null
   }
 }

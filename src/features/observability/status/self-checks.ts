@@ -5,15 +5,10 @@
 import { z } from 'zod'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import { stateValueBytesMax } from '../../../cluster/gossip/limits.ts'
+import type { Finding } from '../../../model/cluster/finding.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { checkKinds, type CheckKind, type FailedCheck } from './core/facts.ts'
-
-/**
- * Both texts are whole sentences that name the node, because other nodes show them too. The severity is `critical`
- * unless it is given.
- */
-export type Finding = Pick<FailedCheck, 'message' | 'advice'> & Partial<Pick<FailedCheck, 'severity'>>
 
 /** Returns null while all is well. It runs every few seconds and for each status request, so it must be cheap. */
 export type Check = () => Finding | null

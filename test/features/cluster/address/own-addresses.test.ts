@@ -10,10 +10,18 @@ function machine(host = '192.0.2.1', { voter = true, record = '' } = {}) {
     writeFile: async (_: string, text: string) => void (record = text),
   }
   const config = { ...nodeAddresses(host, 6270), node: { dataDir: 'data', voter } }
-  return async (addresses: string[] | null) => {
+  return async (addresses: string[] | null, { isNew = false, isUnreached = false } = {}) => {
     const eth0 = addresses?.map((address) => ({ address, family: address.includes(':') ? 'IPv6' : 'IPv4' }))
     const interfaces = () => (eth0 === undefined ? null : { eth0 })
-    const own = await OwnAddresses.open({ node: 'n1', config, interfaces, files, log: silentLog })
+    const own = await OwnAddresses.open({
+      node: 'n1',
+      config,
+      interfaces,
+      isNew,
+      isUnreached: () => isUnreached,
+      files,
+      log: silentLog,
+    })
     const finding = own?.check() ?? null
     await own?.close()
     return { own, finding }
@@ -31,6 +39,14 @@ it('reports an address only if an interface has had it', async () => {
   expect((await startWith(['2001:db8::1'])).finding.advice).toContain('replace 0.0.0.0 with [::]')
   expect((await startWith([])).finding.advice).toContain('Check the network')
   expect((await startWith(null)).finding).toBeNull()
+})
+
+it('asks the other voters only about a directory that was in use before addresses were recorded', async () => {
+  const [upgraded, behindNat] = [machine(), machine()]
+  expect((await upgraded(['10.0.0.1'])).finding).toBeNull()
+  expect((await upgraded(['10.0.0.1'], { isUnreached: true })).finding.message).toContain('no other voter can connect')
+  await behindNat(['10.0.0.1'], { isNew: true })
+  expect((await behindNat(['10.0.0.1'], { isUnreached: true })).finding).toBeNull()
 })
 
 it('compares IPv6 addresses in any spelling, and only warns of a node that may not vote', async () => {
