@@ -43,6 +43,7 @@ export const pathsOf = {
     'features/cluster/backup/bootstrap-files',
     'features/cluster/backup/replace',
     'features/security/policies/judge',
+    'features/servers/packages/written-files',
     'features/servers/placement/drain',
     'features/servers/registry/incremental-catalog',
     'features/servers/registry/scale',

@@ -23,10 +23,11 @@ import { unappliedFiles } from './cluster/reload.ts'
 import { clockSkews, logTimeWarnings } from '../features/observability/alerts/core/clock-skew.ts'
 import { startAlerts } from './observability/alerts.ts'
 import { downSinceOf, healthFacts } from './observability/health.ts'
+import { StrayWatch } from '../features/servers/management/stray-watch.ts'
 import { healthVerdict } from '../features/observability/status/core/verdict.ts'
 import { shareLastRequests } from '../features/clients/sessions/last-requests.ts'
 import { levelOf } from '../model/cluster/feature-level.ts'
-import { serverViewParts } from './servers/servers.ts'
+import { dataWarningParts, serverViewParts } from './servers/servers.ts'
 import { wireMetrics } from './observability/metrics.ts'
 
 /** Registers the operations of the core features. */
@@ -92,6 +93,8 @@ export function wireOperations(
     () => parts.shedder.refusedTotal,
   )
   const servers = serverViewParts(parts)
+  const strays = new StrayWatch(dataWarningParts(parts), node, clock)
+  parts.selfChecks.add('stray-files', () => strays.finding())
   const scrape = (): Promise<string> => metrics.scrape()
   const isMember = (other: string): boolean => cluster.state.members().some((member) => member.node === other)
 

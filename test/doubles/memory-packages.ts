@@ -42,6 +42,9 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
   return {
     openCopies: (dataDir, ports) => memoryCopies(system, access, `${dataDir}/packages`, ports),
     hasProgram: () => true,
+    unseenFiles: async () => ({ hidden: [], setAside: [] }),
+    unstoredFiles: async () => [],
+    filesLostBy: async () => [],
     runtimeOf: async () => ({ kind: kindOf(), program: '/usr/bin/node' }),
 
     async install({ id, server, builds, basis, signal, onProgress }, { blobs, clock }) {
@@ -125,6 +128,7 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
       `${root}/${folderOf(server)}/${packageId}.${launch}${account ? `@${account}` : ''}`,
     createdAt: (directory) => system.get(directory).bornMs,
     writtenFiles,
+    strayFiles: async (directory) => writtenFiles(directory),
     tryRename: (from, to) => (now(() => system.rename(from, to)), true),
     moveWritten: (from, to) =>
       later(() => {

@@ -1,9 +1,10 @@
 /** A package in the sandbox, whose users share its code through layers and each have a volume. */
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { randomBytes } from 'node:crypto'
 import { expect, it } from 'vitest'
 import { cluster, publish } from '../e2e/servers/package-bed.ts'
 import { killNodeOf, launcher, run, shown, succeeds, useTeamCluster, volumeOf } from '../e2e/servers/user-volume-bed.ts'
+import { directoryWith } from '../features/servers/packages/archives.ts'
 
 useTeamCluster('sandboxed')
 
@@ -14,6 +15,7 @@ const read = (who: string) => run(who, `return [version, ...${files}.map((file) 
 const warnings = async () => (await shown()).warnings.filter((text: string) => /volume/.test(text))
 const users = ['ada', 'bob']
 let earlierHome: string
+let killed: Awaited<ReturnType<typeof killNodeOf>>
 
 it("starts each volume with its user's home and the files beside the code", async () => {
   publish('notes', '1.0.0')
@@ -39,7 +41,7 @@ it('warns of a file in an earlier home that the volume lacks', async () => {
 
 it('keeps both kinds of files through a kill and an update', async () => {
   for (const who of users) await append(who, '+1')
-  await killNodeOf('ada')
+  killed = await killNodeOf('ada')
   for (const who of users) expect(await read(who)).toEqual(['1.0.0', `${who}+1`, `${who}+1`])
   for (const who of users) await append(who, '+2')
   publish('notes', '2.0.0', {}, { large: randomBytes(100_000).toString('hex') })
@@ -51,4 +53,16 @@ it('keeps both kinds of files through a kill and an update', async () => {
 it('warns if the package is too large for a volume to hold it', async () => {
   await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=512KiB', '-e', 'NEW_PROCESS=1')
   await expect.poll(warnings).toEqual([expect.stringContaining('raise volume.bytesMax to at least 1MiB')])
+})
+
+it("keeps each user's files beside a script below an upload's node_modules", async () => {
+  await killed.restart()
+  const source = readFileSync(new URL('../fixtures/volume-server.mjs', import.meta.url), 'utf8')
+  const code = `Object.assign(globalThis, { version: 'upload', here: new URL('.', import.meta.url).pathname })\n${source}`
+  const upload = directoryWith({ 'node_modules/notes/index.mjs': code })
+  await succeeds('server', 'update', 'notes', '--upload', upload, '--', 'node', 'node_modules/notes/index.mjs')
+  for (const who of users) await run(who, `fs.writeFileSync(here + 'uploaded', '${who}')`)
+  await killNodeOf('ada')
+  for (const who of users)
+    expect(await run(who, `return [version, fs.readFileSync(here + 'uploaded', 'utf8')]`)).toEqual(['upload', who])
 })

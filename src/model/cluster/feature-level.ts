@@ -271,6 +271,8 @@ export const levelOf = {
   directoryIds: 11,
   /** Tasks record a write of `[redacted]`, and a run warns of a masked credential only after such a write. */
   placeholderWrites: 11,
+  /** The package below an upload's `node_modules` that holds the command's script lives in the server's volume. */
+  storedModules: 11,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -12,6 +12,9 @@ export type PackageSettings = {
 
 export const installTimeoutMsDefault = 900_000
 
+/** How a warning of files that an update has set aside or hidden begins. The CLI prints it at the end of a rollout. */
+export const unseenFilesPrefix = 'its volume has files that it no longer sees'
+
 /** A SHA-256 hash in lowercase hex. */
 export const isPackageDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
 

@@ -4,7 +4,13 @@ import type { PackageAgent } from '../../features/servers/packages/agent.ts'
 import type { LocalMachine } from '../../features/servers/packages/machine.ts'
 import { ownsBlobGroup, packagesState } from '../../features/servers/registry/state/packages.ts'
 import { handleUploads } from '../../features/servers/packages/upload/handlers.ts'
-import { readFilesBesideCode, readOversize, readProgress } from '../../features/servers/packages/views.ts'
+import {
+  readFilesBesideCode,
+  readFilesLostBy,
+  readOversize,
+  readProgress,
+  readUnseenFiles,
+} from '../../features/servers/packages/views.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { ServerFeatures } from '../../features/servers/local-servers.ts'
 import type { Parts } from '../parts.ts'
@@ -47,6 +53,8 @@ export function wirePackages(
 
   peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
+  peers.rpc.handle(readUnseenFiles, async ({ server }) => (await load()).machine.unseenFiles(server))
+  peers.rpc.handle(readFilesLostBy, async (query) => (await load()).machine.filesLostBy(query))
   peers.rpc.handle(readOversize, async ({ server }) => (await load()).machine.oversize(server))
   revocations.onRevoked(async (hasEnded) =>
     (await loading)?.machine.removeCopiesOf((key) => hasEnded(key) && !parts.dataOwners.isKept(key)),
@@ -101,6 +109,7 @@ async function start(parts: PackageParts): Promise<Loaded> {
     pool: connections.pool,
     volumeOf: ({ name }, owner) => volumeDirectory(dataDir, name, owner),
     onCopied: () => agent.recheck(),
+    featureLevel: () => registry.state.featureLevel,
   })
   const generationOf = (id: string): number | undefined =>
     cluster.state.members().find((member) => member.node === id)?.generation

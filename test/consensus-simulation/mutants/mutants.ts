@@ -7,6 +7,7 @@ import { healthMutants } from './health-mutants.ts'
 import { outageMutants } from './outage-mutants.ts'
 import { rightsMutants } from './rights-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
+import { volumeMutants } from './volume-mutants.ts'
 import { secretMutants } from './secret-mutants.ts'
 
 /** Bugs that other systems have had, or that this one could get. The product has no switch for any of them. */
@@ -513,6 +514,7 @@ export const mutants: readonly Mutant[] = [
   ...clusterMutants,
   ...rightsMutants,
   ...healthMutants,
+  ...volumeMutants,
   ...outageMutants,
   ...directoryMutants,
 ]

@@ -7,6 +7,7 @@ import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
 import { printHistory, printPlan, sayToolChange } from '../../printers/rollout-printers.ts'
+import { unseenFilesPrefix } from '../../../model/server/package.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
@@ -82,6 +83,7 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   const isFailure = rollout.status !== 'complete' && rollout.status !== 'none'
   const final = await settled(invocation)
   print(invocation, final)
+  for (const warning of final.warnings) if (warning.startsWith(unseenFilesPrefix)) warn(terminal, warning)
   if (!isFailure) {
     if (final.rollout.status === 'complete' && final.refusals?.length && final.rollout.reason)
       warn(terminal, final.rollout.reason)

@@ -11,6 +11,7 @@ import type { Revision } from '../registry/revisions.ts'
 import type { UpdatePlan } from '../rollout/operations.ts'
 import { asNull } from './diagnostics.ts'
 import { planUpdate } from './dry-run.ts'
+import { lostFileWarnings } from './unseen-files.ts'
 import type { ServerViewParts } from './views.ts'
 import { seesOtherSecrets } from '../registry/trust-domain.ts'
 import { volumeChangeWarnings, type StoredVolumes } from './volume-warnings.ts'
@@ -73,9 +74,16 @@ export class AffectedUsers {
     const silent = affected.filter((node) => answers.get(node) === null)
     const warnings = users === 0 || revision.isDisabled ? [] : [newProcesses(users, server.link.kind, silent)]
     const hasOtherSecrets = seesOtherSecrets({ ...entry.policy, written: stored }, { ...server, written })
+    const [host] = affected.filter((node) => answers.get(node))
+    const update = { before: entry.policy, after: server, featureLevel: registry.state.featureLevel }
+    const lost = host === undefined ? [] : await lostFileWarnings(this.#parts.rpc, update, host as NodeId)
     return {
       plan: { ...plan, users },
-      warnings: [...warnings, ...volumeChangeWarnings(this.#parts, entry.policy, { ...server, hasOtherSecrets })],
+      warnings: [
+        ...warnings,
+        ...volumeChangeWarnings(this.#parts, entry.policy, { ...server, hasOtherSecrets }),
+        ...lost,
+      ],
     }
   }
 

@@ -3,6 +3,7 @@ import { homedir } from 'node:os'
 import path from 'node:path'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
@@ -15,6 +16,7 @@ import { sizeText } from '../volumes/core/image.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
 import { readLeftFiles, type LeftFiles } from '../volumes/users/left-files.ts'
 import { userVolumesView } from '../volumes/users/views.ts'
+import { unseenFileWarnings } from './unseen-files.ts'
 import type { StoredVolumes } from './volume-warnings.ts'
 
 export type DataWarningParts = StoredVolumes & {
@@ -25,6 +27,9 @@ export type DataWarningParts = StoredVolumes & {
 
 /** How the warning of data that a newer package would not get begins. */
 export const besideCode = 'it writes files beside its code'
+
+/** How the one warning begins that names no file, because it is a guess. */
+export const unusedVolume = 'its volume is empty and its entry does not refer to it'
 
 /** Replaces the advice to add a volume, where following it would show each user the others' data. */
 const adviceForUsers = "to make each user's files follow that user, give it --user-volumes (volume.per: principal)"
@@ -38,17 +43,20 @@ export async function dataWarnings(
   const policy = parts.registry.entries.get(server)?.policy
   const hasUsers = policy?.isolation === 'principal'
   const asked = nodes.slice(0, hasUsers ? userNodesAskedMax : nodesAskedMax)
-  const [answers, oversize] = await Promise.all([
+  const [answers, unseen, oversize] = await Promise.all([
     Promise.all(asked.map((node) => dataWarning(parts, server, node))),
+    Promise.all(asked.map(async (node) => (policy ? unseenFileWarnings(parts.rpc, policy, node) : []))),
     policy?.package && hasUserVolumes(policy) && nodes[0]
-      ? parts.rpc.request(nodes[0], readOversize, { server }, { timeoutMs }).catch(asNull)
+      ? parts.rpc.request(nodes[0], readOversize, { server }, { timeoutMs: answerMs }).catch(asNull)
       : null,
   ])
   const found = answers.filter((answer) => answer !== null)
-  if (hasUserVolumes(policy)) return [...(oversize ? [tooLarge(oversize)] : []), ...found.slice(0, nodesAskedMax)]
+  const inVolume = [...new Set(unseen.flat())]
+  if (hasUserVolumes(policy))
+    return [...inVolume, ...(oversize ? [tooLarge(oversize)] : []), ...found.slice(0, nodesAskedMax)]
   const withFiles = asked.filter((_, at) => answers[at] !== null)
   const others = hasUsers && found.length > 1 ? `; its users' files are on ${withFiles.join(', ')}` : ''
-  return found.slice(0, 1).map((first) => first + others)
+  return [...inVolume, ...found.slice(0, 1).map((first) => first + others)]
 }
 
 function tooLarge(bytes: number): string {
@@ -64,7 +72,12 @@ function leftBehind(server: string, node: string, [first, ...more]: readonly Lef
 }
 
 /** Null if there is no evidence, or the node does not answer. */
-export async function dataWarning(parts: DataWarningParts, server: ServerName, node: NodeId): Promise<string | null> {
+export async function dataWarning(
+  parts: DataWarningParts,
+  server: ServerName,
+  node: NodeId,
+  timeoutMs = answerMs,
+): Promise<string | null> {
   const { rpc, registry, replicas, volumes, userVolumes } = parts
   const { policy, update } = registry.entries.get(server) ?? {}
   if (policy?.transport !== 'stdio' || registry.state.featureLevel < levelOf.dataWarnings) return null
@@ -91,7 +104,7 @@ export async function dataWarning(parts: DataWarningParts, server: ServerName, n
   }
   if (!policy.volume || isVolumeUsed || seen.defaults === null) return null
   if (writingToolsOf(policy, replicas().get(server)?.values() ?? []).length === 0) return null
-  return `its volume is empty and its entry does not refer to it, so files that it writes to ${seen.defaults} stay on ${node} when it moves; ${remedy}`
+  return `${unusedVolume}, so files that it writes to ${seen.defaults} stay on ${node} when it moves; ${remedy}`
 }
 
 export type LocalFileParts = {
@@ -122,6 +135,7 @@ export function serveStrayFiles(parts: LocalFileParts): void {
       wasInCall: (time) => wasInCall(name, time),
       dataDir,
       ignoresOldFiles: isVolumeUsed,
+      isPrivate: ['principal', 'session'].includes(server.isolation) || isPersonal(server),
       volume: settings ? link.env[volumeVariable] : undefined,
       // The node's own process serves no user, and `left-files.ts` searches the homes that volumes have replaced.
       homes: hasUserVolumes(server) ? (settings?.home ? 'none' : 'callers') : undefined,
@@ -143,6 +157,6 @@ const readFiles: RpcMethod<
   { server: ServerName; isVolumeUsed: boolean },
   { files: readonly string[]; defaults: string | null }
 > = { name: 'volumes.stray-files' }
-const timeoutMs = 2000
+const answerMs = 2000
 const nodesAskedMax = 5
 const userNodesAskedMax = 100

@@ -24,10 +24,13 @@ import { pause } from '../../../std/pause.ts'
 import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { readProc } from '../../../std/os/process-tree.ts'
 import { unpackArchive } from './archive.ts'
+import { livesInVolume, type Layout, type Part } from './core/layout.ts'
 import { DiskSpace } from './disk-space.ts'
+import { locate } from './modules.ts'
 import type { Placement } from './origin.ts'
-import { fitsVolume, linkInLayer, ownFilesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
+import { changedFiles, linkInLayer, ownFilesOf, placesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
+import { copyFile, makeParents } from './safe-paths.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
 
@@ -40,12 +43,14 @@ export type Copy = {
   readonly account: string | undefined
 }
 
-export type CopyNotes = Placement & {
-  readonly own: OwnFiles | null
-  readonly trustDomain?: string | undefined
-  readonly isInVolume?: boolean
-  readonly isLayer?: true
-}
+export type CopyNotes = Placement &
+  Layout & {
+    readonly own: OwnFiles | null
+    readonly trustDomain?: string | undefined
+    /** The module that holds the command's script. */
+    readonly script?: string | undefined
+    readonly isLayer?: true
+  }
 
 export type CopyPorts = {
   readonly blobs: Pick<BlobStore, 'stream'>
@@ -58,9 +63,14 @@ export type CopyPorts = {
 /** Stands in place of an account. */
 export const baseAccount = 'base'
 
+/** A launch has further bases, `base+LAYOUT`, if its users' volumes need different layouts. */
+export const isBase = (account: string | undefined): boolean => account?.split('+')[0] === baseAccount
+
 /** By then, the kernel has written a new file to disk. */
 const flushMs = 60_000
 const fileTimeTickMs = 20
+/** As many as a volume can have. */
+const carriedMax = 100_000
 
 export class Copies {
   readonly root: string
@@ -102,7 +112,20 @@ export class Copies {
     return fs.statSync(directory).birthtimeMs
   }
 
-  /** Some of the files that a process has written beside its code, and that no volume holds. */
+  /** What processes have written anywhere in a copy. No volume holds it, because links are not followed. */
+  async strayFiles(copy: string, countMax: number): Promise<string[]> {
+    const { own, isInVolume } = notesOf(copy)
+    const found = new Set(this.writtenFiles(copy, countMax))
+    if (!fs.existsSync(`${copy}/notes.json`)) return []
+    const prefix = isInVolume ? '.own/' : `${own?.directory}/`
+    for await (const file of changedFiles(`${copy}/code`, madeAtOf(copy))) {
+      if (found.size >= countMax) break
+      found.add(file.startsWith(prefix) ? file.slice(prefix.length) : file)
+    }
+    return [...found]
+  }
+
+  /** Some of the files that a process has written in the root, unless a volume holds that. */
   writtenFiles(directory: string, countMax: number): string[] {
     const { own, isInVolume } = notesOf(directory)
     return own === null || isInVolume ? [] : writtenFiles(directory, own, countMax)
@@ -119,46 +142,91 @@ export class Copies {
 
   /** The size of the copy's own directory, if only that keeps it out of a volume. */
   oversize(copy: string, bytesMax: number): number | null {
-    const { own } = notesOf(copy)
-    return own !== null && !fitsVolume(own, bytesMax) && fitsVolume(own, Infinity) ? own.bytes : null
+    const { own, isInVolume } = notesOf(copy)
+    const fits = (limit: number): boolean =>
+      own !== null && livesInVolume(own, { bytesMax: limit, isTold: false }, false)
+    return own !== null && !isInVolume && !fits(bytesMax) && fits(Infinity) ? own.bytes : null
   }
 
   /**
-   * The server's copies that keep their data beside their code, and whose processes could see the same secrets. Newest
-   * first.
+   * The server's copies that keep this own directory out of the volume, and whose processes could see the same secrets. The one that was started last comes first.
    */
-  unstored({ name, trustDomain }: { readonly name: string; readonly trustDomain?: string | undefined }): Copy[] {
-    const madeAt = ({ directory }: Copy): number => fs.statSync(`${directory}/notes.json`).mtimeMs
+  unstored(
+    { name, trustDomain }: { readonly name: string; readonly trustDomain?: string | undefined },
+    part?: Part,
+  ): Copy[] {
     const isUnstored = ({ directory, launch }: Copy): boolean => {
       const notes = notesOf(directory)
-      return (
-        notes.own !== null && !notes.isInVolume && notes.trustDomain === trustDomain && !launch.startsWith('spare-')
-      )
+      const isOutside = part === undefined ? !notes.isInVolume : !notes.modules?.some(({ module }) => module === part)
+      return notes.own !== null && isOutside && notes.trustDomain === trustDomain && !launch.startsWith('spare-')
     }
     const copies = this.all().filter((copy) => copy.server === name && isUnstored(copy))
-    return copies.toSorted((a, b) => madeAt(b) - madeAt(a))
+    return copies.toSorted((a, b) => startedAtOf(b.directory) - startedAtOf(a.directory))
   }
 
   /**
    * Copies what a process has written beside its code into a volume that has no code yet. Returns whether there was
    * anything.
    */
-  setAside(directory: string, volume: string): Promise<boolean> {
-    const { own } = notesOf(directory)
-    return own === null ? Promise.resolve(false) : setAside(directory, own, volume)
+  async setAside(copy: string, volume: string, part?: Part): Promise<boolean> {
+    const { own } = notesOf(copy)
+    if (own === null) return false
+    if (part === undefined) {
+      const files = writtenFiles(copy, own, carriedMax)
+      await setAside(path.join(copy, 'code', own.directory), files, volume)
+      return files.length > 0
+    }
+    const root = modulesRootOf(copy)
+    const from = path.join(root, locate(root, `node_modules/${part}`)?.directory ?? `node_modules/${part}`)
+    const files: string[] = []
+    for await (const file of changedFiles(from, madeAtOf(copy)))
+      if (!file.startsWith('node_modules/') && files.push(file) >= carriedMax) break
+    await setAside(from, files, volume, part)
+    return files.length > 0
   }
 
-  /** Gives a whole copy another owner, unless its files name its own path or its owner's volume. */
+  /**
+   * Makes way for a copy with another layout. This one stays, like that of an earlier version, because it may hold data.
+   * Returns its new directory.
+   */
+  retire(directory: string): string {
+    const named = (suffix: string): string => directory.replace(/(@[^/]*)?$/, (account) => `-${suffix}${account}`)
+    // A node keeps ten launches of a server, so the retired copies of its users should count as one.
+    const retired = fs.existsSync(named('retired')) ? named(randomUUID().slice(0, 8)) : named('retired')
+    this.markStart(directory)
+    fs.renameSync(directory, retired)
+    return retired
+  }
+
+  /** Gives a new copy what processes have written among the dependencies of the retired one. */
+  async inheritDependencies(retired: string, copy: string): Promise<void> {
+    const moving = [retired, copy]
+      .flatMap((each) => linkedIn(notesOf(each)))
+      .filter(({ directory }) => directory !== '')
+    const owners = [...new Set(moving.map(({ directory }) => directory))]
+    const later = new Date(madeAtOf(copy) + fileTimeTickMs)
+    for (const owner of ['', ...owners]) {
+      const [from, to] = [dependenciesIn(retired, owner), dependenciesIn(copy, owner)]
+      for await (const file of changedFiles(from, madeAtOf(retired), 'node_modules/')) {
+        if (owner === '' && owners.some((each) => `node_modules/${file}`.startsWith(`${each}/`))) continue
+        const inCopy = path.relative(`${copy}/code`, path.join(to, file))
+        await makeParents(`${copy}/code`, inCopy)
+        await copyFile(path.join(from, file), `${copy}/code`, inCopy)
+        fs.lutimesSync(path.join(to, file), later, later)
+      }
+    }
+  }
+
+  /** Gives a whole copy another owner, unless its files name its own path. Each start sets its links to the volume. */
   tryRename(from: string, to: string): boolean {
-    const { isRewritten, isInVolume } = notesOf(from)
-    if (isRewritten || isInVolume) return false
+    if (notesOf(from).isRewritten) return false
     fs.renameSync(from, to)
     return true
   }
 
   /** Moves what processes have written to another copy. There it replaces only unchanged files of the package. */
   async moveWritten(from: string, to: string): Promise<void> {
-    if (notesOf(from).isInVolume) return
+    if (notesOf(from).isInVolume && !notesOf(to).isInVolume) return
     const madeAt = (copy: string): number =>
       notesOf(copy).isLayer ? -Infinity : fs.statSync(`${copy}/notes.json`).mtimeMs
     const sourceAt = madeAt(from)
@@ -202,15 +270,16 @@ export class Copies {
 
   /** Makes an empty layer over `base`. */
   addLayer(directory: string, base: string): void {
-    const { own, trustDomain, isInVolume } = notesOf(base)
+    const { own, trustDomain, isInVolume = false, modules = [] } = notesOf(base)
     const staged = this.scratch()
     fs.mkdirSync(`${staged}/code`, { recursive: true })
-    if (isInVolume && own !== null) linkInLayer(staged, own)
+    for (const each of linkedIn(notesOf(base))) linkInLayer({ copy: staged, isInVolume }, each)
     writeNotes(staged, {
       own: own && { ...own, paths: [] },
       trustDomain,
       isLayer: true,
       ...(isInVolume && { isInVolume }),
+      modules: modules.map((each) => ({ ...each, paths: [] })),
     })
     fs.renameSync(staged, directory)
   }
@@ -222,6 +291,14 @@ export class Copies {
     this.#supportsLayers = supportsLayers(bubblewrap, scratch)
     void this.remove(scratch)
     return this.#supportsLayers
+  }
+
+  /** Notes that a process starts in the copy. After a rollback, the newest copy is not the one with the latest data. */
+  markStart(directory: string): void {
+    const now = new Date(this.#ports.clock.now())
+    fs.writeFileSync(`${directory}/started`, '')
+    fs.utimesSync(`${directory}/started`, now, now)
+    this.touch(directory)
   }
 
   /** Notes that a process uses the copy. */
@@ -308,6 +385,35 @@ export function notesOf(directory: string): CopyNotes {
   } catch {
     return { own: null }
   }
+}
+
+/** The own directories that live in the volume, with the root first. */
+export function linkedIn({ own, isInVolume, modules = [] }: CopyNotes): OwnFiles[] {
+  return [...(isInVolume && own !== null ? [own] : []), ...modules]
+}
+
+/** The directory that has the `node_modules` of the whole package. */
+export function modulesRootOf(copy: string): string {
+  const { own, isInVolume } = notesOf(copy)
+  return isInVolume && own?.directory === '' ? `${copy}/code/.own` : `${copy}/code`
+}
+
+/** Where a copy has the `node_modules` of one of the package's directories. */
+function dependenciesIn(copy: string, directory: string): string {
+  const notes = notesOf(copy)
+  const moved = linkedIn(notes).find((own) => own.directory === directory)
+  const { isInVolume = false } = notes
+  return path.join(
+    moved ? placesOf({ copy, isInVolume }, moved).kept : path.join(modulesRootOf(copy), directory),
+    'node_modules',
+  )
+}
+
+/** The notes are the last thing that the node writes into a copy. */
+export const madeAtOf = (copy: string): number => fs.statSync(`${copy}/notes.json`).mtimeMs
+
+function startedAtOf(copy: string): number {
+  return fs.statSync(`${copy}/started`, { throwIfNoEntry: false })?.mtimeMs ?? madeAtOf(copy)
 }
 
 export function writeNotes(directory: string, notes: CopyNotes): void {

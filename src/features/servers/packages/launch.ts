@@ -10,13 +10,15 @@ import { isPersonal } from '../../../model/server/credential-references.ts'
 import { readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withPackageDirectory } from '../../../model/server/package.ts'
-import { hasUserVolumes, refersToVolume, volumeVariable } from '../../../model/server/volume.ts'
+import { hasUserVolumes, volumeVariable } from '../../../model/server/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { baseAccount, notesOf, writeNotes, type Archive } from './copies.ts'
+import { baseAccount, isBase, linkedIn, notesOf, writeNotes, type Archive } from './copies.ts'
+import { layoutOf, partsIn, wasLeftByEarlierRelease, type CopyLayout } from './copy-layout.ts'
+import { layoutKey, termsOf, type Part } from './core/layout.ts'
 import { placeCopy } from './origin.ts'
 import {
-  fitsVolume,
+  isNewIn,
   linkToVolume,
   placeInVolume,
   pointAtVolume,
@@ -30,6 +32,9 @@ import type { Build } from '../registry/state/packages.ts'
 import type { PackageDisk } from './package-disk.ts'
 
 type Link = ChildOptions['link']
+type Account = string | undefined
+/** `copy` has the code. With a `layer`, it is the base under it, and `copyAccount` is the base's. */
+type Arrangement = { readonly copy: string; readonly copyAccount: Account; readonly layer: string | undefined }
 type Copies = ReturnType<PackageDisk['openCopies']>
 
 /** An upload has only an archive. */
@@ -69,101 +74,151 @@ export function launchOf(
   ).slice(0, 16)
 }
 
-/** Makes the copy of the server's shared process. A principal's copy is made when its process starts. */
+/**
+ * Unpacks the package for the server's shared process. A principal's copy is made when its process starts, and so is a
+ * copy whose layout depends on what the volume holds.
+ */
 export async function prepareLaunch(
   given: ConfiguredServer,
   runnable: Runnable,
-  { copies, volumeOf, onCopied, sandboxHost, log }: LaunchPorts,
+  { copies, volumeOf, onCopied, sandboxHost, featureLevel, log }: LaunchPorts,
 ): Promise<PreparedLaunch> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
   const { archive, installed } = runnable
   const launch = launchOf(given, runnable)
-  const isTold = refersToVolume(written)
   const isOfUsers = hasUserVolumes(given)
+  const spare = spareOf(copies, server, packageId, archive)
+  const directoryOf = (account: Account): string => copies.at({ server, packageId, launch, account })
+  const hasVolume = (account: Account): boolean => Boolean(volume) && isOfUsers === (account !== undefined)
+  const layoutFor = (copy: string, account: Account, held: readonly Part[]): CopyLayout =>
+    hasVolume(account) ? layoutOf(copy, termsOf(given, featureLevel()), held) : { isInVolume: false, modules: [] }
   const finishAs =
-    (copy: string, account: string | undefined) =>
+    (copy: string, account: Account, held: readonly Part[]) =>
     (staged: string): void => {
       if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime)
       const { links = [], ...placement } = installed
         ? placeCopy(`${staged}/code`, `${copy}/code`, Boolean(given.sandbox))
         : {}
       const own = withLinks(notesOf(staged).own, links)
-      const hasVolume = Boolean(volume) && isOfUsers === (account !== undefined)
-      const isInVolume = hasVolume && !isTold && own !== null && fitsVolume(own, volume?.bytesMax ?? 0)
-      if (isInVolume && own !== null)
-        linkToVolume(staged, own, account === baseAccount ? null : volumeOf(given, account))
-      writeNotes(staged, { own, trustDomain, isInVolume, ...placement })
+      writeNotes(staged, { own })
+      const notes = { own, trustDomain, ...layoutFor(staged, account, held), ...placement }
+      for (const each of linkedIn(notes))
+        linkToVolume({ copy: staged, ...notes }, each, isBase(account) ? null : volumeOf(given, account))
+      writeNotes(staged, notes)
     }
-  const copyOf = async (account: string | undefined): Promise<string> => {
-    const directory = copies.at({ server, packageId, launch, account })
+  const copyOf = async (account: Account, held: readonly Part[] = []): Promise<string> => {
+    const directory = directoryOf(account)
     if (fs.existsSync(directory)) return directory
-    await copies.ensure(directory, archive, {
-      spare: spareOf(copies, server, packageId, archive),
-      finish: finishAs(directory, account),
-    })
+    await copies.ensure(directory, archive, { spare, finish: finishAs(directory, account, held) })
     onCopied()
     return directory
   }
   /**
-   * A layer serves one process at a time, which only `isolation: principal` promises. A whole copy that exists stays in
-   * use.
+   * The account of the copy under this account's layer, if it gets one. A layer serves one process at a time, which only
+   * `isolation: principal` promises. A whole copy that exists stays in use.
    */
-  const layerOf = async (account: string | undefined): Promise<string | undefined> => {
+  const baseOf = async (account: Account, held: readonly Part[]): Promise<Account> => {
     if (account === undefined || !given.sandbox || given.isolation !== 'principal') return undefined
-    const directory = copies.at({ server, packageId, launch, account })
-    if (!fs.existsSync(directory)) {
+    if (fs.existsSync(directoryOf(account))) {
+      if (!notesOf(directoryOf(account)).isLayer) return undefined
+    } else {
       const { bubblewrap } = sandboxHost.support()
       if (bubblewrap === null || !copies.supportsLayers(bubblewrap)) return undefined
-      const base = await copyOf(baseAccount)
-      if (!fs.existsSync(directory)) copies.addLayer(directory, base)
     }
-    return notesOf(directory).isLayer ? directory : undefined
+    const usual = await copyOf(baseAccount)
+    const key = layoutKey(layoutFor(usual, account, held))
+    return key === layoutKey(notesOf(usual)) ? baseAccount : `${baseAccount}+${sha256Hex(key).slice(0, 8)}`
+  }
+  /** Makes what the account's process runs in. A copy or layer with another layout than its volume needs is replaced. */
+  const arrange = async (account: Account, held: readonly Part[]): Promise<Arrangement> => {
+    const directory = directoryOf(account)
+    const base = await baseOf(account, held)
+    const under = base === undefined ? undefined : await copyOf(base, held)
+    const isOutdated =
+      fs.existsSync(directory) &&
+      layoutKey(notesOf(directory)) !== layoutKey(under ? notesOf(under) : layoutFor(directory, account, held))
+    const retired = isOutdated ? copies.retire(directory) : undefined
+    if (under === undefined) await copyOf(account, held)
+    else if (!fs.existsSync(directory)) copies.addLayer(directory, under)
+    if (retired !== undefined) await copies.inheritDependencies(retired, directory)
+    return { copy: under ?? directory, copyAccount: base ?? account, layer: under && directory }
+  }
+  /** A server that an earlier release took out of its volume keeps the data that it has written since. */
+  const heldFor = (account: Account, place: string): Part[] => {
+    const held = hasVolume(account) ? partsIn(place) : []
+    const staysOutside =
+      held.includes(undefined) &&
+      copies.writtenFiles(directoryOf(account), 1).length > 0 &&
+      wasLeftByEarlierRelease(place)
+    return staysOutside ? held.filter((part) => part !== undefined) : held
+  }
+  /** Gives the volume this version's code, and the data that an own directory had before it first moved there. */
+  const fillVolume = async (
+    { copy, layer }: Arrangement,
+    account: Account,
+    place: string,
+    isRepair: boolean,
+  ): Promise<void> => {
+    const notes = notesOf(copy)
+    const { isInVolume = false, isRewritten } = notes
+    // Files that name their own copy differ from node to node.
+    const digest = isRewritten ? sha256Hex(archive.key + copy) : archive.key.slice(-64)
+    for (const own of linkedIn(notes)) {
+      const { module } = own
+      // The root of a user's new volume is seeded by `volumes/users/earlier-files.ts`.
+      const isDue = isNewIn(place, module) && (!isOfUsers || module !== undefined)
+      const earlier = isDue ? copies.unstored(given, module).find((each) => each.account === account) : undefined
+      if (earlier !== undefined) await copies.setAside(earlier.directory, place, module)
+      const conflicts = await putInVolume({ copy, isInVolume }, own, place, digest, isRepair)
+      for (const conflict of conflicts.slice(0, 20)) log.warn('package-file-conflict', { server, ...conflict })
+      await takeEarlierFiles(place, module)
+      pointAtVolume({ copy: layer ?? copy, isInVolume }, own, place)
+    }
   }
   /**
    * By copy. One from which a process has failed to start is repaired, but only once until the server is started anew.
    */
   const lastStarts = new Map<string, StartOutcome | 'repaired'>()
-  const repairIfDue = async (copy: string, account: string | undefined, outcome: StartOutcome): Promise<boolean> => {
+  const repairIfDue = async (
+    copy: string,
+    finish: (staged: string) => void,
+    outcome: StartOutcome,
+  ): Promise<boolean> => {
     const last = lastStarts.get(copy)
     if (last === 'repaired') return false
     lastStarts.set(copy, last?.hasFailed ? 'repaired' : outcome)
     if (!last?.hasFailed) return false
     try {
-      const files = await copies.repair(copy, archive, finishAs(copy, account))
+      const files = await copies.repair(copy, archive, finish)
       if (files.length > 0) log.warn('package-copy-repaired', { server, files: files.slice(0, 20) })
     } catch (error) {
       log.warn('package-repair-failed', { server, reason: describeError(error) })
     }
     return true
   }
-  if (!isPersonal(given)) await copyOf(undefined)
+  if (!isPersonal(given) && !hasVolume(undefined)) await copyOf(undefined)
+  else if (!isPersonal(given) && !copies.has(directoryOf(undefined))) await copies.ensure(spare, archive)
   return {
     server: volume
       ? { ...given, volume: { ...volume, exclude: [...(volume.exclude ?? []), ...unstoredPaths] } }
       : given,
-    copyFor: async (account) => (await layerOf(account)) ?? copyOf(account),
+    async copyFor(account) {
+      if (!copies.has(directoryOf(account))) await arrange(account, [])
+      return directoryOf(account)
+    },
     async locate({ server: { account: owner }, link }, outcome) {
       const place = link.env[volumeVariable] ?? ''
       // The process that only lists an account's tools must not redirect the link of the one that has the account's
       // volume.
       const account = isOfUsers && owner !== undefined && place !== volumeOf(given, owner) ? `${owner}+lists` : owner
-      const layer = await layerOf(account)
-      const copyAccount = layer === undefined ? account : baseAccount
-      const copy = await copyOf(copyAccount)
-      copies.touch(layer ?? copy)
-      const isRepair = await repairIfDue(copy, copyAccount, outcome)
-      const { own, isInVolume = false, isRewritten, shownAt, notice, warnings } = notesOf(copy)
-      if (isInVolume && own !== null) {
-        // Files that name their own copy differ from node to node.
-        const digest = isRewritten ? sha256Hex(archive.key + copy) : archive.key.slice(-64)
-        const { isFirst, conflicts } = await putInVolume(copy, own, place, digest, isRepair)
-        for (const conflict of conflicts.slice(0, 20)) log.warn('package-file-conflict', { server, ...conflict })
-        const shared = isFirst && !isOfUsers ? copies.unstored(given).find((each) => !each.account) : undefined
-        if (shared !== undefined) await copies.setAside(shared.directory, place)
-        await takeEarlierFiles(place)
-        pointAtVolume(layer ?? copy, own, place)
-      }
+      const held = heldFor(account, place)
+      const arrangement = await arrange(account, held)
+      const { copy, copyAccount, layer } = arrangement
+      copies.markStart(layer ?? copy)
+      const isRepair = await repairIfDue(copy, finishAs(copy, copyAccount, held), outcome)
+      await fillVolume(arrangement, account, place, isRepair)
+      const { isInVolume, shownAt, notice, warnings } = notesOf(copy)
       const code = `${copy}/code`
       // The node's working directory does not follow the server, so a file with a relative path would stay behind.
       const cwd = link.cwd ?? (volume?.home ? place : null)
@@ -186,6 +241,7 @@ export type LaunchPorts = {
   readonly copies: Copies
   readonly volumeOf: (server: ConfiguredServer, owner: string | undefined) => string
   readonly onCopied: () => void
+  readonly featureLevel: () => number
   readonly sandboxHost: { support(): SandboxSupport }
   readonly log: ChildOptions['log']
 }

@@ -14,13 +14,14 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
-import { baseAccount, type Copy } from './copies.ts'
+import { isBase, type Copy } from './copies.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
 import { launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
 import type { PackageDisk } from './package-disk.ts'
+import { filesOfUsers, namedFilesMax, type UnseenFiles, type UpdateQuery } from './views.ts'
 import { copyIdsOf, referencesIn, type PackageUse, type Want } from './wants.ts'
 import { SavedLayers } from './saved-layers.ts'
 import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
@@ -41,6 +42,7 @@ export type MachinePorts = ProcessPorts &
 
 /** As many as a server has versions. */
 const launchesMax = 10
+const searchedCopiesMax = 16
 const sweepMs = 2000
 const unusedCopyMs = 86_400_000
 const expiryEveryMs = 3_600_000
@@ -148,17 +150,51 @@ export class LocalMachine implements Machine, PackageProvider {
   /**
    * What the processes of the current definition have written beside their code. A principal's file names are private.
    */
-  filesBesideCode(name: ServerName): string[] {
+  async filesBesideCode(name: ServerName): Promise<string[]> {
+    const files = new Set<string>()
+    const { disk, volumeOf } = this.#ports
+    const { server, copies } = this.#serving(name)
+    for (const { directory, account } of copies) {
+      const inVolume = server?.volume ? await disk.unstoredFiles(volumeOf(server, account)) : []
+      for (const file of [...(await this.#copies.strayFiles(directory, namedFilesMax)), ...inVolume])
+        files.add(account === undefined ? file : filesOfUsers)
+    }
+    return [...files].slice(0, namedFilesMax)
+  }
+
+  async unseenFiles(name: ServerName): Promise<UnseenFiles> {
+    const { server, copies } = this.#serving(name)
+    const [hidden, setAside] = [new Set<string>(), new Set<string>()]
+    if (!server?.volume) return { hidden: [], setAside: [] }
+    for (const { directory: copy, account } of copies) {
+      const volume = this.#ports.volumeOf(server, account)
+      const found = await this.#ports.disk.unseenFiles({ copy, volume })
+      for (const file of found.hidden) hidden.add(account === undefined ? file : filesOfUsers)
+      for (const file of found.setAside) setAside.add(account === undefined ? file : filesOfUsers)
+    }
+    return { hidden: [...hidden], setAside: [...setAside] }
+  }
+
+  async filesLostBy({ server: name, hasPackage, upload, terms }: UpdateQuery): Promise<string[]> {
+    const {
+      server,
+      copies: [used],
+    } = this.#serving(name)
+    if (!server?.volume || used === undefined) return []
+    const archive = upload === null ? undefined : (await this.#runnable(upload)).runnable?.archive
+    const volume = hasUserVolumes(server) ? null : this.#ports.volumeOf(server, undefined)
+    const code = archive ?? (hasPackage ? 'installed' : null)
+    return this.#ports.disk.filesLostBy(this.#copies, { copy: used.directory, volume }, { code, terms })
+  }
+
+  /** The current definition, and some of the copies in which its calls run. */
+  #serving(name: ServerName): { readonly server: ConfiguredServer | undefined; readonly copies: Copy[] } {
     const server = this.#ports.replicas.get(name)?.state.current?.launched.server
     const launch = server && this.#launches.get(server)
-    const copies = this.#copies.all().filter((copy) => copy.server === name && copy.launch === launch)
+    const copies = this.layers.all().filter((copy) => copy.server === name && copy.launch === launch)
     // With user volumes, a process without an account serves nobody.
     const serving = copies.filter(({ account }) => account !== undefined || !hasUserVolumes(server))
-    const files = serving.slice(0, 16).flatMap(({ directory, account }) => {
-      const created = this.#copies.writtenFiles(directory, 3)
-      return account === undefined ? created : created.map(() => 'files of its principals')
-    })
-    return [...new Set(files)].slice(0, 3)
+    return { server, copies: serving.slice(0, searchedCopiesMax) }
   }
 
   /** The principals that have written beside the code of a copy that no volume holds. */
@@ -218,8 +254,9 @@ export class LocalMachine implements Machine, PackageProvider {
     const { pool, clock, log } = this.#ports
     this.#expiryTimer = clock.after(expiryEveryMs, () => void this.#expire())
     try {
-      for (const { directory, server, account = baseAccount } of this.#copies.all()) {
-        if (account === baseAccount || this.#stopping.signal.aborted || !this.#copies.has(directory)) continue
+      for (const { directory, server, account } of this.#copies.all()) {
+        if (account === undefined || isBase(account) || this.#stopping.signal.aborted || !this.#copies.has(directory))
+          continue
         if (pool.ownedBy(server, account).length > 0) this.#copies.touch(directory)
         else if (await this.#copies.isAbandoned(directory, unusedCopyMs)) await this.#copies.remove(directory)
       }
@@ -276,7 +313,7 @@ export class LocalMachine implements Machine, PackageProvider {
     this.#examined.add(directory)
     // The first test goes by the times of files, which a wrong clock falsifies. The second also goes by their names.
     const isUnwritten = async (): Promise<boolean> =>
-      (await this.#copies.isAbandoned(directory, -Infinity)) && !this.layers.hasSavedFiles(directory)
+      (await this.#copies.isAbandoned(directory, -Infinity)) && !(await this.layers.hasSavedFiles(directory))
     if (!(await isUnwritten().catch(() => false))) return
     this.#examined.delete(directory)
     if (this.#idsOfRemoved().has(packageId)) await this.#copies.remove(directory)

@@ -1,41 +1,44 @@
 /**
- * The server's own directory in a package, as opposed to its dependencies. Some servers keep their data there, beside
- * their code.
+ * The server's own directories in a package, as opposed to its dependencies. Some servers keep their data there, beside
+ * their code. One is the root of the package or upload. An upload may have others, its modules (`modules.ts`).
  *
- * With a volume, that directory lives in the volume, as `.package/main`, and the copy links to it, as `npm link` would.
- * What the server creates there is therefore stored like any other data. `.package/code.json` lists what came with the
- * package, with hashes. Another version replaces that, and never destroys what the server has written: a file that the
- * server has created stays, and so does one that only the server has changed. If both have changed a file, the server's
- * is set aside under another name.
- *
- * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs
- * meanwhile.
+ * With a volume, the root lives in the volume as `.package/main`, and a module as `.package/modules/NAME/main`. The
+ * copy links to them, as `npm link` would. What the server creates there is therefore stored like any other data.
+ * `core/layout.ts` decides which of them move, and `stored-code.ts` replaces their code.
  */
-import { createHash, randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
-import { noFollowReadFlags, removeNoFollow } from '../../../std/os/no-follow.ts'
+import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { packageDirectory } from '../volumes/core/exclusions.ts'
+import type { Part } from './core/layout.ts'
 import type { PackageTree } from './core/tree.ts'
+import { copyFile, entriesOf, filesBelow, isReal, kindOf, makeParents } from './safe-paths.ts'
+import { adoptFiles, readStamp, replaceCode, writeStamp, type Conflict } from './stored-code.ts'
 
 export type OwnFiles = {
-  /** In the copy's `code`. Empty for an upload. */
+  /** In the package. Empty for the root of an upload. */
   readonly directory: string
   /** Relative to `directory`, parents first, and without its `node_modules`. A directory ends with a slash. */
   readonly paths: readonly string[]
   readonly bytes: number
   /** No link would break if the directory moved. */
   readonly isMovable: boolean
+  /** Set for a module. */
+  readonly module?: string
 }
 
+/** A copy, and whether its root is in the volume. An upload's `node_modules` is then in `code/.own`. */
+export type Site = { readonly copy: string; readonly isInVolume: boolean }
+
 /** They lead into this node's copy, or Python makes them anew. */
-export const unstoredPaths = ['node_modules', 'main/node_modules', 'main/**/__pycache__'].map(
-  (each) => `${packageDirectory}/${each}`,
+export const unstoredPaths = [packageDirectory, `${packageDirectory}/modules/*`].flatMap((home) =>
+  ['node_modules', 'main/node_modules', 'main/**/__pycache__'].map((each) => `${home}/${each}`),
 )
 
 const pathsMax = 5000
+const modulesMax = 16
 
-export function ownFilesOf({ entries }: PackageTree, directory: string): OwnFiles {
+export function ownFilesOf({ entries }: Pick<PackageTree, 'entries'>, directory: string): OwnFiles {
   const prefix = directory === '' ? '' : `${directory}/`
   const isDependency = (file: string): boolean => /^node_modules(?:\/|$)/.test(file)
   const paths: string[] = []
@@ -62,134 +65,120 @@ export function withLinks(own: OwnFiles | null, links: readonly string[]): OwnFi
   return { ...own, paths: [...own.paths, ...inside.filter((link) => !/^node_modules(?:\/|$)/.test(link))] }
 }
 
-/** Most of the volume must remain for data. */
-export function fitsVolume({ paths, bytes, isMovable }: OwnFiles, bytesMax: number): boolean {
-  return isMovable && paths.length <= pathsMax && bytes <= bytesMax / 4
+export function placeInVolume(volume: string, module?: Part): string {
+  return path.join(volume, packageDirectory, module === undefined ? '' : `modules/${folderOf(module)}`, 'main')
 }
 
-export const placeInVolume = (volume: string): string => path.join(volume, packageDirectory, 'main')
+/** No package's name has a plus sign. */
+const folderOf = (module: string): string => module.replace('/', '+')
+
+export function modulesIn(volume: string): string[] {
+  const folder = path.join(volume, packageDirectory, 'modules')
+  const names = isReal(folder) ? entriesOf(folder).filter((entry) => entry.isDirectory()) : []
+  return names
+    .map(({ name }) => name.replace('+', '/'))
+    .toSorted()
+    .slice(0, modulesMax)
+}
 
 /**
- * Moves the own directory of a new copy out of the process's reach, to `own`, and puts a link to the volume in its
- * place. The copy under users' layers has no volume. No process can change it, so it keeps the files within `code`,
- * where the sandbox looks for the program before it mounts a layer.
+ * Where an own directory's pieces are in a copy, once it has moved. `link` is its place in the package, `source` has
+ * its code, `kept` its own `node_modules`, and `siblings` is the `node_modules` around it.
  */
-export function linkToVolume(copy: string, { directory }: OwnFiles, volume: string | null): void {
-  fs.renameSync(path.join(copy, 'code', directory), `${copy}/own`)
-  fs.mkdirSync(`${copy}/code/.own`, { recursive: true })
-  if (fs.existsSync(`${copy}/own/node_modules`))
-    fs.renameSync(`${copy}/own/node_modules`, `${copy}/code/.own/node_modules`)
-  if (directory === '') return
-  const link = path.join(copy, 'code', directory)
-  const kept = `${copy}/code/.own/main`
-  if (volume !== null) return fs.symlinkSync(placeInVolume(volume), link)
-  fs.renameSync(`${copy}/own`, kept)
-  for (const each of [link, `${copy}/own`]) fs.symlinkSync(path.relative(path.dirname(each), kept), each)
+export function placesOf(
+  { copy, isInVolume }: Site,
+  { directory, module }: OwnFiles,
+): Record<'link' | 'source' | 'kept' | 'siblings', string> {
+  const code = `${copy}/code`
+  if (module === undefined)
+    return {
+      link: path.join(code, directory),
+      source: `${copy}/own`,
+      kept: `${code}/.own`,
+      siblings: `${code}/node_modules`,
+    }
+  const link = path.join(code, isInVolume ? '.own' : '', directory)
+  return {
+    link,
+    source: `${copy}/own-${folderOf(module)}`,
+    kept: `${code}/.own/modules/${folderOf(module)}`,
+    siblings: link.slice(0, link.lastIndexOf('/node_modules/') + '/node_modules'.length),
+  }
+}
+
+/**
+ * Moves an own directory of a new copy out of the process's reach, and puts a link to the volume in its place. The root
+ * moves first. The copy under users' layers has no volume. No process can change it, so it keeps the files within
+ * `code`, where the sandbox looks for the program before it mounts a layer.
+ */
+export function linkToVolume(site: Site, own: OwnFiles, volume: string | null): void {
+  const { link, source, kept } = placesOf(site, own)
+  fs.renameSync(link, source)
+  fs.mkdirSync(kept, { recursive: true })
+  if (fs.existsSync(`${source}/node_modules`)) fs.renameSync(`${source}/node_modules`, `${kept}/node_modules`)
+  if (own.directory === '') return
+  if (volume !== null) return fs.symlinkSync(placeInVolume(volume, own.module), link)
+  fs.renameSync(source, `${kept}/main`)
+  for (const each of [link, source]) fs.symlinkSync(path.relative(path.dirname(each), `${kept}/main`), each)
 }
 
 /**
  * Users' layers share one copy, so each covers its link with one of its own. `pointAtVolume` gives that link its
  * target.
  */
-export function linkInLayer(layer: string, { directory }: OwnFiles): void {
-  if (directory === '') return
-  const link = path.join(layer, 'code', directory)
+export function linkInLayer(layer: Site, own: OwnFiles): void {
+  if (own.directory === '') return
+  const { link } = placesOf(layer, own)
   fs.mkdirSync(path.dirname(link), { recursive: true })
   fs.symlinkSync('.', link)
 }
 
 /** The link of a copy or a layer names the data directory, which may have been moved since. */
-export function pointAtVolume(copy: string, { directory }: OwnFiles, volume: string): void {
-  const link = path.join(copy, 'code', directory)
-  const main = placeInVolume(fs.realpathSync(volume))
-  if (directory === '' || !isReal(path.dirname(link))) return
+export function pointAtVolume(site: Site, own: OwnFiles, volume: string): void {
+  const { link } = placesOf(site, own)
+  const main = placeInVolume(fs.realpathSync(volume), own.module)
+  if (own.directory === '' || !isReal(path.dirname(link))) return
   if (!fs.lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() || fs.readlinkSync(link) === main) return
   fs.unlinkSync(link)
   fs.symlinkSync(main, link)
 }
 
-/**
- * `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced.
- */
-type Stamp = { readonly digest: string | null; readonly shipped: ReadonlyMap<string, readonly string[]> }
+/** Whether the volume has never had the code of this own directory. */
+export function isNewIn(volume: string, module?: Part): boolean {
+  const main = placeInVolume(fs.realpathSync(volume), module)
+  return readStamp(path.dirname(main)) === null && (!isReal(main) || fs.readdirSync(main).length === 0)
+}
 
-/** A file of the new version at whose place the server has written its own. Without `savedAs`, the server's stays. */
-export type Conflict = { readonly file: string; readonly savedAs?: string }
-
-/**
- * Gives the volume the code of this copy. `isRepair` brings back missing files of the same version. `isFirst` is false
- * if it had code before.
- */
+/** Gives the volume the code of this copy. `isRepair` brings back missing files of the same version. */
 export async function putInVolume(
-  copy: string,
+  site: Site,
   own: OwnFiles,
   volume: string,
   digest: string,
   isRepair = false,
-): Promise<{ isFirst: boolean; conflicts: Conflict[] }> {
-  const main = placeInVolume(fs.realpathSync(volume))
-  const base = path.dirname(main)
-  for (const directory of [base, main]) await makeDirectory(directory)
-  const stamp = readStamp(base)
-  const isFirst = stamp === null && fs.readdirSync(main).length === 0
-  const conflicts =
-    stamp?.digest === digest && !isRepair ? [] : await replaceCode(`${copy}/own`, own, main, stamp, digest)
+): Promise<Conflict[]> {
+  const { source, kept, siblings } = placesOf(site, own)
+  const main = placeInVolume(fs.realpathSync(volume), own.module)
+  const home = path.dirname(main)
+  await makeParents(fs.realpathSync(volume), `${placeInVolume('', own.module)}/`)
+  const stamp = readStamp(home)
+  const isCurrent = stamp?.digest === digest && !isRepair
+  if (isCurrent && stamp.setAside === undefined) await writeStamp(home, { ...stamp, setAside: [] })
+  const conflicts = isCurrent ? [] : await replaceCode({ from: source, paths: own.paths, digest }, main)
   for (const [link, target] of [
-    [`${base}/node_modules`, `${copy}/code/node_modules`],
-    [`${main}/node_modules`, `${copy}/code/.own/node_modules`],
+    [`${home}/node_modules`, siblings],
+    [`${main}/node_modules`, `${kept}/node_modules`],
   ] as const) {
     await removeNoFollow(Buffer.from(link))
     if (kindOf(target) === 'directory') fs.symlinkSync(target, link)
   }
-  return { isFirst, conflicts }
+  return conflicts
 }
 
-/** May be interrupted at any point, and repeated with any version. */
-async function replaceCode(
-  from: string,
-  own: OwnFiles,
-  main: string,
-  stamp: Stamp | null,
-  digest: string,
-): Promise<Conflict[]> {
-  const base = path.dirname(main)
-  const before = stamp?.shipped ?? new Map<string, readonly string[]>()
-  const present = (file: string): Promise<string | null> | null => {
-    const place = path.resolve(main, file)
-    return place.startsWith(`${main}/`) && isReal(path.dirname(place)) ? fingerprintOf(place) : null
-  }
-  const next = new Map<string, readonly string[]>()
-  const during = new Map(before)
-  const conflicts: Conflict[] = []
-  const due: string[] = []
-  for (const file of own.paths) {
-    const wanted = (await fingerprintOf(path.join(from, file))) ?? ''
-    const found = await present(file)
-    const earlier = before.get(file) ?? []
-    const asShipped = before.get(file.replace(/\/$/, '')) ?? []
-    const isWritten = found !== wanted && found?.startsWith('file ') === true && !asShipped.includes(found)
-    if (isWritten && stamp !== null && earlier.length === 0 && !file.endsWith('/')) {
-      conflicts.push({ file })
-      continue
-    }
-    next.set(file, [wanted])
-    during.set(file, [...new Set([...earlier, wanted])])
-    if (found === wanted || (isWritten && earlier.length === 1 && earlier[0] === wanted)) continue
-    due.push(file)
-    if (!isWritten) continue
-    const savedAs = `${file.replace(/\/$/, '')}.replaced-${found.slice(-8)}`
-    await removeNoFollow(Buffer.from(path.join(main, savedAs)))
-    fs.renameSync(path.resolve(main, file), path.join(main, savedAs))
-    conflicts.push({ file, savedAs })
-  }
-  await writeStamp(base, { digest: null, shipped: during })
-  for (const file of [...before.keys()].toSorted().toReversed())
-    if (!next.has(file) && before.get(file)?.includes((await present(file)) ?? '')) removeCode(path.resolve(main, file))
-  for (const file of due)
-    if (file.endsWith('/')) await makeDirectory(path.resolve(main, file))
-    else await copyFile(path.join(from, file), main, file)
-  await writeStamp(base, { digest, shipped: next })
-  return conflicts
+/** Caches, logs and the like, by their own names. A package may have such a name too. */
+export function isDisposable(file: string): boolean {
+  if (/(?:^|\/)node_modules\/(?:@[^/]+\/)?[^/.][^/]*$/.test(file)) return false
+  return /(?:^|\/)(?:__pycache__|\.?cache|logs?|\.package-lock\.json)$|\.(?:log|pid|tmp)$/.test(file)
 }
 
 /**
@@ -210,127 +199,40 @@ export function writtenFiles(copy: string, own: OwnFiles, countMax: number): str
     for (const entry of fs.readdirSync(path.join(root, at), { withFileTypes: true })) {
       const file = at + entry.name
       left -= 1
-      if (/^(?:node_modules|__pycache__|\.?cache|logs?)$|\.(?:log|pid|tmp)$/.test(entry.name)) continue
+      if (entry.name === 'node_modules' || isDisposable(entry.name)) continue
       if (entry.isDirectory()) pending.push(`${file}/`)
       else if (entry.isFile() && isWritten(file) && found.push(file) >= countMax) return found
     }
   return found
 }
 
+/** The files below `root` that have changed after the wall time `madeAt`, without logs and caches. `prefix` is the path of `root` in its package. */
+export async function* changedFiles(root: string, madeAt: number, prefix = ''): AsyncGenerator<string> {
+  for await (const file of filesBelow(root, (each) => isDisposable(prefix + each)))
+    if ((fs.lstatSync(path.join(root, file), { throwIfNoEntry: false })?.mtimeMs ?? 0) > madeAt) yield file
+}
+
 /**
- * A server that is given a volume brings along what it has written beside its code so far. Those files wait in
- * `.package/earlier` until the volume has code, so that they can be stored before any process starts. Returns whether
- * there were any.
+ * An own directory that moves into a volume brings along the `files` that the server has written in `from` so far. They
+ * wait in `earlier` until the volume has code, so that they can be stored before any process starts.
  */
-export async function setAside(from: string, own: OwnFiles, volume: string): Promise<boolean> {
-  const earlier = earlierIn(volume)
-  const files = writtenFiles(from, own, pathsMax)
-  for (const directory of files.length > 0 ? [path.dirname(earlier), earlier] : []) await makeDirectory(directory)
+export async function setAside(from: string, files: readonly string[], volume: string, module?: Part): Promise<void> {
+  const real = fs.realpathSync(volume)
+  const earlier = earlierIn(real, module)
   for (const file of files) {
-    await makeParents(earlier, file)
-    await copyFile(path.join(from, 'code', own.directory, file), earlier, file)
+    await makeParents(real, path.relative(real, path.join(earlier, file)))
+    await copyFile(path.join(from, file), earlier, file)
   }
-  return files.length > 0
 }
 
 /** Moves the files that were set aside to their places beside the code. It may be interrupted and repeated. */
-export async function takeEarlierFiles(volume: string): Promise<void> {
-  const earlier = earlierIn(volume)
-  const main = placeInVolume(fs.realpathSync(volume))
-  const pending = isReal(earlier) ? [''] : []
-  for (let at = pending.pop(); at !== undefined; at = pending.pop())
-    for (const entry of fs.readdirSync(path.join(earlier, at), { withFileTypes: true })) {
-      const file = at + entry.name
-      if (entry.isDirectory()) pending.push(`${file}/`)
-      if (!entry.isFile()) continue
-      await makeParents(main, file)
-      if (kindOf(path.join(main, file)) !== 'directory') fs.renameSync(path.join(earlier, file), path.join(main, file))
-    }
-  if (isReal(earlier)) await removeNoFollow(Buffer.from(earlier))
+export async function takeEarlierFiles(volume: string, module?: Part): Promise<void> {
+  const earlier = earlierIn(fs.realpathSync(volume), module)
+  if (!isReal(earlier)) return
+  const files: string[] = []
+  for await (const file of filesBelow(earlier, () => false)) files.push(file)
+  await adoptFiles(earlier, files, placeInVolume(fs.realpathSync(volume), module))
+  await removeNoFollow(Buffer.from(earlier))
 }
 
-const earlierIn = (volume: string): string => path.join(fs.realpathSync(volume), packageDirectory, 'earlier')
-
-async function makeParents(root: string, file: string): Promise<void> {
-  const names = file.split('/')
-  for (let depth = 1; depth < names.length; depth += 1) await makeDirectory(path.join(root, ...names.slice(0, depth)))
-}
-
-/** A directory stays if the server has put something in it. */
-function removeCode(place: string): void {
-  if (kindOf(place) !== 'directory') fs.rmSync(place)
-  else if (fs.readdirSync(place).length === 0) fs.rmdirSync(place)
-}
-
-/**
- * The file's parent in `main` is a real directory. It appears whole, because half of it would pass for the server's
- * own.
- */
-async function copyFile(from: string, main: string, file: string): Promise<void> {
-  const staged = path.join(main, '../file.new')
-  const to = path.join(main, file)
-  await removeNoFollow(Buffer.from(staged))
-  if (fs.lstatSync(from).isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from), staged)
-  else await fs.promises.copyFile(from, staged, fs.constants.COPYFILE_EXCL)
-  if (kindOf(to) === 'directory') fs.renameSync(to, `${to}.replaced-${randomBytes(4).toString('hex')}`)
-  fs.renameSync(staged, to)
-}
-
-/** Null if nothing is there. */
-async function fingerprintOf(place: string): Promise<string | null> {
-  const stats = fs.lstatSync(place, { throwIfNoEntry: false })
-  if (stats === undefined) return null
-  if (stats.isSymbolicLink()) return `link ${fs.readlinkSync(place)}`
-  if (!stats.isFile()) return stats.isDirectory() ? 'directory' : 'other'
-  const hash = createHash('sha256')
-  for await (const part of fs.createReadStream('', { fd: fs.openSync(place, noFollowReadFlags) }))
-    hash.update(part as Buffer)
-  return `file ${hash.digest('hex')}`
-}
-
-async function makeDirectory(place: string): Promise<void> {
-  if (kindOf(place) === 'directory') return
-  await removeNoFollow(Buffer.from(place))
-  fs.mkdirSync(place)
-}
-
-async function writeStamp(base: string, { digest, shipped }: Stamp): Promise<void> {
-  await removeNoFollow(Buffer.from(`${base}/code.new`))
-  fs.writeFileSync(`${base}/code.new`, JSON.stringify({ digest, shipped: [...shipped] }), { flag: 'wx' })
-  if (kindOf(`${base}/code.json`) === 'directory') await removeNoFollow(Buffer.from(`${base}/code.json`))
-  fs.renameSync(`${base}/code.new`, `${base}/code.json`)
-}
-
-function readStamp(base: string): Stamp | null {
-  let descriptor: number | undefined
-  try {
-    descriptor = fs.openSync(`${base}/code.json`, noFollowReadFlags)
-    if (fs.fstatSync(descriptor).size > 2 ** 23) return null
-    const text = fs.readFileSync(descriptor, 'utf8')
-    const { digest, shipped } = JSON.parse(text) as { digest: string | null; shipped: [string, string[]][] }
-    return {
-      digest,
-      shipped: new Map(
-        shipped.filter(([file, all]) => typeof file === 'string' && !file.includes('\0') && Array.isArray(all)),
-      ),
-    }
-  } catch {
-    return null
-  } finally {
-    if (descriptor !== undefined) fs.closeSync(descriptor)
-  }
-}
-
-function kindOf(place: string): 'directory' | 'other' | null {
-  const stats = fs.lstatSync(place, { throwIfNoEntry: false })
-  return stats === undefined ? null : stats.isDirectory() ? 'directory' : 'other'
-}
-
-/** Whether it is a directory, and no link leads there. */
-function isReal(directory: string): boolean {
-  try {
-    return fs.realpathSync(directory) === path.resolve(directory) && kindOf(directory) === 'directory'
-  } catch {
-    return false
-  }
-}
+const earlierIn = (volume: string, module: Part): string => path.join(placeInVolume(volume, module), '../earlier')

@@ -1,9 +1,11 @@
 /** What packages need of the machine: its installers, its runtimes, and the directories of unpacked copies. */
 import { findOnPath } from '../../../process/sandbox/support.ts'
 import { Copies, type CopyPorts } from './copies.ts'
+import { unstoredFiles } from './copy-layout.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import { prepareLaunch } from './launch.ts'
 import { runtimeOf } from './runtime.ts'
+import { filesLostBy, unseenFiles } from './stored-files.ts'
 import type { Outcome } from '../registry/state/packages.ts'
 
 export type PackageDisk = {
@@ -12,6 +14,9 @@ export type PackageDisk = {
   readonly runtimeOf: typeof runtimeOf
   readonly install: (order: InstallOrder, ports: InstallPorts) => Promise<Outcome>
   readonly prepareLaunch: typeof prepareLaunch
+  readonly unseenFiles: typeof unseenFiles
+  readonly unstoredFiles: typeof unstoredFiles
+  readonly filesLostBy: typeof filesLostBy
 }
 
 export const realPackageDisk: PackageDisk = {
@@ -20,4 +25,7 @@ export const realPackageDisk: PackageDisk = {
   runtimeOf,
   install: async (order, ports) => (await import('./install/install.ts')).install(order, ports),
   prepareLaunch,
+  unseenFiles,
+  unstoredFiles,
+  filesLostBy,
 }

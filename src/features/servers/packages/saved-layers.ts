@@ -1,7 +1,7 @@
 /** The copies of packages on this node, seen as places in which servers save files. */
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { baseAccount, type Copy } from './copies.ts'
+import { isBase, type Copy } from './copies.ts'
 import { launchOf, type LaunchPorts, type PreparedLaunch, type Runnable } from './launch.ts'
 
 type Ports = {
@@ -22,19 +22,16 @@ export class SavedLayers {
   all(): Copy[] {
     return this.#ports.copies
       .all()
-      .filter(
-        ({ launch, account }) =>
-          !launch.startsWith('spare-') && account !== baseAccount && !account?.endsWith('+lists'),
-      )
+      .filter(({ launch, account }) => !launch.startsWith('spare-') && !isBase(account) && !account?.endsWith('+lists'))
   }
 
-  hasSavedFiles(directory: string): boolean {
-    return this.savedFiles(directory, 1).length > 0
+  async hasSavedFiles(directory: string): Promise<boolean> {
+    return (await this.savedFiles(directory, 1)).length > 0
   }
 
-  savedFiles(directory: string, countMax: number): string[] {
+  async savedFiles(directory: string, countMax: number): Promise<string[]> {
     const { copies } = this.#ports
-    return copies.has(directory) ? copies.writtenFiles(directory, countMax) : []
+    return copies.has(directory) ? copies.strayFiles(directory, countMax) : []
   }
 
   async isUsedBy({ packageId, launch }: Copy, server: ConfiguredServer): Promise<boolean> {

@@ -5,6 +5,7 @@ import type { PlanNode } from '../placement/core/model.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { versionKey } from '../registry/state/versions.ts'
 import type { PackageStatus } from '../registry/core/package-status.ts'
+import type { Terms } from './core/layout.ts'
 import type { InstallStep, InstallView, PackageView } from './operations.ts'
 import type { PackageTables, Refresh } from '../registry/state/packages.ts'
 
@@ -13,10 +14,35 @@ export type Progress = { readonly step: InstallStep; readonly output: readonly s
 /** Null if the node is not working on the job. */
 export const readProgress: RpcMethod<{ job: string }, Progress | null> = { name: 'packages.progress' }
 
-/** Up to three files that the node's processes of a server have written into their copy. */
+/** How many files a warning names. */
+export const namedFilesMax = 10
+
+/** Files that the node's processes of a server have written into their copy. */
 export const readFilesBesideCode: RpcMethod<{ server: ServerName }, readonly string[]> = {
   name: 'packages.created-files',
 }
+
+/** Stands for files whose names are private. */
+export const filesOfUsers = 'files of its principals'
+
+/**
+ * Files of a server in its volume that it does not see, as paths in the volume. `hidden`: its code no longer lives
+ * around them. `setAside`: a version has brought another file of that name.
+ */
+export type UnseenFiles = { readonly hidden: readonly string[]; readonly setAside: readonly string[] }
+
+export const readUnseenFiles: RpcMethod<{ server: ServerName }, UnseenFiles> = { name: 'packages.unseen-files' }
+
+/** `upload` is the digest of the next version's upload. */
+export type UpdateQuery = {
+  readonly server: ServerName
+  readonly hasPackage: boolean
+  readonly upload: string | null
+  readonly terms: Terms
+}
+
+/** The files in the volume that the server sees now, and that its next version would not find. */
+export const readFilesLostBy: RpcMethod<UpdateQuery, readonly string[]> = { name: 'packages.files-lost-by' }
 
 export type PackageViewParts = {
   readonly registry: Registry

@@ -1,8 +1,10 @@
 /**
  * Looks for files that a server has written outside its volume, which stay behind when it moves.
  *
- * A sandboxed server can write only to its home and to `sandbox.write`, and the home is its own, so whatever lies there
- * is evidence. Other servers share their directories with the machine. For those, the evidence comes from Linux's
+ * A sandboxed server can write only to its home, to its temporary directories and to `sandbox.write`. The home is its
+ * own, so whatever lies there is evidence, and so is a working directory among the temporary ones.
+ *
+ * Other servers share their directories with the machine. For those, the evidence comes from Linux's
  * /proc: files that a process has open for writing, and files beside its script or in its working directory that
  * changed after it started. Others write to such directories too, so a file there counts only if it last changed while
  * the server ran a tool. The node's own home is never searched. Caches and logs do not count, no link is followed, and
@@ -30,6 +32,8 @@ export type StraySubject = {
   readonly ignoresOldFiles: boolean
   /** The directory of its volume on this node. It may hold files that no checkpoint has yet. */
   readonly volume?: string | undefined
+  /** Its processes belong to single users, so the names of their files are private. */
+  readonly isPrivate?: boolean
   /** Which of its sandbox's homes to search. Default: all. */
   readonly homes?: 'callers' | 'none' | undefined
 }
@@ -61,6 +65,7 @@ export async function findStrayFiles(subject: StraySubject | HomeSubject): Promi
       const label = name.includes('@') ? path.join(homes, `${home}@*`) : undefined
       await search.home(path.join(homes, name), subject.ignoresOldFiles ? startedAt : 0, label)
     }
+    for (const pid of subject.pids.slice(0, processesMax)) await search.temporaryCwd(pid, subject.isPrivate === true)
     for (const directory of subject.sandbox.write) await search.shared(path.resolve(directory), startedAt)
   }
   return [...search.found]
@@ -122,6 +127,26 @@ class Search {
     }
   }
 
+  /**
+   * A sandbox's working directory is read-only, unless it lies below /tmp or /dev/shm. Those are the sandbox's own, so a
+   * write there succeeds, and is lost with the process. Only /proc shows them to the node.
+   */
+  async temporaryCwd(sandbox: number, isPrivate: boolean): Promise<void> {
+    const deviceOf = async (place: string): Promise<number | undefined> => (await lstat(place).catch(() => null))?.dev
+    const searched = new Set<string>()
+    for (const pid of processTree(sandbox).slice(0, processesMax)) {
+      const root = `/proc/${pid}/root`
+      const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => '')
+      const top = ['/tmp', '/dev/shm'].find((each) => isWithin(cwd, each))
+      const device = top === undefined ? undefined : await deviceOf(root + top)
+      // The first processes are outside the sandbox. Other devices below the directory are the node's own files.
+      if (top === undefined || device === undefined || device === (await deviceOf(top)) || searched.has(cwd)) continue
+      searched.add(cwd)
+      const label = isPrivate ? `${cwd}/*` : undefined
+      await this.#walk(root + cwd, { since: 0, depth: 8, label, inside: { root, device }, skips: () => false })
+    }
+  }
+
   /** A directory that is not the server's alone. */
   shared(directory: string, since: number): Promise<void> {
     return this.#top(directory, { since, isShared: true })
@@ -145,6 +170,7 @@ class Search {
   }
 
   async #walk(directory: string, walk: Walk): Promise<void> {
+    if (walk.inside && (await lstat(directory).catch(() => null))?.dev !== walk.inside.device) return
     for (const entry of await this.#entriesOf(directory)) {
       const file = path.join(directory, entry.name)
       if (disposable.test(entry.name) || walk.skips(file)) continue
@@ -153,10 +179,12 @@ class Search {
     }
   }
 
-  async #consider(file: string, { since, label, isShared }: Evidence): Promise<void> {
+  async #consider(file: string, { since, label, isShared, inside }: Evidence): Promise<void> {
     const stats = this.found.size < foundMax ? await lstat(file).catch(() => null) : null
     if (stats?.isFile() !== true || stats.size === 0 || stats.mtimeMs <= since) return
-    if (isShared !== true || this.#wasInCall(stats.mtimeMs)) this.found.add(label ?? file.slice(0, pathLengthMax))
+    if (inside !== undefined && stats.dev !== inside.device) return
+    const shown = file.slice(inside?.root.length).slice(0, pathLengthMax)
+    if (isShared !== true || this.#wasInCall(stats.mtimeMs)) this.found.add(label ?? shown)
   }
 
   async #entriesOf(directory: string): Promise<Dirent[]> {
@@ -179,6 +207,8 @@ type Evidence = {
   readonly isShared?: true
   /** Reported in place of a file's path. */
   readonly label?: string | undefined
+  /** The root of a sandbox, and the only one of its file systems that counts. */
+  readonly inside?: { readonly root: string; readonly device: number }
 }
 
 type Walk = Evidence & { readonly depth: number; readonly skips: (file: string) => boolean }

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeEach, expect, it, vi } from 'vitest'
 import {
+  isNewIn,
   placeInVolume,
   putInVolume,
   setAside,
@@ -39,7 +40,7 @@ function copyOf(files: Files, place: string) {
 
 async function start(files: Files) {
   const { copy, own } = copyOf(files, 'own')
-  return (await putInVolume(copy, own, volume, JSON.stringify(files))).conflicts
+  return putInVolume({ copy }, own, volume, JSON.stringify(files))
 }
 
 const content = (): Files =>
@@ -76,6 +77,35 @@ it("sets the server's file aside if both have changed it", async () => {
   expect(content()).toEqual({ settings: '2', [savedAs]: 'mine' })
 })
 
+it('gives each version the file that it last had, and so undoes an update that has failed', async () => {
+  await start({ notes: '1' })
+  write(main, { notes: 'under 1' })
+  await start({ notes: '2' })
+  await start({ notes: '1' })
+  expect(content()).toEqual({ notes: 'under 1' })
+  await start({ notes: '2' })
+  write(main, { notes: 'under 2' })
+  const [{ savedAs }] = await start({ notes: '1' })
+  expect(content()).toEqual({ notes: 'under 1', [savedAs]: 'under 2' })
+  await start({ notes: '2' })
+  expect(content().notes).toBe('under 2')
+})
+
+it.each([
+  ['a file where the server has made a directory', {}, { 'data/': '', 'data/a': 'mine' }, { data: '2' }],
+  ['a directory where the server has made a file', {}, { data: 'mine' }, { 'data/': '', 'data/a': '2' }],
+  ['a file in place of a directory with data', { 'data/': '', 'data/code': '1' }, { 'data/a': 'mine' }, { data: '2' }],
+  ["the server's own new file", {}, { data: 'mine' }, { data: 'mine' }],
+  ["the server's own changed file", { data: '1' }, { data: 'mine' }, { data: 'mine' }],
+])('changes nothing if it returns from a version that ships %s', async (_, first, written, second) => {
+  await start({ main: '1', ...first })
+  write(main, written)
+  const before = content()
+  await start({ main: '2', ...second })
+  await start({ main: '1', ...first })
+  expect(content()).toEqual(before)
+})
+
 it('turns a file into a directory and back, without losing what the server has put there', async () => {
   await start({ part: '1' })
   await start({ 'part/': '', 'part/index': '2' })
@@ -103,14 +133,15 @@ it('reports a shipped file that the server has changed in its copy, and brings i
   fs.utimesSync(`${copy}/code/data`, new Date(), new Date(Date.now() + 1000))
   expect(writtenFiles(copy, own, 3)).toEqual(['data'])
   await start({ main: '2', data: 'seed' })
-  await setAside(copy, own, volume)
+  await setAside(`${copy}/code`, ['data'], volume)
   await takeEarlierFiles(volume)
   expect(content()).toEqual({ main: '2', data: 'mine' })
 })
 
 it('does not take a volume for new, and so due for older data, when only its list of files is lost', async () => {
   const { copy, own } = copyOf({ main: '1' }, 'own')
-  expect(await putInVolume(copy, own, volume, '1')).toMatchObject({ isFirst: true })
+  expect(isNewIn(volume)).toBe(true)
+  await putInVolume({ copy }, own, volume, '1')
   fs.rmSync(`${volume}/.package/code.json`)
-  expect(await putInVolume(copy, own, volume, '1')).toMatchObject({ isFirst: false })
+  expect(isNewIn(volume)).toBe(false)
 })

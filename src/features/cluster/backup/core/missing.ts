@@ -1,13 +1,16 @@
 /** Names the volumes, packages and API documents that a backup lacks, in an operator's terms. */
 import type { Row } from '../../../../state/machine/table-store.ts'
-import type { Package } from '../../../servers/registry/state/packages.ts'
-import type { VolumeRecord } from '../../../servers/volumes/state.ts'
+
+/** What is read here of the records in `features/servers`, which this folder may not import. */
+type Blob = { readonly key: string }
+type VolumeRecord = { readonly layers: readonly Blob[]; readonly user?: { readonly principal: string } }
+type Package = Readonly<{ name: string; version: string; lock: Blob; builds: Readonly<Record<string, Blob>> }>
 
 /** `keys` are those of the essential blobs that the file lacks. */
 export function missingParts(rows: readonly Row[], keys: readonly string[]): string[] {
   const unnamed = new Set(keys)
   const lacking = new Set(keys)
-  const lacksAny = (blobs: readonly { readonly key: string }[]): boolean => {
+  const lacksAny = (blobs: readonly Blob[]): boolean => {
     for (const { key } of blobs) unnamed.delete(key)
     return blobs.some(({ key }) => lacking.has(key))
   }

@@ -6,7 +6,16 @@ import type { Alert } from '../../alerts/operations.ts'
 import type { Problem } from '../operations.ts'
 
 /** What a node checks about itself. The verdict lists a node's failed checks in this order. */
-export const checkKinds = ['disk', 'log', 'audit', 'secrets', 'issuer', 'address', 'certificate'] as const
+export const checkKinds = [
+  'disk',
+  'log',
+  'audit',
+  'secrets',
+  'issuer',
+  'address',
+  'certificate',
+  'stray-files',
+] as const
 export type CheckKind = (typeof checkKinds)[number]
 
 export type FailedCheck = Pick<Problem, 'severity' | 'message' | 'advice' | 'since'> & { readonly kind: CheckKind }

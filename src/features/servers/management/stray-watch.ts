@@ -1,0 +1,61 @@
+/**
+ * Looks for the stray files of this node's servers that have a volume, so that the verdict can name them. An operator
+ * reads that before a reboot, and it never waits for a search.
+ */
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { namesInWords } from '../../../std/text/short-list.ts'
+import { dataWarning, unusedVolume, type DataWarningParts } from './data-warnings.ts'
+
+/** The pause is 100 times as long as the last search, within these bounds. */
+const pauseMs = { atLeast: 10_000, atMost: 300_000 } as const
+const searchMsMax = 60_000
+const namedMax = 5
+
+export class StrayWatch {
+  readonly #parts: DataWarningParts
+  readonly #node: NodeId
+  readonly #clock: Clock
+  #servers: readonly ServerName[] = []
+  #isSearching = false
+  #dueAtMs = 0
+
+  constructor(parts: DataWarningParts, node: NodeId, clock: Clock) {
+    this.#parts = parts
+    this.#node = node
+    this.#clock = clock
+  }
+
+  /** A check of the node itself. It is asked every few seconds, and starts the next search when that is due. */
+  finding(): { readonly severity: 'warning'; readonly message: string; readonly advice: string } | null {
+    if (!this.#isSearching && this.#clock.monotonic() >= this.#dueAtMs) void this.#search()
+    const servers = this.#servers.filter((server) => this.#isWatched(server))
+    const [first] = servers
+    if (first === undefined) return null
+    const who = servers.length === 1 ? `Server ${first} has` : `Servers ${namesInWords(servers, namedMax)} have`
+    return {
+      severity: 'warning',
+      message: `${who} written files on ${this.#node} that no volume stores, and that a move or a reboot can lose.`,
+      advice: `"quorate server show ${first}" names the files, and says how to keep them.`,
+    }
+  }
+
+  #isWatched(server: ServerName): boolean {
+    const { registry, replicas } = this.#parts
+    return Boolean(registry.entries.get(server)?.policy.volume) && replicas().get(server)?.has(this.#node) === true
+  }
+
+  async #search(): Promise<void> {
+    const startedAtMs = this.#clock.monotonic()
+    const found: ServerName[] = []
+    this.#isSearching = true
+    for (const { name } of [...this.#parts.registry.entries.values()].filter((each) => this.#isWatched(each.name))) {
+      const warning = await dataWarning(this.#parts, name, this.#node, searchMsMax)
+      if (warning !== null && !warning.startsWith(unusedVolume)) found.push(name)
+    }
+    const now = this.#clock.monotonic()
+    this.#dueAtMs = now + Math.min(Math.max(100 * (now - startedAtMs), pauseMs.atLeast), pauseMs.atMost)
+    this.#servers = found.toSorted()
+    this.#isSearching = false
+  }
+}

@@ -1,0 +1,55 @@
+/** Warns of files that are safe in a server's volume, but that the server does not see. */
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { unseenFilesPrefix } from '../../../model/server/package.ts'
+import type { ServerPolicy } from '../../../model/server/server-policy.ts'
+import { hasUserVolumes } from '../../../model/server/volume.ts'
+import type { Rpc } from '../../../net/peers/rpc.ts'
+import { termsOf } from '../packages/core/layout.ts'
+import { readFilesLostBy, readUnseenFiles } from '../packages/views.ts'
+import { asNull } from './diagnostics.ts'
+
+const showTimeoutMs = 2000
+/** The node unpacks the next upload. If that takes longer, the end of the update still names the files. */
+const forecastTimeoutMs = 5000
+
+const whyHidden =
+  'it runs from the volume only if its own code takes at most half of volume.bytesMax and 40,000 entries, and no link leads from node_modules into it'
+
+/** For `server show`. A node of an earlier release does not answer. */
+export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: NodeId): Promise<string[]> {
+  if (!policy.package || !policy.volume) return []
+  const server = policy.name as ServerName
+  const found = await rpc.request(node, readUnseenFiles, { server }, { timeoutMs: showTimeoutMs }).catch(asNull)
+  const { hidden = [], setAside = [] } = found ?? {}
+  const user = hasUserVolumes(policy) ? ' --user USER' : ''
+  const byHand = `"quorate server volume export ${server} FILE${user}" saves them`
+  return [
+    setAside.length > 0 &&
+      `${unseenFilesPrefix} (${setAside.join(', ')}), because a version has replaced them with its own files; they return with a rollback to the version that wrote them, and ${byHand}`,
+    hidden.length > 0 &&
+      `${unseenFilesPrefix} (${hidden.join(', ')}), because this version does not run from the directory that has them; ${whyHidden}; they return with a rollback to the version that wrote them, and ${byHand}`,
+  ].filter((warning) => warning !== false)
+}
+
+export type Update = {
+  readonly before: ServerPolicy
+  readonly after: ConfiguredServer
+  readonly featureLevel: number
+}
+
+/** For the plan of an update. `features/consequences` warns if the server loses its volume, or its path to it. */
+export async function lostFileWarnings(
+  rpc: Rpc,
+  { before, after, featureLevel }: Update,
+  node: NodeId,
+): Promise<string[]> {
+  const { name: server, package: code } = after
+  if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
+  const query = { server, hasPackage: Boolean(code), upload: code?.upload ?? null, terms: termsOf(after, featureLevel) }
+  const files = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
+  if (files === null || files.length === 0) return []
+  return [
+    `this version of server ${server} does not use files in its volume (${files.join(', ')}), because it does not run from the directory that has them${code ? `; ${whyHidden}` : ''}; "quorate server rollback ${server}" returns to them`,
+  ]
+}

@@ -1,0 +1,53 @@
+/**
+ * Decides which own directories of a package live in the server's volume. The start of a process, the forecast of an
+ * update and the warnings of `server show` all ask here, so they cannot disagree.
+ *
+ * A directory moves into the volume if it is small, and the entry does not tell the server where its volume is. Once it
+ * is there, it may hold data, so it stays there for every later version that can run from there.
+ */
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
+import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
+import { refersToVolume } from '../../../../model/server/volume.ts'
+import type { Command } from '../modules.ts'
+import type { OwnFiles } from '../own-files.ts'
+
+/** `isTold`: the entry refers to `${QUORATE_VOLUME}`. */
+type VolumeTerms = { readonly bytesMax: number; readonly isTold: boolean }
+
+/** What an entry contributes. `command` is set for an upload, from the feature level at which its modules can move. */
+export type Terms = VolumeTerms & { readonly command: Command | null }
+
+export function termsOf({ link, volume, package: code }: ConfiguredServer, featureLevel: number): Terms {
+  const hasModules = link.kind === 'stdio' && code?.upload !== undefined && featureLevel >= levelOf.storedModules
+  return {
+    bytesMax: volume?.bytesMax ?? 0,
+    isTold: refersToVolume(link),
+    command: hasModules ? { command: link.command, args: link.args, cwd: link.cwd } : null,
+  }
+}
+
+/** What lives in the volume: the package's or upload's root, and packages below an upload's `node_modules`. */
+export type Layout = { readonly isInVolume?: boolean; readonly modules?: readonly OwnFiles[] }
+
+/** `share` is the part of `volume.bytesMax` that the code may take. Most of a volume must remain for data. */
+export const ownLimits = { toEnter: { paths: 5000, share: 1 / 4 }, toStay: { paths: 40_000, share: 1 / 2 } } as const
+
+export function livesInVolume(own: OwnFiles, { bytesMax, isTold }: VolumeTerms, isThere: boolean): boolean {
+  const { paths, share } = isThere ? ownLimits.toStay : ownLimits.toEnter
+  return (isThere || !isTold) && own.isMovable && own.paths.length <= paths && own.bytes <= bytesMax * share
+}
+
+/** A module's name, or undefined for the root. */
+export type Part = string | undefined
+
+export function partsOf({ isInVolume, modules = [] }: Layout): Part[] {
+  return [...(isInVolume ? [undefined] : []), ...modules.map(({ module }) => module)]
+}
+
+/** Equal for equal layouts. */
+export function layoutKey(layout: Layout): string {
+  return partsOf(layout)
+    .map((part) => part ?? '.')
+    .toSorted()
+    .join()
+}

@@ -1,0 +1,267 @@
+/**
+ * The code of an own directory in a volume, among the files that the server has written there.
+ *
+ * `code.json`, the stamp, lists what came with the package, with hashes. Another version replaces that, and never
+ * destroys what the server has written: a file that the server has created stays, and so does one that only the server
+ * has changed. If both have changed a file, the server's is set aside under another name. It returns to its place with
+ * any version that ships what the server had started from. So a rollback undoes an update, and so does a failure.
+ *
+ * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs
+ * while the code is replaced.
+ */
+import { createHash, randomBytes } from 'node:crypto'
+import fs from 'node:fs'
+import path from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { noFollowReadFlags, removeNoFollow } from '../../../std/os/no-follow.ts'
+import { copyFile, filesBelow, isReal, kindOf, makeDirectory, makeParents } from './safe-paths.ts'
+
+/**
+ * `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced.
+ * Releases up to 0.10.0 write no `setAside`.
+ */
+export type Stamp = {
+  readonly digest: string | null
+  readonly shipped: ReadonlyMap<string, readonly string[]>
+  readonly setAside?: readonly SetAside[] | undefined
+}
+
+/** `over` has the fingerprints of what was shipped at that place when the server wrote it. Empty if nothing was. */
+type SetAside = { readonly file: string; readonly savedAs: string; readonly over: readonly string[] }
+
+/** A file of the new version at whose place the server has written its own. Without `savedAs`, the server's stays. */
+export type Conflict = { readonly file: string; readonly savedAs?: string }
+
+export type Code = { readonly from: string; readonly paths: readonly string[]; readonly digest: string }
+
+/** May be interrupted at any point, and repeated with any version. */
+export async function replaceCode({ from, paths, digest }: Code, main: string): Promise<Conflict[]> {
+  const wanted = new Map<string, readonly string[]>()
+  for (const entry of paths) wanted.set(entry, [(await fingerprintOf(path.join(from, entry))) ?? ''])
+  const replacement = new Replacement(main)
+  await replacement.bringBack(wanted)
+  await replacement.install(from, wanted, digest)
+  return replacement.conflicts
+}
+
+/** Moves files that the server has written elsewhere, under a version that is not known here, into the directory. */
+export function adoptFiles(from: string, files: readonly string[], main: string): Promise<void> {
+  return new Replacement(main).adopt(from, files)
+}
+
+/** In place of a fingerprint: the server may have written this file over that of any version. */
+const anyVersion = 'any'
+
+const asideNameOf = (file: string): string => `${file}.replaced-${randomBytes(4).toString('hex')}`
+
+class Replacement {
+  readonly conflicts: Conflict[] = []
+  readonly #main: string
+  readonly #stamp: Stamp | null
+  /** What the directory may hold of any version's code. */
+  readonly #shipped: Map<string, readonly string[]>
+  /** What it held when the server last ran. */
+  readonly #before: Map<string, readonly string[]>
+  #setAside: SetAside[]
+
+  constructor(main: string) {
+    this.#main = main
+    this.#stamp = readStamp(path.dirname(main))
+    this.#shipped = new Map(this.#stamp?.shipped)
+    this.#before = new Map(this.#shipped)
+    this.#setAside = (this.#stamp?.setAside ?? []).filter(
+      ({ savedAs }) => isInside(main, savedAs) && kindOf(this.#at(savedAs)) !== null,
+    )
+  }
+
+  /** Returns each file that was set aside to its place, if the next version ships there what the server wrote over. */
+  async bringBack(next: Stamp['shipped']): Promise<void> {
+    // Of several files for one place, only the one that the server saw last can return.
+    const due = new Map<string, SetAside>()
+    for (const record of this.#setAside) {
+      const [wanted = ''] = shippedAt(next, record.file)
+      const isUnchanged = this.#stamp?.digest !== null && shippedAt(this.#before, record.file).join() === wanted
+      const fits = wanted === '' ? record.over.length === 0 : record.over.includes(wanted)
+      if (fits && !isUnchanged) due.set(record.file, record)
+    }
+    for (const record of due.values()) {
+      const { file, savedAs, over } = record
+      if (!isInside(this.#main, file) || !isInside(this.#main, savedAs)) continue
+      const entries = [...this.#before.keys()].filter((entry) => `${entry}/`.startsWith(`${file}/`))
+      await this.#removeCode(entries)
+      if (kindOf(this.#at(file)) !== null) await this.#putAside(file)
+      for (const known of [this.#before, this.#shipped]) {
+        for (const entry of entries) known.delete(entry)
+        if (over.length > 0) known.set(over.includes('directory') ? `${file}/` : file, over)
+      }
+      await this.#save()
+      fs.renameSync(this.#at(savedAs), this.#at(file))
+      this.#setAside = this.#setAside.filter((each) => each !== record)
+    }
+  }
+
+  async install(from: string, code: Stamp['shipped'], digest: string): Promise<void> {
+    const next = new Map(code)
+    const due: string[] = []
+    for (const [entry, [wanted = '']] of code) {
+      const file = entry.replace(/\/$/, '')
+      const found = await this.#present(file)
+      const earlier = this.#before.get(file) ?? []
+      // Without a stamp, only a difference shows that the server has written a file.
+      const isWritten = found?.startsWith('file ') === true && !(this.#stamp ? earlier : [wanted]).includes(found)
+      const mayStay = earlier.includes(wanted) || (earlier.includes(anyVersion) && entry === file)
+      if (isWritten && this.#stamp !== null && earlier.length === 0 && entry === file) {
+        next.delete(entry)
+        if (found !== wanted) this.conflicts.push({ file })
+      } else if (isWritten ? !mayStay : found !== wanted) {
+        if (isWritten) await this.#putAside(file)
+        due.push(entry)
+      }
+    }
+    for (const [entry, wanted] of next)
+      this.#shipped.set(entry, [...new Set([...(this.#before.get(entry) ?? []), ...wanted])])
+    await this.#save()
+    await this.#removeCode([...this.#before.keys()].filter((entry) => !next.has(entry)))
+    for (const entry of due)
+      if (entry.endsWith('/')) await makeDirectory(this.#at(entry))
+      else {
+        if (kindOf(this.#at(entry)) === 'directory') await this.#putAside(entry)
+        await copyFile(path.join(from, entry), this.#main, entry)
+      }
+    await writeStamp(path.dirname(this.#main), { digest, shipped: next, setAside: this.#setAside })
+  }
+
+  async adopt(from: string, files: readonly string[]): Promise<void> {
+    const moves = files.map((file) => {
+      const shipped = this.#shipped.get(file)
+      if (shipped !== undefined) this.#shipped.set(file, [...shipped, anyVersion])
+      if (!isReal(this.#at(file))) return { file, savedAs: file }
+      const record = { file, savedAs: asideNameOf(file), over: [] }
+      this.#setAside.push(record)
+      return record
+    })
+    await this.#save(this.#stamp?.digest)
+    for (const { file, savedAs } of moves) {
+      await makeParents(this.#main, file)
+      fs.renameSync(path.join(from, file), this.#at(savedAs))
+    }
+  }
+
+  /** The record comes first, because one without a file does no harm. */
+  async #putAside(file: string): Promise<void> {
+    const savedAs = asideNameOf(file)
+    this.#setAside.push({ file, savedAs, over: shippedAt(this.#before, file) })
+    await this.#save()
+    fs.renameSync(this.#at(file), this.#at(savedAs))
+    this.conflicts.push({ file, savedAs })
+  }
+
+  /** A file stays if the server has changed it, and a directory if the server has put something in it. */
+  async #removeCode(entries: readonly string[]): Promise<void> {
+    for (const entry of entries.toSorted().toReversed()) {
+      if (!this.#before.get(entry)?.includes((await this.#present(entry)) ?? '')) continue
+      const place = this.#at(entry)
+      if (kindOf(place) !== 'directory') fs.rmSync(place)
+      else if (fs.readdirSync(place).length === 0) fs.rmdirSync(place)
+    }
+  }
+
+  #save(digest: string | null = null): Promise<void> {
+    return writeStamp(path.dirname(this.#main), { digest, shipped: this.#shipped, setAside: this.#setAside })
+  }
+
+  async #present(file: string): Promise<string | null> {
+    return isInside(this.#main, file) ? fingerprintOf(this.#at(file)) : null
+  }
+
+  #at(file: string): string {
+    return path.resolve(this.#main, file)
+  }
+}
+
+const shippedAt = (shipped: Stamp['shipped'], file: string): readonly string[] => [
+  ...(shipped.get(file) ?? []),
+  ...(shipped.get(`${file}/`) ?? []),
+]
+
+function isInside(main: string, file: string): boolean {
+  const place = path.resolve(main, file)
+  return place.startsWith(`${main}/`) && isReal(path.dirname(place))
+}
+
+async function isAsShipped(main: string, file: string, shipped: Stamp['shipped']): Promise<boolean> {
+  const known = shipped.get(file)
+  return known !== undefined && known.includes((await fingerprintOf(path.join(main, file))) ?? '')
+}
+
+/** The files that the server has created or changed there, up to `countMax`. */
+export async function dataIn(main: string, skips: (file: string) => boolean, countMax: number): Promise<string[]> {
+  const shipped = readStamp(path.dirname(main))?.shipped ?? new Map<string, readonly string[]>()
+  const found: string[] = []
+  for await (const file of filesBelow(main, skips))
+    if (!(await isAsShipped(main, file, shipped)) && found.push(file) >= countMax) break
+  return found
+}
+
+/** Goes by their names, because the stamps of earlier releases do not list them. */
+export async function setAsideIn(main: string, countMax: number): Promise<string[]> {
+  const found = new Set<string>()
+  for await (const file of filesBelow(main, () => false)) {
+    const [name] = /^.*?\.replaced-[\da-f]{8}(?=\/|$)/.exec(file) ?? []
+    if (name !== undefined && found.add(name).size >= countMax) break
+  }
+  return [...found]
+}
+
+const readBuffer = Buffer.allocUnsafe(2 ** 18)
+
+/** Null if nothing is there. */
+async function fingerprintOf(place: string): Promise<string | null> {
+  const stats = fs.lstatSync(place, { throwIfNoEntry: false })
+  if (stats === undefined) return null
+  if (stats.isSymbolicLink()) return `link ${fs.readlinkSync(place)}`
+  if (!stats.isFile()) return stats.isDirectory() ? 'directory' : 'other'
+  const hash = createHash('sha256')
+  const descriptor = fs.openSync(place, noFollowReadFlags)
+  try {
+    // Most files are small, so a stream for each would take most of the time.
+    for (let bytes; (bytes = fs.readSync(descriptor, readBuffer)) > 0; await setImmediate())
+      hash.update(readBuffer.subarray(0, bytes))
+  } finally {
+    fs.closeSync(descriptor)
+  }
+  return `file ${hash.digest('hex')}`
+}
+
+export async function writeStamp(home: string, { digest, shipped, setAside }: Stamp): Promise<void> {
+  await removeNoFollow(Buffer.from(`${home}/code.new`))
+  fs.writeFileSync(`${home}/code.new`, JSON.stringify({ digest, shipped: [...shipped], setAside }), { flag: 'wx' })
+  if (kindOf(`${home}/code.json`) === 'directory') await removeNoFollow(Buffer.from(`${home}/code.json`))
+  fs.renameSync(`${home}/code.new`, `${home}/code.json`)
+}
+
+const stampBytesMax = 2 ** 25
+
+const isPath = (file: unknown): boolean => typeof file === 'string' && !file.includes('\0')
+
+/** Null if there is none, or if the server has damaged it. */
+export function readStamp(home: string): Stamp | null {
+  let descriptor: number | undefined
+  try {
+    if (!isReal(home)) return null
+    descriptor = fs.openSync(`${home}/code.json`, noFollowReadFlags)
+    if (fs.fstatSync(descriptor).size > stampBytesMax) return null
+    const { digest, shipped, setAside } = JSON.parse(fs.readFileSync(descriptor, 'utf8')) as Omit<Stamp, 'shipped'> & {
+      shipped: [string, string[]][]
+    }
+    return {
+      digest,
+      shipped: new Map(shipped.filter(([file, all]) => isPath(file) && Array.isArray(all))),
+      setAside: setAside?.filter(({ file, savedAs, over }) => isPath(file) && isPath(savedAs) && Array.isArray(over)),
+    }
+  } catch {
+    return null
+  } finally {
+    if (descriptor !== undefined) fs.closeSync(descriptor)
+  }
+}

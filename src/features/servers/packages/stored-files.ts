@@ -1,0 +1,47 @@
+/** Tells which of a running server's files in its volume it does not see, now or after an update. */
+import { notesOf, type Archive, type Copies } from './copies.ts'
+import { hiddenFiles, layoutOf, partsIn, setAsideFiles } from './copy-layout.ts'
+import { partsOf, type Layout, type Terms } from './core/layout.ts'
+import { filesOfUsers, type UnseenFiles } from './views.ts'
+
+/** A copy or a layer in which processes run, and their volume. */
+export type Used = { readonly copy: string; readonly volume: string }
+
+export async function unseenFiles({ copy, volume }: Used): Promise<UnseenFiles> {
+  return { hidden: await hiddenFiles(volume, notesOf(copy)), setAside: await setAsideFiles(volume) }
+}
+
+/** `code` is the next version's upload, or `installed` for a package that is not installed yet. */
+export type NextVersion = { readonly code: Archive | 'installed' | null; readonly terms: Terms }
+
+/**
+ * The files that the server sees now, and that the next version would not find. The volume is null if users have
+ * their own. Those are on this node only while they are in use, so any of them may have files.
+ */
+export async function filesLostBy(
+  copies: Pick<Copies, 'scratch' | 'ensure' | 'remove'>,
+  { copy, volume }: { readonly copy: string; readonly volume: string | null },
+  { code, terms }: NextVersion,
+): Promise<string[]> {
+  const notes = notesOf(copy)
+  const held = volume === null ? partsOf(notes) : partsIn(volume)
+  const unseen = volume === null ? [] : await hiddenFiles(volume, notes)
+  const lostWith = async (next: Layout): Promise<string[]> => {
+    if (volume !== null) return (await hiddenFiles(volume, next)).filter((file) => !unseen.includes(file))
+    return held.every((part) => partsOf(next).includes(part)) ? [] : [filesOfUsers]
+  }
+  const atRisk = await lostWith({})
+  if (code === null || atRisk.length === 0) return atRisk
+  const wasInstalled = notes.own?.directory !== ''
+  // The size of a package that is not installed yet is unknown, so the present one stands for it.
+  if (code === 'installed') return lostWith(wasInstalled ? layoutOf(copy, terms, held) : { isInVolume: true })
+  const staged = copies.scratch()
+  try {
+    await copies.ensure(staged, code)
+    const next = layoutOf(staged, terms, held)
+    // A published server that becomes a module of an upload no longer runs in the root, where its data is.
+    return await lostWith(wasInstalled && next.script !== undefined ? { ...next, isInVolume: false } : next)
+  } finally {
+    void copies.remove(staged)
+  }
+}

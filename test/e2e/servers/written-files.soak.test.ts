@@ -1,0 +1,80 @@
+/** What an operator sees of the files that an uploaded server with a volume writes, on real nodes. */
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { expect, it } from 'vitest'
+import { directoryWith } from '../../features/servers/packages/archives.ts'
+import { api, hostsOf } from '../server-api.ts'
+import { cluster, hasSandbox, quorate, run, running, usePackageCluster } from './package-bed.ts'
+
+usePackageCluster(() => ({ config: { registry: { allowCommands: true } } }))
+
+const fixture = path.resolve(import.meta.dirname, '../../fixtures/volume-server.mjs')
+const code = `globalThis.here = new URL('.', import.meta.url).pathname\n${readFileSync(fixture, 'utf8')}`
+const quick = ['--set', 'rollout.healthyMs=0', '--set', 'placement.leaseMs=3000']
+const add = async (name: string, files: Record<string, string>, script: string, ...flags: string[]) => {
+  const upload = ['--upload', directoryWith(files), ...quick, ...flags]
+  expect(await quorate('server', 'add', name, '--volume', ...upload, '--', 'node', script)).toMatchObject({ code: 0 })
+}
+const update = (name: string, files: Record<string, string>, ...flags: string[]) =>
+  quorate('server', 'update', name, '--upload', directoryWith(files), ...flags)
+const write = (name: string, file: string) => run(name, `fs.writeFileSync(${file}, 'mine')`, { tool: 'write' })
+const read = (name: string, file: string) =>
+  run(name, `return fs.existsSync(${file}) && fs.readFileSync(${file}, 'utf8')`)
+const warningsOf = async (name: string) => (await api(running(), `GET /servers/${name}`)).body.warnings.join('\n')
+
+it('stores what a server below node_modules writes beside its script, and reports what a dependency writes', async () => {
+  const files = { 'node_modules/memory/index.mjs': code, 'node_modules/store/index.js': '' }
+  await add('memory', files, 'node_modules/memory/index.mjs', ...(hasSandbox ? ['--sandbox'] : []))
+  await write('memory', `here + 'memory.jsonl'`)
+  expect(await warningsOf('memory')).not.toContain('writes files')
+  await write('memory', `'node_modules/store/db'`)
+  const [host] = await hostsOf(running(), 'memory')
+  expect(await warningsOf('memory')).toContain('(node_modules/store/db)')
+  expect((await quorate('node', 'drain', host, '--dry-run')).stdout).toContain('node_modules/store/db')
+  const other = cluster.nodes.find(({ id }) => id !== host)
+  const verdict = async () => (await api(other, 'GET /status')).body.verdict
+  const problems = [
+    { severity: 'warning', message: expect.stringContaining(`Server memory has written files on ${host}`) },
+  ]
+  await expect.poll(verdict, { timeout: 120_000 }).toMatchObject({ state: 'healthy', problems })
+  await cluster.node(host).kill('SIGKILL')
+  expect(await read('memory', `here + 'memory.jsonl'`)).toBe('mine')
+  await cluster.node(host).restart()
+})
+
+it('gives a shipped file back after a failed update and a rollback, and names it in between', async () => {
+  await add('team', { 'main.mjs': code, 'notes.json': '1' }, 'main.mjs')
+  await write('team', `'notes.json'`)
+  const failed = await update('team', { 'main.mjs': 'process.exit(1)', 'notes.json': '2' })
+  expect(failed.stderr).toContain('back at version 1')
+  expect(await read('team', `'notes.json'`)).toBe('mine')
+  expect(await warningsOf('team')).not.toContain('replaced')
+  const updated = await update('team', { 'main.mjs': code, 'notes.json': '2' })
+  for (const text of [updated.stderr, await warningsOf('team')]) expect(text).toContain('main/notes.json.replaced-')
+  expect(await quorate('server', 'rollback', 'team', '1')).toMatchObject({ code: 0 })
+  expect(await read('team', `'notes.json'`)).toBe('mine')
+})
+
+it('finds its data after an update, or says beforehand that it will not', async () => {
+  await add('notes', { 'main.mjs': code }, 'main.mjs')
+  await write('notes', `'notes.db'`)
+  expect(await quorate('server', 'update', 'notes', '-e', 'CACHE_DIR=${QUORATE_VOLUME}/cache')).toMatchObject({
+    code: 0,
+  })
+  expect(await read('notes', `'notes.db'`)).toBe('mine')
+  const many = Object.fromEntries(Array.from({ length: 5100 }, (_, at) => [`assets/${at}`, '']))
+  expect(await update('notes', { 'main.mjs': code, ...many })).toMatchObject({ code: 0 })
+  expect(await read('notes', `'notes.db'`)).toBe('mine')
+  const planned = await update('notes', { 'main.mjs': code, 'node_modules/self': '-> ../main.mjs' }, '--dry-run')
+  expect(planned.stderr).toContain('does not use files in its volume (.package/main/notes.db)')
+})
+
+it.runIf(hasSandbox)("reports a file in a sandbox's working directory below /tmp", async ({ skip }) => {
+  const flags = ['--volume', '--sandbox', ...quick]
+  expect(await quorate('server', 'add', 'script', ...flags, '--', 'node', fixture)).toMatchObject({ code: 0 })
+  const cwd = await run('script', 'return process.cwd()')
+  skip(!cwd.startsWith('/tmp/'), 'the nodes do not run below /tmp')
+  expect(await warningsOf('script')).not.toContain('writes files')
+  await write('script', `'notes.db'`)
+  expect(await warningsOf('script')).toContain(`${cwd}/notes.db`)
+})

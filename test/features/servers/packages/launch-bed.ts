@@ -1,0 +1,115 @@
+/**
+ * Starts versions of a server from real copies and a real volume directory, without a process or a cluster. A move
+ * takes to a new data directory exactly what a checkpoint would store.
+ */
+import fs from 'node:fs'
+import path from 'node:path'
+import { Copies } from '../../../../src/features/servers/packages/copies.ts'
+import { unstoredFiles } from '../../../../src/features/servers/packages/copy-layout.ts'
+import { termsOf } from '../../../../src/features/servers/packages/core/layout.ts'
+import { prepareLaunch } from '../../../../src/features/servers/packages/launch.ts'
+import { filesLostBy, unseenFiles } from '../../../../src/features/servers/packages/stored-files.ts'
+import { exclusionOf } from '../../../../src/features/servers/volumes/core/exclusions.ts'
+import { realClock } from '../../../../src/std/clock.ts'
+import { sha256Hex } from '../../../../src/std/hash.ts'
+import { directoryWith, tarOf } from './archives.ts'
+
+/** `-> TARGET` is a symbolic link. With `installed`, it is a package from npm, and that is its own directory. */
+export type Version = {
+  readonly files: Record<string, string>
+  readonly command: readonly string[]
+  readonly env?: Record<string, string>
+  readonly installed?: string
+}
+
+export const bytesMax = 40_000
+
+export class LaunchBed {
+  featureLevel = 11
+  volume: string
+  /** The directory from which the running version finds `node_modules`. */
+  root: string
+  #copies: Copies
+  #copy: string
+  #isExcluded = exclusionOf()
+  readonly #archives = new Map<string, Buffer>()
+
+  constructor() {
+    this.#newNode()
+  }
+
+  async start(version: Version): Promise<void> {
+    const { server, runnable } = this.#definitionOf(version)
+    const ports = { copies: this.#copies, volumeOf: () => this.volume, onCopied() {}, log: { warn() {} } }
+    const launch = await prepareLaunch(server, runnable, { ...ports, featureLevel: () => this.featureLevel })
+    const link = { ...server.link, env: { ...server.link.env, QUORATE_VOLUME: this.volume } }
+    const located = await launch.locate({ server, link }, { hasFailed: false })
+    this.#isExcluded = exclusionOf(launch.server.volume.exclude)
+    this.#copy = path.dirname(located.package.directory)
+    this.root = version.installed ? located.package.directory : located.cwd
+  }
+
+  move(): void {
+    const [from, isExcluded] = [this.volume, this.#isExcluded]
+    this.#newNode()
+    const filter = (file: string) => !isExcluded(path.relative(from, file))
+    fs.cpSync(from, this.volume, { recursive: true, verbatimSymlinks: true, filter })
+  }
+
+  read(file: string): string | null {
+    const place = path.join(this.root, file)
+    return fs.existsSync(place) && fs.statSync(place).isFile() ? fs.readFileSync(place, 'utf8') : null
+  }
+
+  write(file: string, text: string): void {
+    const place = path.join(this.root, file)
+    fs.mkdirSync(path.dirname(place), { recursive: true })
+    fs.writeFileSync(place, text)
+    // A real process needs longer to start than a tick of the file system's clock.
+    const soon = new Date(Date.now() + 20)
+    fs.utimesSync(place, soon, soon)
+  }
+
+  /** The files that `server show` names. */
+  async warnings() {
+    const stray = [...(await this.#copies.strayFiles(this.#copy, Infinity)), ...(await unstoredFiles(this.volume))]
+    return { stray, ...(await unseenFiles({ copy: this.#copy, volume: this.volume })) }
+  }
+
+  /** The files that the plan of an update names. */
+  forecast(version: Version): Promise<string[]> {
+    const { server, runnable } = this.#definitionOf(version)
+    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server, this.featureLevel) }
+    return filesLostBy(this.#copies, { copy: this.#copy, volume: this.volume }, next)
+  }
+
+  #newNode(): void {
+    const dataDir = fs.realpathSync(directoryWith({ 'volume/': '' }))
+    const archives = this.#archives
+    const blobs = {
+      async *stream({ key }) {
+        yield archives.get(key)
+      },
+    }
+    this.volume = `${dataDir}/volume`
+    this.#copies = new Copies(dataDir, { blobs, clock: realClock })
+  }
+
+  #definitionOf({ files, command: [command, ...args], env = {}, installed }: Version) {
+    const digest = sha256Hex(JSON.stringify(files))
+    const members = Object.entries(files).map(([name, text]) =>
+      text.startsWith('-> ') ? { path: name, type: 'SymbolicLink', linkpath: text.slice(3) } : { path: name, text },
+    )
+    const archive = { key: `packages/${digest}`, own: installed ?? '' }
+    this.#archives.set(archive.key, tarOf(members))
+    const server = {
+      name: 'notes',
+      packageId: digest,
+      package: installed ? {} : { upload: digest },
+      volume: { bytesMax },
+      link: { kind: 'stdio', command, args, env, cwd: null },
+    }
+    const build = { program: `${installed}/index.js`, directories: {} }
+    return { server, runnable: { archive, ...(installed && { installed: { build, runtime: { program: 'node' } } }) } }
+  }
+}

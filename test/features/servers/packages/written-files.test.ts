@@ -1,0 +1,202 @@
+/** Whatever a server with a volume writes in its package is stored, or a warning names the file. */
+import fs from 'node:fs'
+import path from 'node:path'
+import { describe, expect, it } from 'vitest'
+import { Random } from '../../../../src/std/random.ts'
+import { seedsOf } from '../../../seeds.ts'
+import { bySuite } from '../../../suite.ts'
+import { bytesMax, LaunchBed, type Version } from './launch-bed.ts'
+
+const memory = 'node_modules/@scope/memory'
+const told = { CACHE_DIR: '${QUORATE_VOLUME}/cache' }
+const shipped = {
+  'main.js': 'code',
+  [`${memory}/index.js`]: 'code',
+  [`${memory}/node_modules/nested/index.js`]: 'code',
+  'node_modules/.bin/memory': '-> ../@scope/memory/index.js',
+  'node_modules/store/index.js': 'code',
+}
+const script: Version = { files: shipped, command: ['node', 'main.js'] }
+const published: Version = { files: shipped, command: ['node', `${memory}/index.js`] }
+const workspaceLink = { 'node_modules/workspace': '-> ../main.js' }
+const withFiles = (version: Version, files: object): Version => ({ ...version, files: { ...version.files, ...files } })
+
+describe('a generated history', () => {
+  /** `own` is where the code that the command runs lies. */
+  const servers = [
+    { own: '.', version: script },
+    { own: memory, version: published },
+    { own: memory, version: { files: shipped, command: ['memory'] } },
+    { own: memory, version: { files: shipped, command: ['npx', '-y', '@scope/memory'], installed: memory } },
+  ]
+
+  it.each(seedsOf(bySuite(24, 1000)))(
+    'loses no write without a warning: seed %i',
+    { timeout: 60_000 },
+    async (seed) => {
+      const random = new Random(seed)
+      const pick = <Item>(items: readonly Item[]): Item => items[random.uint32() % items.length]
+      const { own, version: first } = servers[seed % servers.length]
+      const inOwn = ['own.db', 'data/deep.db', 'seed.json'].map((file) => path.join(own, file))
+      const places = [...inOwn, 'node_modules/store/store.db', `${memory}/node_modules/nested/nested.db`]
+      const plain = withFiles(first, { [inOwn[2]]: 'seed' })
+      const tooLarge = { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.6) }
+      const nextVersion = (step: number): Version => {
+        const files = pick([
+          { [path.join(own, 'new.js')]: `code ${step}` },
+          { [inOwn[2]]: `seed ${step}` },
+          { [path.join(own, 'data')]: 'a file' },
+          { [inOwn[0]]: 'from a test run' },
+          { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.4) },
+          tooLarge,
+          workspaceLink,
+          {},
+        ])
+        return { ...withFiles(plain, files), env: pick([{}, told]) }
+      }
+
+      const bed = new LaunchBed()
+      bed.featureLevel = pick([10, 11, 11])
+      const versions = [pick([plain, plain, plain, nextVersion(0)])]
+      const written = new Map<string, string>()
+      const history: string[] = []
+      const lost = () => [...written].flatMap(([file, text]) => (bed.read(file) === text ? [] : file))
+      /** Each place has a file name of its own, and a directory that is set aside is named as a whole. */
+      const isNamed = (file: string, names: readonly string[]) =>
+        names.some(
+          (name) => name.includes(path.basename(file)) || (file.includes('data/') && /data\.replaced/.test(name)),
+        )
+      await bed.start(versions[0])
+      for (let step = 1; step <= 10; step += 1) {
+        const current = versions.at(-1)
+        for (const file of [pick(places), pick(places)]) {
+          if (file.includes('data/') && bed.read(path.dirname(file)) !== null) continue
+          bed.write(file, `write ${step}`)
+          written.set(file, `write ${step}`)
+        }
+        const { stray } = await bed.warnings()
+        const event = pick(['move', 'update', 'update', 'failed update', 'rollback', 'restart', 'upgrade'])
+        const next = event === 'rollback' ? pick(versions) : event.endsWith('update') ? nextVersion(step) : current
+        history.push(`${event}: ${Object.keys(next.files).slice(5).join()} ${next.env?.CACHE_DIR ?? ''}`)
+        const planned = await bed.forecast(next)
+        if (event === 'move') bed.move()
+        if (event === 'upgrade') bed.featureLevel = 11
+        await bed.start(next)
+        if (event === 'failed update') await bed.start(current)
+        else versions.push(next)
+
+        const { hidden, setAside } = await bed.warnings()
+        // Nothing may change if the same version runs on the same node again.
+        const mayLose = ['move', 'update', 'rollback'].includes(event)
+        // The size of a package from npm is known only once it is installed.
+        const names = mayLose ? [...stray, ...planned, ...setAside, ...(next.installed ? hidden : [])] : []
+        expect(
+          lost().filter((file) => !isNamed(file, names)),
+          history.join('\n'),
+        ).toEqual([])
+        for (const file of lost()) written.delete(file)
+      }
+    },
+  )
+})
+
+describe('a published server that is uploaded with its dependencies', () => {
+  const data = `${memory}/memory.jsonl`
+  const pnpm = 'node_modules/.pnpm/memory@1/node_modules'
+
+  it.each([
+    ['its script', published],
+    ['its program', { files: shipped, command: ['memory'] }],
+    ['npx', { files: shipped, command: ['npx', '-y', 'memory'] }],
+    ['the variable of the upload', { files: shipped, command: ['node', `\${QUORATE_PACKAGE}/${memory}/index.js`] }],
+    ['its script, while the root cannot move', withFiles(published, workspaceLink)],
+    [
+      'a link that pnpm has made',
+      {
+        command: published.command,
+        files: {
+          [`${pnpm}/@scope/memory/index.js`]: 'code',
+          [`${pnpm}/@scope/memory/node_modules/nested/index.js`]: 'code',
+          [`${pnpm}/store/index.js`]: 'code',
+          [memory]: '-> ../.pnpm/memory@1/node_modules/@scope/memory',
+        },
+      },
+    ],
+  ])('keeps its data and finds its dependencies, if the command names %s', async (_, version) => {
+    const bed = new LaunchBed()
+    await bed.start(version)
+    bed.write(data, 'mine')
+    expect(await bed.warnings()).toEqual({ stray: [], hidden: [], setAside: [] })
+    bed.move()
+    await bed.start(version)
+    expect(bed.read(data)).toBe('mine')
+    const real = fs.realpathSync(path.join(bed.root, memory))
+    for (const file of ['node_modules/nested/index.js', '../node_modules/store/index.js'])
+      expect(fs.readFileSync(path.join(real, file), 'utf8')).toBe('code')
+  })
+
+  it('is reported below feature level 11, and then takes what it has written into the volume', async () => {
+    const bed = new LaunchBed()
+    bed.featureLevel = 10
+    await bed.start(published)
+    for (const file of [data, 'node_modules/store/db', 'node_modules/.cache/x', `${memory}/debug.log`])
+      bed.write(file, 'mine')
+    expect((await bed.warnings()).stray.toSorted()).toEqual([data, 'node_modules/store/db'])
+    bed.featureLevel = 11
+    await bed.start(published)
+    expect((await bed.warnings()).stray).toEqual(['node_modules/store/db'])
+    bed.move()
+    await bed.start(published)
+    expect(bed.read(data)).toBe('mine')
+  })
+
+  it('keeps its data when a script of the upload begins to load it', async () => {
+    const bed = new LaunchBed()
+    await bed.start(published)
+    bed.write(data, 'mine')
+    await bed.start(script)
+    expect(bed.read(data)).toBe('mine')
+  })
+})
+
+describe('an update of a server whose data is beside its code', () => {
+  async function bedWithData() {
+    const bed = new LaunchBed()
+    await bed.start(script)
+    bed.write('notes.db', 'mine')
+    return bed
+  }
+
+  it.each([
+    ['names the volume', { ...script, env: told }],
+    ['is too large to enter a volume', withFiles(script, { bundle: 'x'.repeat(bytesMax * 0.4) })],
+  ])('finds the data although the version %s', async (_, next) => {
+    const bed = await bedWithData()
+    expect(await bed.forecast(next)).toEqual([])
+    await bed.start(next)
+    expect([bed.read('notes.db'), await bed.warnings()]).toEqual(['mine', { stray: [], hidden: [], setAside: [] }])
+  })
+
+  it('names the data before and after, if the version cannot run from the volume', async () => {
+    const bed = await bedWithData()
+    const next = withFiles(script, workspaceLink)
+    expect(await bed.forecast(next)).toEqual(['.package/main/notes.db'])
+    await bed.start(next)
+    expect((await bed.warnings()).hidden).toEqual(['.package/main/notes.db'])
+  })
+
+  it('leaves a server the data that it has written since an earlier release took it out of the volume', async () => {
+    const bed = await bedWithData()
+    const [place, aside] = [`${bed.volume}/.package`, `${bed.volume}/aside`]
+    const next = { ...script, env: told }
+    fs.renameSync(place, aside)
+    await bed.start(next)
+    bed.write('notes.db', 'newer')
+    fs.renameSync(aside, place)
+    const { setAside: _, ...earlierStamp } = JSON.parse(fs.readFileSync(`${place}/code.json`, 'utf8'))
+    fs.writeFileSync(`${place}/code.json`, JSON.stringify(earlierStamp))
+    await bed.start(next)
+    expect(bed.read('notes.db')).toBe('newer')
+    expect(await bed.warnings()).toMatchObject({ stray: ['notes.db'], hidden: ['.package/main/notes.db'] })
+  })
+})
