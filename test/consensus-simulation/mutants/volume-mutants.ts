@@ -1,0 +1,48 @@
+import type { Mutant } from './mutant.ts'
+
+const packages = 'src/features/servers/packages'
+const writtenFiles = (name: string): string => `test/features/servers/packages/written-files.test.ts#${name}`
+
+/** Each lets a server's data vanish without a warning. */
+export const volumeMutants: readonly Mutant[] = [
+  {
+    name: 'script-package-stays-in-the-copy',
+    what: 'a volume does not store the package below node_modules that holds the script',
+    file: `${packages}/copy-layout.ts`,
+    search: 'new Set([script, ...held])',
+    replace: 'new Set(held)',
+    within: writtenFiles('if the command names its program'),
+  },
+  {
+    name: 'dependencies-are-not-searched',
+    what: 'no warning names what a server writes below node_modules',
+    file: `${packages}/copies.ts`,
+    search: 'if (found.size >= countMax) break',
+    replace: 'if (found.size <= countMax) break',
+    within: writtenFiles('is reported below feature level 11'),
+  },
+  {
+    name: 'update-takes-code-out-of-the-volume',
+    what: 'an entry that names the volume no longer finds the data beside its code',
+    file: `${packages}/core/layout.ts`,
+    search: '(isThere || !isTold)',
+    replace: '!isTold',
+    within: writtenFiles('although the version names the volume'),
+  },
+  {
+    name: 'replaced-file-never-returns',
+    what: "a failed update leaves the server's file set aside",
+    file: `${packages}/stored-code.ts`,
+    search: '  await replacement.bringBack(wanted)\n',
+    replace: '',
+    within: 'test/features/servers/packages/own-files.test.ts',
+  },
+  {
+    name: 'incomplete-backup-passes',
+    what: "a backup without a volume's files counts as complete",
+    file: 'src/features/cluster/backup/snapshot-file.ts',
+    search: 'essentialKeys.length > 0 &&',
+    replace: 'essentialKeys.length < 0 &&',
+    within: 'test/cli/snapshot.test.ts#lacks the files of a volume',
+  },
+]
