@@ -74,8 +74,8 @@ export const healthMutants: readonly Mutant[] = [
     name: 'no-leader-is-only-degraded',
     what: 'a node without a leader does not say that writes fail',
     file: `${core}/verdict.ts`,
-    search: 'if (noLeader !== undefined)',
-    replace: 'if (noLeader === null)',
+    search: 'if (cause !== null) {',
+    replace: 'if (cause !== null && facts.leader !== null) {',
     within: rules,
   },
   {
@@ -96,9 +96,9 @@ export const healthMutants: readonly Mutant[] = [
   },
   {
     name: 'full-disk-is-healthy',
-    what: 'the verdict overlooks the full disk of its own node',
+    what: 'the verdict overlooks the full disk of a member',
     file: `${core}/verdict.ts`,
-    search: '    ...storageProblems(facts),\n',
+    search: '    ...checkProblems(facts),\n',
     replace: '',
     within: rules,
   },
