@@ -70,6 +70,20 @@ it.each([0, withinReserve])('moves a volume off a disk with %i free bytes, with 
   }),
 )
 
+it('does not store a file that the server has cut short on a full disk', () =>
+  simulate({ nodes: 1, scripts }, async (cluster) => {
+    const host = await addServer(cluster, 'kept', { volume: {} })
+    await call(cluster, host, 'kept__append', { note: 1 })
+    const free = host.fillDisk()
+    expect(await call(cluster, host, 'kept__append', { note: 2 })).toBeUndefined()
+    await cluster.time.sleep(5000)
+    free()
+    await cluster.time.sleep(60_000)
+    await host.terminate()
+    await cluster.start()
+    expect((await call(cluster, host, 'kept__read'))?.list).toEqual([1])
+  }))
+
 it.each([0, withinReserve])('replaces a server without a lease, and fails no call, with %i free bytes', (bytes) =>
   simulate({ scripts }, async (cluster) => {
     const host = await addServer(cluster, 'plain', { placement: { replicas: 1 }, affinity: 'none' })
@@ -155,9 +169,9 @@ it.each(seedsOf(bySuite(4, 200)))('agrees with the clients whichever disks are f
     const { random, time, machines } = cluster
     await addServer(cluster, 'kept', { volume: {} })
     await addServer(cluster, 'plain', { placement: { replicas: 1 } })
-    const [acknowledged, state] = [[], { isOver: false }]
+    const [acknowledged, load] = [[], { isOver: false }]
     const writing = (async () => {
-      for (let note = 1; !state.isOver; note += 1, await time.sleep(random.between(100, 2000))) {
+      for (let note = 1; !load.isOver; note += 1, await time.sleep(random.between(100, 2000))) {
         const known = [...acknowledged]
         const answer = await call(cluster, random.pick(machines), 'kept__append', { note })
         if (answer === undefined) continue
@@ -173,8 +187,10 @@ it.each(seedsOf(bySuite(4, 200)))('agrees with the clients whichever disks are f
       expect(found.flat()).toEqual([])
       // A node that takes writes also reaches the servers, wherever they ran before.
       for (const machine of asked) {
-        const isUnavailable = (await verdictOn(cluster, machine)).state === 'unavailable'
-        expect(isUnavailable || (await call(cluster, machine, 'kept__append')), machine.id).toBeTruthy()
+        const { state, summary } = await verdictOn(cluster, machine)
+        if (state === 'unavailable') continue
+        const { status, text } = await cluster.send(adminKey, 'POST /tools/kept__append/call', {}, { machine })
+        expect(status, `${machine.id} says "${summary}", and a call gets ${text}`).toBe(200)
       }
     }
     for (let round = 0; round < 3; round += 1) {
@@ -188,7 +204,7 @@ it.each(seedsOf(bySuite(4, 200)))('agrees with the clients whichever disks are f
       await dead?.start()
     }
     await compare([])
-    state.isOver = true
+    load.isOver = true
     await writing
     expect((await call(cluster, machines[0], 'kept__read')).list).toEqual(expect.arrayContaining(acknowledged))
   }),

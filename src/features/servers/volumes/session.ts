@@ -183,7 +183,7 @@ export class Session {
       })
       return null
     } catch (error) {
-      const isKept = !(error instanceof DirectoryLost) && !this.#isOverdrawn(error)
+      const isKept = !(error instanceof DirectoryLost) && !this.#isOverdrawn(error) && !isOutOfSpace(error)
       if (isKept) await sync()
       return { reason: reasonOf(error, this.#options), isKept }
     } finally {
@@ -223,7 +223,7 @@ export class Session {
         this.#report(null)
         return true
       } catch (error) {
-        this.#failed(error)
+        this.#failed(error, isOutOfSpace(error))
         throw error
       } finally {
         this.#gate.open()
@@ -294,9 +294,9 @@ export class Session {
     return bytes > bytesMax + Math.max(bytesMax, overdraftBytes) || entries > 2 * limits.entries
   }
 
-  #failed(error: unknown): void {
+  #failed(error: unknown, mayBeTorn = false): void {
     const reason = reasonOf(error, this.#options)
-    if (this.#isOverdrawn(error) || error instanceof DirectoryLost) {
+    if (mayBeTorn || this.#isOverdrawn(error) || error instanceof DirectoryLost) {
       this.#ruin = reason
       this.copy.vouch(false)
     }
@@ -314,6 +314,15 @@ export class Session {
     // The next checkpoint reports again.
     state.propose('report', { name, writer: this.writer, problem }).catch(() => undefined)
   }
+}
+
+/**
+ * If the disk has no space for a checkpoint, the server's own writes may have failed too, and have left its files cut
+ * short. Storing those once there is space again would destroy what was acknowledged earlier.
+ */
+function isOutOfSpace(error: unknown): boolean {
+  const code = error instanceof OperatingError && (error.cause as { code?: unknown } | undefined)?.code
+  return code === 'ENOSPC' || code === 'EDQUOT'
 }
 
 /** Whether a checkpoint failed because of this node or its directory, and not for lack of a majority. */
