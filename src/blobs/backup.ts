@@ -4,8 +4,9 @@
  * first, so a blob that turns out to be gone is written as zeros.
  */
 import { createHash } from 'node:crypto'
-import { open, type FileHandle } from 'node:fs/promises'
+import type { FileHandle } from 'node:fs/promises'
 import { OperatingError } from '../model/operating-error.ts'
+import type { OpenedFile } from '../std/os/files.ts'
 import { partBytes, type BlobFiles } from './files.ts'
 import { prefixOf, type Parts, type StoredBlob } from './keys.ts'
 
@@ -32,30 +33,25 @@ export async function* encodeBlobs<Item extends StoredBlob>(
  * lacks.
  */
 export async function readBlobs<Item extends StoredBlob>(
-  file: string,
+  { path: file, handle }: OpenedFile,
   blobs: readonly Item[],
   target?: Pick<BlobFiles, 'add'>,
 ): Promise<Item[]> {
-  const handle = await open(file)
   const missing: Item[] = []
-  try {
-    let position = (await handle.stat()).size - encodedSize(blobs)
-    for (const blob of blobs) {
-      const { key, bytes } = blob
-      const [marker] = (await handle.read(Buffer.alloc(1), 0, 1, position)).buffer
-      const parts = partsOf(handle, position + 1, bytes)
-      position += 1 + bytes
-      if (marker === 0 && (await isZeros(parts))) missing.push(blob)
-      else if (marker !== present || !(await (target?.add(prefixOf(key), parts, key) ?? matches(key, parts))))
-        throw new OperatingError(
-          'storage-failed',
-          `read the snapshot ${file}: the stored data ${key} is corrupted: use another copy`,
-        )
-    }
-    return missing
-  } finally {
-    await handle.close()
+  let position = (await handle.stat()).size - encodedSize(blobs)
+  for (const blob of blobs) {
+    const { key, bytes } = blob
+    const [marker] = (await handle.read(Buffer.alloc(1), 0, 1, position)).buffer
+    const parts = partsOf(handle, position + 1, bytes)
+    position += 1 + bytes
+    if (marker === 0 && (await isZeros(parts))) missing.push(blob)
+    else if (marker !== present || !(await (target?.add(prefixOf(key), parts, key) ?? matches(key, parts))))
+      throw new OperatingError(
+        'storage-failed',
+        `read the snapshot ${file}: the stored data ${key} is corrupted: use another copy`,
+      )
   }
+  return missing
 }
 
 /** Each part is valid until the next one is requested. */

@@ -6,7 +6,7 @@ import { labelLengthMax, labelsMax } from '../model/cluster/label-limits.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { ordinalOf } from '../model/cluster/pod-names.ts'
 import { checkServer } from './check-server.ts'
-import { hasClusterCertificate } from './cluster-certificate.ts'
+import { joinsByLink } from './origin.ts'
 import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
 import { checkAuth, hasAuthentication } from './sections/auth.ts'
@@ -99,7 +99,7 @@ function checkCluster(config: Config, source: Source): void {
     source.reject(['cluster', 'join', repeated], `${cluster.join[repeated]} is listed twice; keep one`)
   if (cluster.statefulSet !== null) return checkStatefulSet(config, cluster.statefulSet, source)
   if (cluster.bootstrapExpect === null) {
-    if (cluster.join.length === 0) cluster.bootstrapExpect = hasClusterCertificate(config) ? null : 1
+    if (cluster.join.length === 0) cluster.bootstrapExpect = joinsByLink(config, source.file) ? null : 1
     else if (cluster.tokenFile === null && joinsOnlyItself(config))
       source.reject(
         ['cluster', 'join'],

@@ -1,4 +1,4 @@
-/** Recognizes a node from `quorate create` or `quorate join` by where its certificate is. */
+/** Where a node from `quorate create` or `quorate join` keeps the certificate that the cluster gives it. */
 import path from 'node:path'
 import type { Config } from './schema.ts'
 
@@ -9,7 +9,7 @@ export function clusterCertificateFile(dataDir: string): string {
   return path.resolve(dataDir, certificatesFolder, 'node.pem')
 }
 
-/** Such a node gets its certificate from the cluster, and never forms a cluster. */
+/** False once an admin has given the node another certificate. */
 export function hasClusterCertificate({ node, tls }: Pick<Config, 'node' | 'tls'>): boolean {
   return tls.certFile !== null && path.resolve(tls.certFile) === clusterCertificateFile(node.dataDir)
 }

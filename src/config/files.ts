@@ -9,18 +9,22 @@ import { parseEnvFile } from './env-file.ts'
 import type { Config } from './schema.ts'
 import { placeText, type Source } from './source.ts'
 
-const fileBytesMax = 4_194_304
+export const configBytesMax = 4_194_304
 const secretBytesMax = 4096
 
 export function readConfigFile(file: string): string {
   try {
-    return decodeText(readBounded(file, fileBytesMax))
+    return decodeText(readBounded(file, configBytesMax))
   } catch (error) {
-    throw new OperatingError(
-      'bad-config',
-      `cannot read configuration file ${file} (${reasonOf(error)}); check the path given with --config`,
-    )
+    throw unreadableConfig(file, error)
   }
+}
+
+export function unreadableConfig(file: string, error: unknown): OperatingError {
+  return new OperatingError(
+    'bad-config',
+    `cannot read configuration file ${file} (${reasonOf(error)}); check the path given with --config`,
+  )
 }
 
 export function readSecretFile({ cluster }: Config, source: Source): void {
@@ -72,7 +76,7 @@ export function readEnvFiles(config: Config, source: Source): void {
     if (server.envFile === null) continue
     const path = ['mcpServers', name, 'envFile']
     try {
-      const { variables, invalidLine, warnings } = parseEnvFile(decodeText(readBounded(server.envFile, fileBytesMax)))
+      const { variables, invalidLine, warnings } = parseEnvFile(decodeText(readBounded(server.envFile, configBytesMax)))
       // The line is not quoted, because it may hold a secret.
       if (invalidLine !== null)
         source.reject(path, `${server.envFile}:${invalidLine}: expected NAME=value or a # comment`)

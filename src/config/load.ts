@@ -2,15 +2,18 @@
  * Loads a configuration: parse, normalize dialects, expand variables, apply overrides (environment, then flags),
  * validate. All problems are reported together, each with its place.
  */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { OperatingError } from '../model/operating-error.ts'
 import { checkConfig, hasCredentials, missingSecret } from './check.ts'
-import { hasClusterCertificate, lostDataAdvice } from './cluster-certificate.ts'
+import { lostDataAdvice } from './cluster-certificate.ts'
 import { normalizeConfig } from './dialects/normalize.ts'
 import { skipOwnEntries, type IsOwnUrl } from './dialects/own-entries.ts'
 import { formatOf, parseTree, treeOf } from './document/parse.ts'
 import { keyText } from './document/tree.ts'
 import { checkTlsFiles, readConfigFile, readEnvFiles, readSecretFile } from './files.ts'
 import { keptAddresses } from './kept-addresses.ts'
+import { joinsByLink } from './origin.ts'
 import { overridesFromEnvironment, overridesFromFlags, type FlagOverride, type Override } from './override.ts'
 import { omitUnsetVariables } from './pass-through.ts'
 import type { Config } from './schema.ts'
@@ -42,15 +45,24 @@ export type LoadOptions = {
 
 /** With a null `file`, only the environment and flags apply. Throws `bad-config`. */
 export function loadConfig(options: LoadOptions & { readonly file: string | null }): LoadedConfig {
-  const { file, env = {} } = options
-  if (file === null) return load(new Source({ kind: 'default' }, { env }), options)
+  const { file } = options
+  return load(readSource(file === null ? null : { file, text: readConfigFile(file) }, options), options)
+}
+
+/** Throws `bad-config` if the text cannot be parsed. */
+export function readSource(
+  from: { readonly file: string; readonly text: string } | null,
+  { env = {}, isOwnUrl }: LoadOptions,
+): Source {
+  if (from === null) return new Source({ kind: 'default' }, { env })
+  const { file, text } = from
   const source = new Source({ kind: 'file', file, line: 1 }, { env })
-  const isWellFormed = source.read(parseTree(readConfigFile(file), formatOf(file)), (root) => {
+  const isWellFormed = source.read(parseTree(text, formatOf(file)), (root) => {
     normalizeConfig(root, file)
-    skipOwnEntries(root, options.isOwnUrl)
+    skipOwnEntries(root, isOwnUrl)
   })
   if (!isWellFormed) throw badConfig(source)
-  return load(source, options)
+  return source
 }
 
 /** Loads an object shaped like the file, without changing it. Throws `bad-config`. */
@@ -66,9 +78,10 @@ function load(source: Source, options: LoadOptions): LoadedConfig {
   if (config === null) throw badConfig(source)
   readSecretFile(config, source)
   if (options.needsSecret !== false && !hasCredentials(config) && !source.problems.has('cluster'))
-    if (hasClusterCertificate(config)) source.reject(['node', 'dataDir'], lostDataAdvice(config))
+    if (joinsByLink(config, source.file)) source.reject(['node', 'dataDir'], lostDataAdvice(config))
     else source.reject(['cluster', 'secret'], missingSecret)
   checkConfig(config, source)
+  if (options.needsSecret !== false && waitsInVain(config)) source.warn(['node', 'dataDir'], lostDataAdvice(config))
   for (const [name, server] of Object.entries(config.mcpServers))
     omitUnsetVariables(server, valueAt(source.written, ['mcpServers', name]), options.env ?? {})
   readEnvFiles(config, source)
@@ -79,7 +92,12 @@ function load(source: Source, options: LoadOptions): LoadedConfig {
   return { config, origins: places, variables, warnings, written }
 }
 
-function applyOverrides(source: Source, { env = {}, flags = [] }: LoadOptions): void {
+/** With a secret but without its data, the first node of `quorate create` neither forms a cluster nor knows one. */
+function waitsInVain({ cluster, node }: Config): boolean {
+  return cluster.bootstrapExpect === null && cluster.join.length === 0 && !existsSync(join(node.dataDir, 'raft'))
+}
+
+export function applyOverrides(source: Source, { env = {}, flags = [] }: LoadOptions): void {
   const apply = ({ path, value, place }: Override): void => {
     setAt(source.values, path, value)
     source.places.set(keyText(path), place)
@@ -104,7 +122,7 @@ function omitUnresolvedServers(config: Config, source: Source): void {
   }
 }
 
-function badConfig({ problems }: Source): OperatingError {
+export function badConfig({ problems }: Source): OperatingError {
   const lineOf = ({ place }: Problem): number => (place.kind === 'file' ? place.line : Number.MAX_SAFE_INTEGER)
   const lines = [...problems.values()]
     .sort((a, b) => lineOf(a) - lineOf(b))

@@ -77,6 +77,11 @@ export class Source {
     return isWellFormed
   }
 
+  /** Null unless the configuration is from a file. */
+  get file(): string | null {
+    return this.#origin.kind === 'file' ? this.#origin.file : null
+  }
+
   reject(path: Path, text: string): void {
     this.#add({ place: this.placeOf(path), path, text })
   }

@@ -4,6 +4,7 @@ import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { describe, expect, it } from 'vitest'
 import { encodeBlobs, readBlobs } from '../../src/blobs/backup.ts'
+import { withSnapshotFile } from '../../src/features/cluster/backup/snapshot-file.ts'
 import { partBytes } from '../../src/blobs/files.ts'
 import { hashOf } from '../../src/blobs/keys.ts'
 import { blobCluster } from './blob-cluster.ts'
@@ -198,10 +199,11 @@ it('copies blobs through a backup file, and detects a damaged one', async () => 
   const encoded = await buffer(encodeBlobs(blobs, async (blob) => (blob === blobs[0] ? store.stream(blob) : null)))
   const file = path.join(root, 'backup')
   writeFileSync(file, Buffer.concat([Buffer.from('snapshot'), encoded]))
-  expect(await readBlobs(file, blobs, target.store.files)).toEqual([blobs[1]])
+  const read = (to?) => withSnapshotFile(file, (opened) => readBlobs(opened, blobs, to))
+  expect(await read(target.store.files)).toEqual([blobs[1]])
   expect(readFileSync(target.fileOf(blobs[0])).equals(data)).toBe(true)
   for (const at of [0, 100, encoded.length - 1]) {
     writeFileSync(file, encoded.with(at, encoded[at] ^ 1))
-    await expect(readBlobs(file, blobs)).rejects.toThrow('is corrupted')
+    await expect(read()).rejects.toThrow('is corrupted')
   }
 })

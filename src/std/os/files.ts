@@ -107,6 +107,9 @@ export async function withFile<Result>(
   }
 }
 
+/** A file that stays readable after the process has given up the rights with which it was opened. */
+export type OpenedFile = { readonly path: string; readonly handle: fs.promises.FileHandle }
+
 /** Makes a folder's entries durable. Without this, even a synced file may vanish in a power cut. */
 export function syncFolder(files: Files, folder: string): Promise<void> {
   return canSyncFolders() ? withFile(files.open(folder, 'r'), (handle) => handle.sync()) : Promise.resolve()

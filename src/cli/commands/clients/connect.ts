@@ -24,6 +24,7 @@ import { argumentText, printsJson, type CommandContext } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { withExamples } from '../../help/examples.ts'
 import { loginAdvice } from '../../login-advice.ts'
+import { linkIn } from '../../pasted-link.ts'
 import { printJson } from '../../printers/printers.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { callOnce, exchange, holderOf, keyFromUser } from '../../saved-keys.ts'
@@ -137,7 +138,7 @@ function withSplitList(text: string | undefined, options: Options): [string | un
 
 /** The text is not echoed, because it may hold the secret. */
 function linkOf(text: string): ClusterLink {
-  const link = parseLink(text)
+  const link = parseLink(text) ?? parseLink(linkIn(text, /https?:\/\//))
   if (link !== null) return link
   throw new OperatingError(
     'bad-request',

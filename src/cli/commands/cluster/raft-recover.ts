@@ -3,20 +3,21 @@
  * confirmation, bootstraps a new cluster from it. It prints the plan, what will be lost, the result and the next steps.
  */
 import { existsSync } from 'node:fs'
-import path from 'node:path'
 import type { Command } from 'commander'
-import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
+import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
+import { joinsByLink } from '../../../config/origin.ts'
 import type { Founded } from '../../../features/cluster/backup/bootstrap-files.ts'
 import type { SurvivorFacts } from '../../../features/cluster/backup/lost-quorum.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { printsJson, type CommandContext } from '../../command.ts'
-import { loadFor } from '../../config-file.ts'
+import { fileOf } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { plainAddress, probeLeaders } from './leader-probe.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { oneLine, say, shellWord, unlessInterrupted, type Terminal } from '../../printers/terminal.ts'
 import { trustedCa } from '../../cluster-address.ts'
-import { servicePlace } from '../setup/service.ts'
+import { asOwner, type Owner } from '../../offline/owner.ts'
+import { openStoppedNode } from '../../offline/stopped-node.ts'
 
 type RecoverOptions = {
   readonly config?: string
@@ -46,6 +47,8 @@ function collect(url: string, before: readonly string[] = []): readonly string[]
 /** The node's data directory, and what its configuration adds if there is one. */
 type Place = {
   readonly dataDir: string
+  readonly owner: Owner
+  readonly isService: boolean
   readonly clusterName: string | null
   readonly join: readonly string[]
   readonly startArguments: string
@@ -53,41 +56,42 @@ type Place = {
   readonly joinsByLink: boolean
 }
 
-function placeOf(terminal: Terminal, { config: file, dataDir }: RecoverOptions): Place {
+async function placeOf({ env }: Terminal, { config: file, dataDir }: RecoverOptions): Promise<Place> {
   const startArguments = [
     ...(file === undefined ? [] : [`--config ${shellWord(file)}`]),
     ...(dataDir === undefined ? [] : [`--data-dir ${shellWord(dataDir)}`]),
   ].join(' ')
-  if (file === undefined && dataDir !== undefined) {
-    const joinsByLink = existsSync(clusterCertificateFile(dataDir))
-    return { dataDir, clusterName: null, join: [], startArguments, joinsByLink }
-  }
-  const flags = dataDir === undefined ? [] : [{ key: 'node.dataDir', flag: '--data-dir', value: dataDir }]
-  const { config } = loadFor(terminal, { file, flags })
-  const own = [config.listen.peer, config.advertise.peer].map(plainAddress)
+  const hasOnlyDataDir = file === undefined && dataDir !== undefined
+  const { keys, ...node } = await openStoppedNode(env, {
+    file: hasOnlyDataDir ? null : fileOf(file),
+    dataDir,
+    needs: [],
+  })
+  const own = [keys.listen.peer, keys.advertise.peer].map(plainAddress)
   return {
-    dataDir: config.node.dataDir,
-    clusterName: config.cluster.name,
-    join: config.cluster.join.filter((address) => !own.includes(plainAddress(address))),
+    ...node,
+    clusterName: hasOnlyDataDir ? null : keys.cluster.name,
+    join: keys.cluster.join.filter((address) => !own.includes(plainAddress(address))),
     startArguments,
-    joinsByLink: hasClusterCertificate(config),
+    joinsByLink: hasOnlyDataDir ? existsSync(clusterCertificateFile(node.dataDir)) : joinsByLink(keys, node.configFile),
   }
 }
 
 async function recover(context: CommandContext, options: RecoverOptions): Promise<ExitCode> {
   const { terminal } = context
-  const place = placeOf(terminal, options)
+  const place = await placeOf(terminal, options)
+  const { dataDir, owner } = place
   const isForced = options.forceNewCluster === true
   if (isForced) {
     const { finishBootstrap } = await import('../../../features/cluster/backup/bootstrap-files.ts')
-    const finished = await finishBootstrap(place.dataDir)
+    const finished = await asOwner(owner, () => finishBootstrap(dataDir))
     if (finished !== null) {
       say(terminal, 'completed an interrupted recovery')
       return report(context, options, { place, founded: finished, others: null })
     }
   }
   const { Survivor } = await import('../../../features/cluster/backup/lost-quorum.ts')
-  const survivor = await Survivor.open(place.dataDir)
+  const survivor = await asOwner(owner, () => Survivor.open(dataDir))
   try {
     if (options.json !== true || !isForced) show(terminal, options, survivor.facts)
     if (!isForced) return advise(context, place, survivor.facts)
@@ -95,9 +99,10 @@ async function recover(context: CommandContext, options: RecoverOptions): Promis
     await refuseIfLeaderExists(terminal, { place, options, facts: survivor.facts })
     if (options.yes !== true) await confirm(terminal, place, survivor.facts)
     const others = otherMembers(survivor.facts).length
-    return await report(context, options, { place, founded: await survivor.found(), others })
+    const founded = await asOwner(owner, () => survivor.found())
+    return await report(context, options, { place, founded, others })
   } finally {
-    await survivor.close()
+    await asOwner(owner, () => survivor.close())
   }
 }
 
@@ -220,7 +225,7 @@ async function report(
     ])
   const { self } = terminal
   const { joinSteps, saySteps } = await import('./restore-steps.ts')
-  const isService = path.resolve(place.dataDir) === servicePlace.dataDir
+  const { isService } = place
   say(terminal, `done: ${nodeId} is the only voter of cluster ${clusterId}`)
   saySteps(terminal, [
     ['start this node:', isService ? 'sudo systemctl start quorate' : `${self} start ${place.startArguments}`],

@@ -1,9 +1,9 @@
 /** The commands that make a whole cluster again, after `snapshot restore --replace` or `raft recover` on one node. */
 import { X509Certificate } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
-import type { Config } from '../../../config/schema.ts'
+import type { NodeKeys } from '../../../config/needed-keys.ts'
 import type { Replaced } from '../../../features/cluster/backup/replace.ts'
 import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts'
 import { caFingerprint, rootOf } from '../../../features/security/invitations/certificates.ts'
@@ -12,7 +12,7 @@ import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 
 type Outcome = RestoreOptions &
   Replaced & {
-    readonly config: Config
+    readonly keys: NodeKeys
     readonly configFile: string
     readonly isService: boolean
     readonly givenDataDir: string | undefined
@@ -45,18 +45,27 @@ export function saySteps(terminal: Terminal, steps: readonly Step[]): void {
     say(terminal, [`${at + 1}. ${what}`, ...commands].join('\n     '))
 }
 
-function sayOfSecret(terminal: Terminal, { hasNewSecret, secretFile, configFile }: Outcome): void {
-  if (secretFile === undefined) return
+function sayOfSecret(terminal: Terminal, { hasNewSecret, givenSecret, configFile }: Outcome): void {
+  if (givenSecret === null) return
+  const { file: secretFile, secret } = givenSecret
   if (hasNewSecret)
     say(terminal, `the node now has the cluster secret from ${secretFile}; if that secret has leaked, rotate it again`)
   // `create` leaves this copy for the admin, and no node reads it.
   const copy = path.join(path.dirname(configFile), 'secret')
-  if (existsSync(copy) && readFileSync(copy, 'utf8').trim() !== readFileSync(secretFile, 'utf8').trim())
+  if ((textOf(copy)?.trim() ?? secret) !== secret)
     warn(terminal, `${copy} holds another secret, which does not open this cluster's backups; keep ${secretFile}`)
 }
 
+function textOf(file: string): string | null {
+  try {
+    return readFileSync(file, 'utf8')
+  } catch {
+    return null
+  }
+}
+
 /** The node replaces a certificate that is not from the restored CA, and a saved login then no longer trusts it. */
-function certificateSteps({ self }: Terminal, { ca, config, dataDir, discardSecrets }: Outcome): Step[] {
+function certificateSteps({ self }: Terminal, { ca, keys, dataDir, discardSecrets }: Outcome): Step[] {
   if (ca === null) return []
   if (discardSecrets === true)
     return [
@@ -67,7 +76,7 @@ function certificateSteps({ self }: Terminal, { ca, config, dataDir, discardSecr
     ]
   const restored = new X509Certificate(ca).toString()
   if (rootOf(readFileSync(clusterCertificateFile(dataDir), 'utf8')) === restored) return []
-  const urls = [`https://${config.advertise.http ?? config.listen.http}`]
+  const urls = [`https://${keys.advertise.http ?? keys.listen.http}`]
   const link = formatLink({ urls, token: null, pin: caFingerprint(restored), isPublic: false })
   return [
     [

@@ -2,27 +2,24 @@
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import type { Command } from 'commander'
-import type { Config } from '../../../config/schema.ts'
 import type { Restored, RestoreOptions } from '../../../features/cluster/backup/restore.ts'
 import { isNodeId, type ClusterId, type NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { printsJson, type CommandContext } from '../../command.ts'
-import { loadFor, usualFile } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { withExamples } from '../../help/examples.ts'
 import { itemsOf } from '../../lists.ts'
+import { openInput, readSecretFile } from '../../offline/input.ts'
+import { asOwner } from '../../offline/owner.ts'
+import { openStoppedNode, type StoppedNode } from '../../offline/stopped-node.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
-import { servicePlace } from '../setup/service.ts'
 import { warnIfIncomplete } from './incomplete-snapshot.ts'
 
 type Options = Readonly<
   Partial<Record<'config' | 'dataDir' | 'nodeId' | 'voters' | 'clusterId' | 'secretFile', string>> &
     Partial<Record<'replace' | 'discardSecrets' | 'json', boolean>>
 >
-
-/** The node whose file `--config` names. */
-type Node = { readonly config: Config; readonly configFile: string; readonly isService: boolean }
 
 export function addRestore(snapshot: Command, context: CommandContext): void {
   const command = printsJson(
@@ -51,98 +48,107 @@ export function addRestore(snapshot: Command, context: CommandContext): void {
 }
 
 async function restore(terminal: Terminal, file: string, options: Options): Promise<ExitCode> {
-  const node = options.config === undefined ? null : nodeOf(terminal, options.config, options)
-  if (node === null && options.replace === true)
-    throw new OperatingError('bad-request', "--replace needs --config with the node's file, such as cluster.yaml")
-  const dataDir = node?.config.node.dataDir ?? options.dataDir
-  if (dataDir === undefined)
-    throw new OperatingError('bad-request', "give the node's file with --config, or give --data-dir and --node-id")
-  if (options.replace === true) await finishEarlierAttempt(terminal, dataDir)
+  const node = await nodeOf(terminal, options)
+  const { dataDir, configFile } = node
+  if (options.replace === true) await finishEarlierAttempt(terminal, node)
   const nodeId = nodeIdOf('--node-id', options.nodeId ?? (await idOfNode(node)))
-  const { secretFile, discardSecrets = false } = options
-  const voters = votersOf(options.voters ?? nodeId)
-  const request = {
-    file,
+  const wanted = {
     dataDir,
     nodeId,
-    voters,
+    voters: votersOf(options.voters ?? nodeId),
     clusterId: clusterIdOf(options.clusterId),
-    secretFile,
-    discardSecrets,
+    givenSecret: options.secretFile === undefined ? null : await readSecretFile(options.secretFile),
+    discardSecrets: options.discardSecrets === true,
   }
-  if (node !== null && options.replace === true) return replace(terminal, request, node, options)
-  const { restoreSnapshot } = await import('../../../features/cluster/backup/restore.ts')
-  const restored = await restoreSnapshot(request)
-  report(terminal, request, restored, options)
-  const { facts } = restored
-  if (facts.sealedSecrets && !discardSecrets && secretFile === undefined)
-    say(
-      terminal,
-      `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(file)} --secret-file FILE`,
-    )
-  say(terminal, 'a backup holds no audit log: keep the folder "audit" of each old data directory')
-  sayOfVoters(terminal, request, restored, (id) => `--data-dir DIR --node-id ${id}`)
+  const { withSnapshotFile } = await import('../../../features/cluster/backup/snapshot-file.ts')
+  const restoreFrom = (backup: RestoreOptions['backup']): Promise<void> =>
+    configFile !== null && options.replace === true
+      ? replace(terminal, { ...wanted, backup }, { ...node, configFile }, options)
+      : fill(terminal, { ...wanted, backup }, node, options)
+  await withSnapshotFile(file, restoreFrom, openInput)
   return exitCodes.done
 }
 
-async function replace(terminal: Terminal, request: RestoreOptions, node: Node, options: Options): Promise<ExitCode> {
+/** Restores into a directory that holds no data. */
+async function fill(terminal: Terminal, request: RestoreOptions, node: StoppedNode, options: Options): Promise<void> {
+  const { backup, givenSecret, discardSecrets } = request
+  const { restoreSnapshot } = await import('../../../features/cluster/backup/restore.ts')
+  const restored = await asOwner(node.owner, () => restoreSnapshot(request))
+  report(terminal, request, restored, options)
+  const { facts } = restored
+  if (facts.sealedSecrets && discardSecrets !== true && givenSecret === null)
+    say(
+      terminal,
+      `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(backup.path)} --secret-file FILE`,
+    )
+  say(terminal, 'a backup holds no audit log: keep the folder "audit" of each old data directory')
+  sayOfVoters(terminal, request, restored, (id) => `--data-dir DIR --node-id ${id}`)
+}
+
+async function replace(
+  terminal: Terminal,
+  request: RestoreOptions,
+  node: StoppedNode & { readonly configFile: string },
+  options: Options,
+): Promise<void> {
   const { replaceWithSnapshot } = await import('../../../features/cluster/backup/replace.ts')
   const { sayNextSteps } = await import('./restore-steps.ts')
-  const replaced = await replaceWithSnapshot({ ...request, ...node, now: Date.now() })
+  const replaced = await asOwner(node.owner, () => replaceWithSnapshot({ ...request, ...node, now: Date.now() }))
   report(terminal, request, replaced, options)
   const { aside } = replaced.founded
   if (aside !== null)
     say(terminal, `moved the old data to ${path.resolve(request.dataDir, aside)}; delete it when you no longer need it`)
   if (request.voters.length > 1)
     sayOfVoters(terminal, request, replaced, (id) => `--config FILE --replace --node-id ${id}`)
-  else sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir })
-  return exitCodes.done
+  else
+    await asOwner(node.owner, () =>
+      sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir }),
+    )
 }
 
 /** It may have had another file or other options, so the restore that was asked for still follows. */
-async function finishEarlierAttempt(terminal: Terminal, dataDir: string): Promise<void> {
+async function finishEarlierAttempt(terminal: Terminal, { dataDir, owner }: StoppedNode): Promise<void> {
   const { finishBootstrap } = await import('../../../features/cluster/backup/bootstrap-files.ts')
-  const aside = (await finishBootstrap(dataDir))?.aside
+  const aside = (await asOwner(owner, () => finishBootstrap(dataDir)))?.aside
   if (aside)
     say(terminal, `an earlier attempt was interrupted; the data from before it is in ${path.resolve(dataDir, aside)}`)
 }
 
-/** Refuses where the node may keep its data elsewhere, because a restore beside its data would seem to succeed. */
-function nodeOf(terminal: Terminal, file: string, { dataDir, nodeId }: Options): Node {
-  const flags = dataDir === undefined ? [] : [{ key: 'node.dataDir', flag: '--data-dir', value: dataDir }]
-  const { config } = loadFor(terminal, { file, flags, needsSecret: false })
-  const configFile = path.resolve(file)
-  const { id, dataDir: named } = config.node
+async function nodeOf(
+  { env }: Terminal,
+  { config: file, dataDir, nodeId, replace: isReplacing }: Options,
+): Promise<StoppedNode> {
+  if (file === undefined && isReplacing === true)
+    throw new OperatingError('bad-request', "--replace needs --config with the node's file, such as cluster.yaml")
+  if (file === undefined && dataDir === undefined)
+    throw new OperatingError('bad-request', "give the node's file with --config, or give --data-dir and --node-id")
+  if (file === undefined) return openStoppedNode({}, { file: null, dataDir, needs: [] })
+  const needs = ['node.id', ...(isReplacing === true ? ['cluster.name', 'cluster.secret', 'cluster.secretFile'] : [])]
+  const node = await openStoppedNode(env, { file, dataDir, needs })
+  const { id } = node.keys.node
   if (id !== null && nodeId !== undefined && nodeId !== id)
     throw new OperatingError('bad-request', `${file} is the file of node ${id}; omit --node-id`)
-  const isServiceFile = configFile === path.join(servicePlace.dir, usualFile)
-  const isService = isServiceFile && path.resolve(named) === servicePlace.dataDir
-  if (dataDir === undefined && isServiceFile && !isService && existsSync(servicePlace.dataDir))
+  // A restore beside the node's data would seem to succeed.
+  if (dataDir === undefined && !path.isAbsolute(node.dataDir) && !existsSync(node.dataDir))
     throw new OperatingError(
       'bad-request',
-      `${file} names the data directory ${named}, but the systemd unit uses ${servicePlace.dataDir}; choose one with --data-dir`,
+      `${file} names the data directory ${node.dataDir}, which is not in ${process.cwd()}; run this where you start the node, or add --data-dir`,
     )
-  if (dataDir === undefined && !path.isAbsolute(named) && !existsSync(named))
-    throw new OperatingError(
-      'bad-request',
-      `${file} names the data directory ${named}, which is not in ${process.cwd()}; run this where you start the node, or add --data-dir`,
-    )
-  return { config, configFile, isService }
+  return node
 }
 
-async function idOfNode(node: Node | null): Promise<string> {
-  if (node === null) throw new OperatingError('bad-request', 'give the id of the node with --node-id')
-  const { id, dataDir } = node.config.node
+async function idOfNode({ configFile, keys, dataDir, owner }: StoppedNode): Promise<string> {
+  if (configFile === null) throw new OperatingError('bad-request', 'give the id of the node with --node-id')
   const { readMembership } = await import('../../../features/cluster/membership/membership-file.ts')
   const { realFiles } = await import('../../../std/os/files.ts')
-  const found = id ?? (await readMembership(realFiles, dataDir))?.node
+  const found = keys.node.id ?? (await asOwner(owner, () => readMembership(realFiles, dataDir)))?.node
   if (found !== undefined) return found
-  throw new OperatingError('bad-request', `${node.configFile} has no node.id; choose an id with --node-id`)
+  throw new OperatingError('bad-request', `${configFile} has no node.id; choose an id with --node-id`)
 }
 
 function report(
   terminal: Terminal,
-  { file, dataDir }: RestoreOptions,
+  { backup: { path: file }, dataDir }: RestoreOptions,
   { founded, facts }: Restored,
   { json }: Options,
 ): void {
@@ -184,7 +190,7 @@ function report(
 /** `placeOf` gives the options that say where another voter restores. */
 function sayOfVoters(
   terminal: Terminal,
-  { file, clusterId: givenId, discardSecrets }: RestoreOptions,
+  { backup: { path: file }, clusterId: givenId, discardSecrets }: RestoreOptions,
   { founded: { nodeId, clusterId, voters } }: Restored,
   placeOf: (id: NodeId) => string,
 ): void {

@@ -6,6 +6,7 @@ import { snapshotSave } from '../../../features/cluster/backup/operations.ts'
 import { printsJson, type CommandContext, type NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
+import { readSecretFile } from '../../offline/input.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { warnIfIncomplete } from './incomplete-snapshot.ts'
@@ -59,7 +60,7 @@ async function inspect(context: CommandContext, file: string, options: InspectOp
   warnIfIncomplete(context.terminal, facts)
   if (options.secretFile === undefined) return exitCodes.done
   const { verifySecret } = await import('../../../features/cluster/backup/restore.ts')
-  await verifySecret(image, options.secretFile)
+  verifySecret(image, await readSecretFile(options.secretFile))
   const verdict = facts.missing === undefined ? 'the snapshot can be restored' : 'the rest can be restored'
   say(context.terminal, `${verdict} with the secret in ${options.secretFile}`)
   return exitCodes.done

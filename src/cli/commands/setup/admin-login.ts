@@ -3,6 +3,7 @@ import { copyFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
 import { asideName } from '../../../features/cluster/backup/move-aside.ts'
 import { describeError } from '../../../model/operating-error.ts'
+import { asOwner } from '../../offline/owner.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 import { clusterUrl, keyFields, SavedLogins } from '../../saved-logins.ts'
 
@@ -21,25 +22,10 @@ export async function saveAdminLogin(terminal: Terminal, login: AdminLogin): Pro
   }
   const ofRoot = await saveAtHome()
   try {
-    return [await asUser(uid, gid, saveAtHome), ofRoot]
+    return [await asOwner({ uid, gid }, saveAtHome), ofRoot]
   } catch (error) {
     warn(terminal, `only root has the login, so run commands with sudo: ${describeError(error)}`)
     return [ofRoot]
-  }
-}
-
-/** The files then belong to that user, and no link in their home can redirect a write by root. */
-async function asUser<Result>(uid: number, gid: number, work: () => Promise<Result>): Promise<Result> {
-  const [groups, group] = [process.getgroups?.() ?? [], process.getegid?.() ?? 0]
-  try {
-    process.setgroups?.([gid])
-    process.setegid?.(gid)
-    process.seteuid?.(uid)
-    return await work()
-  } finally {
-    process.seteuid?.(0)
-    process.setegid?.(group)
-    process.setgroups?.(groups)
   }
 }
 

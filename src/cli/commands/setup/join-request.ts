@@ -14,6 +14,7 @@ import { realClock } from '../../../std/clock.ts'
 import { silentLog } from '../../../std/log/log.ts'
 import { Random } from '../../../std/random.ts'
 import type { CommandContext } from '../../command.ts'
+import { linkIn } from '../../pasted-link.ts'
 import { say, type Terminal } from '../../printers/terminal.ts'
 import { readSecret } from '../../secret-input.ts'
 import { badUsage } from './setup-options.ts'
@@ -27,7 +28,7 @@ const joinMs = 90_000
 /** No message repeats the text, because it may hold a token. */
 export async function readLink(terminal: Terminal, given: string | undefined): Promise<Link> {
   const { self } = terminal
-  const text = (given === '-' ? await readSecret(terminal, 'The link: ') : (given ?? '')).trim()
+  const text = linkIn(given === '-' ? await readSecret(terminal, 'The link: ') : (given ?? ''), /quorate:\/\//)
   const link = parseJoinLink(text)
   if (link !== null) return { ...link, token: parseJoinToken(link.token) }
   const source = `"${self} create" prints one on the first machine, and "${self} token create" prints another wherever an admin is signed in`

@@ -6,7 +6,10 @@ import { realFiles } from '../../../std/os/files.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 
 /** The verdict reports a lost address too, but the admin's login may lead only to that address. */
-export async function warnOfLostAddress(terminal: Terminal, config: Config): Promise<void> {
+export async function warnOfLostAddress(
+  terminal: Terminal,
+  config: Pick<Config, 'node' | 'listen' | 'advertise'>,
+): Promise<void> {
   const node = config.node.id ?? 'this node'
   const options = {
     node,

@@ -7,15 +7,17 @@ import { networkInterfaces } from 'node:os'
 import path from 'node:path'
 import { externalAddresses, type Interfaces } from '../../../features/cluster/address/interfaces.ts'
 import { nodeAddresses } from '../../../features/security/tls/node-addresses.ts'
-import { isLoopbackHost, parseAddress } from '../../../model/addresses.ts'
+import { formatAddress, isLoopbackHost, parseAddress, type Address } from '../../../model/addresses.ts'
 import { certifiableHost, parseIp } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { isPeerListener } from '../../../net/peers/connect-once.ts'
 import { probeSandbox } from '../../../process/sandbox/support.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 import { badUsage } from './setup-options.ts'
 
 /** A machine without a clock battery starts long before this. */
 const earliestTime = Date.UTC(2025, 0)
+const probeMs = 3000
 
 /** The one address at which other machines can reach this one. */
 export function ownHost(interfaces: Interfaces = networkInterfaces()): string {
@@ -88,6 +90,18 @@ export async function holdPorts(host: string, firstPort: number, isIpv6: boolean
     }
   }
   return release
+}
+
+/**
+ * Call it while this machine holds its ports, so that a node which answers must be another machine's. Silence proves
+ * nothing, because a machine behind NAT may not reach its own address. `own` is the address that reaches the cluster.
+ */
+export async function refuseOtherNodeAt({ host, port }: Address, own: string): Promise<void> {
+  const peer = { host, port: port + 1 }
+  if (host === own || !(await isPeerListener(peer, probeMs))) return
+  throw badUsage(
+    `another machine's node answers at ${formatAddress(peer)}, so the link was not used; --host takes the address of this machine, such as: --host ${own}`,
+  )
 }
 
 function portError(address: string, cause: unknown): OperatingError {

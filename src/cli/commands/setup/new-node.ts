@@ -1,29 +1,22 @@
-/** What `create` and `join` have in common: where the node's files go, and how it is started. */
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import path from 'node:path'
+/** What `create` and `join` have in common: their options, and how the new node is started. */
+import { readFileSync } from 'node:fs'
 import { Option } from 'commander'
 import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
 import { nodeReady } from '../../../features/observability/status/operations.ts'
 import { rootOf } from '../../../features/security/invitations/certificates.ts'
-import { formatAddress, isLoopbackHost, isWildcardHost, type Address } from '../../../model/addresses.ts'
-import { describeError } from '../../../model/operating-error.ts'
+import { formatAddress, isLoopbackHost, isWildcardHost, parseAddress, type Address } from '../../../model/addresses.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { connectOnce } from '../../../net/peers/connect-once.ts'
 import { pause } from '../../../std/pause.ts'
 import { clientAt } from '../../client.ts'
 import type { CommandContext } from '../../command.ts'
-import { usualFile } from '../../config-file.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
+import { becomeOwner } from '../../offline/owner.ts'
+import { servicePlace } from '../../offline/stopped-node.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
-import { checkWritable, warnWithoutSandbox } from './machine-checks.ts'
-import { checkService, checkStillRunning, servicePlace, startService, startServiceCommand } from './service.ts'
-import { badUsage } from './setup-options.ts'
+import { usualDir, type Place } from './place.ts'
+import { checkStillRunning, startService, startServiceCommand } from './service.ts'
 import { runNode, type StartNode } from './start.ts'
-
-export type Place = {
-  readonly dir: string
-  readonly configFile: string
-  readonly dataDir: string
-  readonly isService: boolean
-}
 
 export type NewNode = {
   readonly id: string
@@ -31,12 +24,18 @@ export type NewNode = {
   readonly port: number
   /** Where it listens, if its file may have been edited. */
   readonly listen?: Address
+  /** The addresses at which it looks for the other members. */
+  readonly peers?: readonly string[]
+  /** Only a certificate from the cluster's CA is valid on loopback, so this command cannot ask such a node. */
+  readonly hasOwnCertificate?: boolean
 }
 
-export const usualDir = 'quorate-node'
 export const dirHelp = `directory for the node's files (default: ${usualDir}; with --service, ${servicePlace.dir})`
 /** A node that has not said anything by then gets a line about what it waits for. */
 const patienceMs = 10_000
+/** After this long without progress, the command checks what the node must be able to reach. */
+const stallMs = 30_000
+const answerMs = 5000
 const pollMs = 200
 
 export function serviceOption(): Option {
@@ -45,32 +44,6 @@ export function serviceOption(): Option {
 
 export function portOption(): Option {
   return new Option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two (default: 6270)')
-}
-
-/** Also checks that this machine can run a node there. */
-export function placeOf(terminal: Terminal, given: string | undefined, isService: boolean): Place {
-  if (isService && given !== undefined && path.resolve(given) !== servicePlace.dir)
-    throw badUsage(`a service keeps its files in ${servicePlace.dir} and ${servicePlace.dataDir}; omit the directory`)
-  if (isService) checkService()
-  const dir = isService ? servicePlace.dir : path.resolve(given ?? (isInNodeDir() ? '.' : usualDir))
-  if (dir.includes('${')) throw badUsage('the path of the directory must not contain "${"; choose another')
-  const dataDir = isService ? servicePlace.dataDir : path.join(dir, 'data')
-  for (const each of [dir, dataDir]) checkWritable(each)
-  warnWithoutSandbox(terminal)
-  return { dir, configFile: path.join(dir, usualFile), dataDir, isService }
-}
-
-/** `quorate start` is run in a node's directory. There, `create` and `join` must not make a second node inside it. */
-function isInNodeDir(): boolean {
-  const hasFile = existsSync(usualFile)
-  return hasFile && (path.basename(process.cwd()) === usualDir || existsSync(clusterCertificateFile('data')))
-}
-
-/** Only its owner can read the file, and a crash leaves either the old one or the new one. */
-export function writePrivateFile(file: string, text: string): void {
-  mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 })
-  writeFileSync(`${file}.new`, text, { mode: 0o600, flush: true })
-  renameSync(`${file}.new`, file)
 }
 
 export function urlOf({ host, port }: Pick<NewNode, 'host' | 'port'>): string {
@@ -104,12 +77,26 @@ export async function launch(context: CommandContext, startNode: StartNode, laun
     await startService(terminal)
     return awaitService(terminal, launched)
   }
+  leaveRoot(terminal, place)
   // The arguments may hold a link, which other users could read for as long as the node runs.
   process.title = 'quorate start'
   return runNode(context, { config: place.configFile }, startNode, async (stopped) => {
     if (await announce(terminal, launched, stopped))
       say(terminal, `the node runs until you press Ctrl-C; to start it again: ${startCommand(terminal, place)}`)
   })
+}
+
+/** A node that ran as root in another user's folders would follow that user's links, and run that user's servers. */
+function leaveRoot(terminal: Terminal, { dir, dataDir, owners }: Place): void {
+  if (owners.dataDir === null) return
+  const { uid } = owners.dataDir
+  if (owners.dir?.uid !== uid)
+    return warn(
+      terminal,
+      `the node runs as root, although the user with id ${uid} can change ${dataDir}; give ${dir} to that user, and start the node as that user`,
+    )
+  process.env['HOME'] = becomeOwner(owners.dataDir) ?? dir
+  say(terminal, `the node runs as the user with id ${uid}, who owns ${dir}`)
 }
 
 /** Waits for the node of a service that has started. */
@@ -130,8 +117,13 @@ async function announce(
   stopped: AbortSignal,
   onNoAnswer?: () => Promise<void>,
 ): Promise<boolean> {
+  if (node.hasOwnCertificate === true) {
+    say(terminal, `node ${node.id} has started; "${terminal.self} status" shows when it is ready`)
+    return true
+  }
   const quietUntil = performance.now() + patienceMs
-  for (let shown = ''; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
+  let [shown, last, stalledAt] = ['', '', Infinity]
+  for (; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
     const reason = await whyNotReady(terminal, place, node).catch(async (error: unknown) => {
       await onNoAnswer?.()
       return describeError(error)
@@ -143,18 +135,48 @@ async function announce(
     }
     if (reason !== shown && performance.now() > quietUntil)
       warn(terminal, `the node is not ready yet: ${(shown = reason)}`)
+    if (reason !== last) [last, stalledAt] = [reason, performance.now() + stallMs]
+    if (performance.now() < stalledAt) continue
+    stalledAt = Infinity
+    await reportObstacles(terminal, place, node)
   }
   return false
 }
 
-async function whyNotReady(terminal: Terminal, { dataDir }: Place, node: NewNode): Promise<string | null> {
+/** The other members may still start, but a command that cannot reach its own service would wait forever. */
+async function reportObstacles(terminal: Terminal, { isService }: Place, node: NewNode): Promise<void> {
+  const [own, ...ofPeers] = await Promise.all([localAddressOf(node), ...(node.peers ?? [])].map(failureAt))
+  const closed = ofPeers.filter((failure) => failure !== null)
+  const ports = `allow ports ${node.port} to ${node.port + 2}`
+  if (closed.length > 0)
+    warn(
+      terminal,
+      `this machine cannot reach the members at ${closed.join(', ')}; check that they run, and that the firewalls ${ports} between the machines`,
+    )
+  if (!own) return
+  const text = `the node runs, but this command cannot reach it at ${own}; ${ports} in this machine's firewall, also on loopback`
+  if (isService) throw new OperatingError('connection-failed', `${text}, and run: ${startServiceCommand}`)
+  warn(terminal, text)
+}
+
+async function failureAt(address: string): Promise<string | null> {
+  const { host = '', port = 0 } = parseAddress(address) ?? {}
+  const result = await connectOnce(host, port, answerMs)
+  return 'failure' in result ? `${address} (${result.failure})` : null
+}
+
+function localAddressOf(node: NewNode): string {
   const { listen } = node
   const url = listen === undefined || isWildcardHost(listen.host) ? localUrlOf(listen ?? node) : urlOf(listen)
+  return url.slice('https://'.length)
+}
+
+async function whyNotReady(terminal: Terminal, { dataDir }: Place, node: NewNode): Promise<string | null> {
   // A node that has missed a replacement of the CA changes its certificate while it catches up.
   const ca = rootOf(readFileSync(clusterCertificateFile(dataDir), 'utf8'))
-  const client = clientAt(terminal, { urls: [url], ca })
+  const client = clientAt(terminal, { urls: [`https://${localAddressOf(node)}`], ca })
   try {
-    const { ready, reasons } = await client.call(nodeReady, {}, { acceptsFailingStatus: true })
+    const { ready, reasons } = await client.call(nodeReady, {}, { acceptsFailingStatus: true, waitMs: answerMs })
     return ready ? null : reasons.join('; ')
   } finally {
     await client.close()

@@ -6,7 +6,7 @@ import path from 'node:path'
 import { loadConfigObject } from '../../../config/load.ts'
 import { variableName } from '../../../config/override.ts'
 import type { Terminal } from '../../printers/terminal.ts'
-import type { Place } from './new-node.ts'
+import type { Place } from './place.ts'
 import { badUsage } from './setup-options.ts'
 
 type Setup = Pick<Place, 'dataDir' | 'isService'>

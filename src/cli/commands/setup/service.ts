@@ -5,28 +5,19 @@
  * upgrade of the package.
  */
 import { execFile, type ExecFileOptions } from 'node:child_process'
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  realpathSync,
-  renameSync,
-  writeFileSync,
-} from 'node:fs'
+import { chmodSync, existsSync, mkdirSync, readFileSync, realpathSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { handOver } from '../../offline/hand-over.ts'
+import type { Account } from '../../offline/owner.ts'
+import { servicePlace } from '../../offline/stopped-node.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { cacheFolders, precompile } from './precompile.ts'
 import { isUneditedUnit, unitText, type Program } from './service-unit.ts'
 import { badUsage } from './setup-options.ts'
 
-export const servicePlace = { dir: '/etc/quorate', dataDir: '/var/lib/quorate' } as const
 export const startServiceCommand = 'sudo quorate start --service'
-
-type Account = { readonly uid: number; readonly gid: number }
 
 /** Of the unit, its user and its group. */
 const name = 'quorate'
@@ -64,7 +55,7 @@ export async function startService(terminal: Terminal): Promise<void> {
   say(terminal, `installing and starting the systemd service "${name}"`)
   const wasRunning = await isRunning()
   const account = await ensureAccount(terminal)
-  if (!wasRunning) await handOverFiles()
+  if (!wasRunning) handOverFiles(account)
   writeUnit(terminal)
   await run('systemctl', ['daemon-reload'])
   await run('systemctl', ['enable', name])
@@ -129,15 +120,18 @@ async function ensureAccount(terminal: Terminal): Promise<Account> {
 }
 
 /** Root has written them, in `create`, `join` or a restore. Folders in /etc/quorate may be another program's. */
-async function handOverFiles(): Promise<void> {
+function handOverFiles(account: Account): void {
   const { dir, dataDir } = servicePlace
-  const files = readdirSync(dir, { withFileTypes: true }).flatMap((each) =>
-    each.isFile() ? path.join(dir, each.name) : [],
-  )
-  mkdirSync(dataDir, { recursive: true, mode: 0o700 })
-  // The final slash follows a folder that is a link to another disk. No other link is followed.
-  await run('chown', ['-h', `${name}:${name}`, `${dir}/`, ...files])
-  await run('chown', ['-hR', `${name}:${name}`, `${dataDir}/`])
+  try {
+    mkdirSync(dataDir, { recursive: true, mode: 0o700 })
+    handOver(dir, account, { isDeep: false })
+    handOver(dataDir, account, { isDeep: true })
+  } catch (error) {
+    throw new OperatingError(
+      'internal',
+      `the node is set up, but its files cannot be given to the user "${name}": ${describeError(error)}\nremove the cause, and run: ${startServiceCommand}`,
+    )
+  }
 }
 
 function writeUnit(terminal: Terminal): void {

@@ -1,4 +1,4 @@
-import { lchown, lstat, mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises'
+import { mkdir, open, readFile, rename, rm, rmdir } from 'node:fs/promises'
 import path from 'node:path'
 import { realClock } from '../../../std/clock.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -152,18 +152,13 @@ async function finish(
   const staging = path.join(dataDir, stagingName)
   const built = path.join(staging, 'new')
   if ((await namesIn(realFiles, staging)).includes('built')) {
-    if (aside !== null) {
-      await moveAside(dataDir, aside, [...kept, stagingName])
-      await giveToOwner(dataDir, path.join(dataDir, aside), { isDeep: false })
-    }
+    if (aside !== null) await moveAside(dataDir, aside, [...kept, stagingName])
     await rename(path.join(staging, 'built'), path.join(staging, 'placing'))
     await syncFolder(realFiles, staging)
   }
-  await giveToOwner(dataDir, built)
   for (const name of await namesIn(realFiles, built)) await rename(path.join(built, name), path.join(dataDir, name))
   await syncFolder(realFiles, dataDir)
   await rebind(dataDir, clusterId)
-  await giveToOwner(dataDir, path.join(dataDir, membershipFileName))
   for (const name of await namesIn(realFiles, staging))
     if (name !== 'placing') await rm(path.join(staging, name), { recursive: true })
   await rm(path.join(staging, 'placing'))
@@ -177,18 +172,6 @@ async function rebind(dataDir: string, clusterId: ClusterId): Promise<void> {
   if (!kept?.joined) return
   const { tokenClusterId = kept.joined.clusterId } = kept
   await writeMembership(realFiles, dataDir, { ...kept, tokenClusterId, joined: { ...kept.joined, clusterId } })
-}
-
-/** Root may restore the directory of a service, whose user must then be able to read and write the new files. */
-async function giveToOwner(dataDir: string, at: string, { isDeep = true } = {}): Promise<void> {
-  if (process.geteuid?.() !== 0) return
-  const { uid, gid } = await stat(dataDir)
-  const found = await lstat(at).catch(() => null)
-  if (found === null || uid === 0) return
-  // A folder changes hands last, so that its new owner cannot redirect the walk with a link.
-  if (isDeep && found.isDirectory() && found.uid === 0)
-    for (const name of await readdir(at)) await giveToOwner(dataDir, path.join(at, name))
-  await lchown(at, uid, gid)
 }
 
 async function readIfThere(file: string): Promise<string | null> {

@@ -8,7 +8,7 @@ import path from 'node:path'
 import { LevelRecords } from '../../../cluster/storage/level-records.ts'
 import { membershipFileName } from '../../../config/check.ts'
 import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
-import type { Config } from '../../../config/schema.ts'
+import { configuredSecret, type NodeKeys } from '../../../config/needed-keys.ts'
 import { entryOf } from '../../../config/sections/backup.ts'
 import { parseAddress } from '../../../model/addresses.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -21,10 +21,10 @@ import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { readMembership } from '../membership/membership-file.ts'
 import { bootstrapCluster, removeStaging, type Founding } from './bootstrap-files.ts'
 import { asideName, asidePrefix, outlastingNames } from './move-aside.ts'
-import { prepareRestore, secretIn, type Restored, type RestoreOptions } from './restore.ts'
+import { prepareRestore, type Restored, type RestoreOptions } from './restore.ts'
 
 export type ReplaceOptions = RestoreOptions & {
-  readonly config: Config
+  readonly keys: NodeKeys
   readonly configFile: string
   readonly now: number
 }
@@ -32,7 +32,7 @@ export type ReplaceOptions = RestoreOptions & {
 export type Replaced = Restored & {
   /** The CA from which the node will get its certificate. Null unless node and backup are from `create` or `join`. */
   readonly ca: string | null
-  /** The node starts with the secret from `secretFile`, instead of the one that it had. */
+  /** The node starts with the given secret, instead of the one that it had. */
   readonly hasNewSecret: boolean
 }
 
@@ -90,8 +90,8 @@ export async function keepNodeStopped(dataDir: string): Promise<() => Promise<vo
   }
 }
 
-function authorityFor({ config, dataDir, configFile }: ReplaceOptions, { image }: Founding): string | null {
-  if (!hasClusterCertificate(config)) return null
+function authorityFor({ keys, dataDir, configFile }: ReplaceOptions, { image }: Founding): string | null {
+  if (!hasClusterCertificate(keys)) return null
   if (!existsSync(clusterCertificateFile(dataDir)))
     throw new OperatingError(
       'bad-request',
@@ -100,7 +100,7 @@ function authorityFor({ config, dataDir, configFile }: ReplaceOptions, { image }
   const row = image.rows.find(({ table }) => table === `${enrolmentState.name}.authority`)
   if (row === undefined) return null
   const authority = row.value as StoredAuthority
-  const host = parseAddress(config.advertise.http ?? config.listen.http)?.host ?? ''
+  const host = parseAddress(keys.advertise.http ?? keys.listen.http)?.host ?? ''
   if (mayCertify(authority, host)) return authority.cert
   throw new OperatingError(
     'bad-request',
@@ -110,17 +110,17 @@ function authorityFor({ config, dataDir, configFile }: ReplaceOptions, { image }
 
 /** Makes sure that the node will start with a secret that opens the backup. Says which files must go for that. */
 async function settleSecret(
-  { config: { cluster }, dataDir, nodeId, secretFile }: ReplaceOptions,
+  { keys: { cluster }, dataDir, nodeId, givenSecret }: ReplaceOptions,
   { image, clusterId }: Founding,
 ): Promise<Pick<Founding, 'membership'> & { readonly replacedFiles: readonly string[] }> {
   const stored = await readMembership(realFiles, dataDir)
   if (stored !== null && stored.node !== nodeId)
     throw new OperatingError('bad-request', `${dataDir} belongs to node ${stored.node}, not to ${nodeId}`)
-  const configured =
-    cluster.secret !== null && idOf(cluster.secret) !== stored?.outdatedSecretId ? cluster.secret : null
+  const written = await configuredSecret(cluster)
+  const configured = written !== null && idOf(written) !== stored?.outdatedSecretId ? written : null
   const first = configured ?? stored?.joined?.secret
   const current = first === undefined ? undefined : await secretAtStart(realFiles, dataDir, first)
-  if (secretFile === undefined) {
+  if (givenSecret === null) {
     const needed = secretIdsOf(image.rows)
     if (current !== undefined && (needed.length === 0 || needed.includes(idOf(current)))) return { replacedFiles: [] }
     const wanted = needed.length === 0 ? 'a cluster secret' : `the cluster secret ${needed.join(' or ')}`
@@ -129,7 +129,7 @@ async function settleSecret(
       `the backup needs ${wanted}, but this node has ${current === undefined ? 'none' : idOf(current)}; add --secret-file with your copy of the secret from the time of the backup; if that is lost, --discard-secrets restores everything but the stored secrets`,
     )
   }
-  const secret = await secretIn(secretFile)
+  const { secret, file: secretFile } = givenSecret
   if (secret === current) return { replacedFiles: [] }
   if (secret === configured) return { replacedFiles: [secretsFileName] }
   if (configured !== null)
@@ -144,18 +144,18 @@ async function settleSecret(
 }
 
 /** The entries of the data directory that hold the admin's files, which the node or a second attempt still needs. */
-async function ownFilesIn({ config, configFile, dataDir, file, secretFile }: ReplaceOptions): Promise<string[]> {
-  const { cluster, tls, node, mcpServers } = config
+async function ownFilesIn({ keys, configFile, dataDir, backup, givenSecret }: ReplaceOptions): Promise<string[]> {
+  const { cluster, tls, node, envFiles } = keys
   const files = [
-    file,
-    secretFile,
+    backup.path,
+    givenSecret?.file,
     configFile,
     cluster.secretFile,
     cluster.tokenFile,
     tls.certFile,
     tls.keyFile,
     ...node.privatePaths,
-    ...Object.values(mcpServers).map(({ envFile }) => envFile),
+    ...envFiles,
   ].filter((each) => typeof each === 'string')
   const root = await realpath(dataDir)
   const real = await Promise.all(files.map((each) => realpath(each).catch(() => each)))

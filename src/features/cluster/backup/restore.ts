@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { crc32 } from '../../../std/hash.ts'
 import { compareIds } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -14,12 +13,12 @@ import { blobsIn } from './backed-up-blobs.ts'
 import { bootstrapCluster } from './bootstrap-files.ts'
 import type { Founded, Founding } from './bootstrap-files.ts'
 import { asidePrefix, outlastingNames } from './move-aside.ts'
-import { readSnapshotFile } from './snapshot-file.ts'
+import { readOpenedSnapshot } from './snapshot-file.ts'
 import type { SnapshotFacts } from './snapshot-file.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
 import { isKeyringRow, secretIdsOf } from '../../../state/machine/keyring.ts'
 import { sealedByAnotherSecret } from '../../../state/sealer.ts'
-import { realFiles } from '../../../std/os/files.ts'
+import { realFiles, type OpenedFile } from '../../../std/os/files.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
@@ -45,17 +44,20 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
 }
 
 export type RestoreOptions = {
-  readonly file: string
+  readonly backup: OpenedFile
   readonly dataDir: string
   readonly nodeId: NodeId
   readonly voters: readonly NodeId[]
   /** Null generates a new id. */
   readonly clusterId: ClusterId | null
   /** The new cluster's secret, to verify that it decrypts the snapshot's sealed values. */
-  readonly secretFile?: string | undefined
+  readonly givenSecret: GivenSecret | null
   /** Drops the data key, so that the new cluster can use any secret. Sealed values must then be set again. */
   readonly discardSecrets?: boolean | undefined
 }
+
+/** The content of `--secret-file`. */
+export type GivenSecret = { readonly file: string; readonly secret: string }
 
 export type Restored = { readonly founded: Founded; readonly facts: SnapshotFacts }
 
@@ -63,12 +65,12 @@ export type Restored = { readonly founded: Founded; readonly facts: SnapshotFact
 export async function prepareRestore(
   options: RestoreOptions,
 ): Promise<{ readonly founding: Founding; readonly facts: SnapshotFacts }> {
-  const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
+  const { backup, dataDir, nodeId, voters, clusterId, givenSecret, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
-  const { facts, snapshot, image: saved } = await readSnapshotFile(file)
+  const { facts, snapshot, image: saved } = await readOpenedSnapshot(backup)
   const image = discardSecrets ? { ...saved, rows: saved.rows.filter((row) => !isKeyringRow(row)) } : saved
-  if (secretFile !== undefined) await verifySecret(image, secretFile)
+  if (givenSecret !== null) verifySecret(image, givenSecret)
   if (clusterId === facts.cluster)
     throw new OperatingError(
       'bad-request',
@@ -80,7 +82,7 @@ export async function prepareRestore(
       'bad-request',
       `cluster ${clusterId} was restored from a different snapshot or with different options; use the same file, --voters and --discard-secrets on every voter`,
     )
-  const copyBlobs = (target: BlobFiles): Promise<unknown> => readBlobs(file, blobsIn(image.rows), target)
+  const copyBlobs = (target: BlobFiles): Promise<unknown> => readBlobs(backup, blobsIn(image.rows), target)
   const founding = { dataDir, nodeId, voters, image, copyBlobs, term: snapshot.term, aside: null }
   return { founding: { ...founding, clusterId: clusterId ?? newClusterId(mark) }, facts }
 }
@@ -103,17 +105,10 @@ async function verifyKept({ rows }: StateImage, dataDir: string, nodeId: NodeId)
 }
 
 /** Throws `wrong-secret` unless the file holds a secret that opens the sealed values. */
-export async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {
-  const { id } = ClusterSecret.from(await secretIn(secretFile))
+export function verifySecret({ rows }: StateImage, { secret }: GivenSecret): void {
+  const { id } = ClusterSecret.from(secret)
   const needed = secretIdsOf(rows)
   if (needed.length > 0 && !needed.includes(id)) throw sealedByAnotherSecret(needed, id)
-}
-
-export async function secretIn(secretFile: string): Promise<string> {
-  const text = await readFile(secretFile, 'utf8').catch((cause: unknown) => {
-    throw new OperatingError('bad-request', `cannot read --secret-file ${secretFile}`, { cause })
-  })
-  return text.trim()
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { Stats } from 'node:fs'
+import { constants, type Stats } from 'node:fs'
 import { open, rm, stat } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import path from 'node:path'
@@ -15,7 +15,7 @@ import { decodeHead, decodeSnapshot, headBytes, statedLength } from '../../../cl
 import { snapshotBytesMax } from '../../../net/wire/limits.ts'
 import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
 import type { StoredBlob } from '../../../blobs/keys.ts'
-import { readRange, realFiles, syncFolder } from '../../../std/os/files.ts'
+import { realFiles, syncFolder, type OpenedFile } from '../../../std/os/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 import { contentsOf, type BackupContents } from './core/contents.ts'
 import { missingParts } from './core/missing.ts'
@@ -61,8 +61,30 @@ export type SnapshotFacts = {
 } & BackupContents
 
 /** Reads and verifies the whole file without a running node. */
-export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
-  const { bytes, size } = await readSnapshotPart(file)
+export function readSnapshotFile(file: string): Promise<SnapshotFile> {
+  return withSnapshotFile(file, readOpenedSnapshot)
+}
+
+/** Opens the file for the duration of `act`. */
+export async function withSnapshotFile<Result>(
+  file: string,
+  act: (opened: OpenedFile) => Promise<Result>,
+  openFile: (file: string, flags: number) => Promise<FileHandle> = open,
+): Promise<Result> {
+  // Opening a pipe would block.
+  const handle = await openFile(file, constants.O_RDONLY | constants.O_NONBLOCK).catch((cause: unknown) => {
+    throw unreadable(file, cause)
+  })
+  try {
+    return await act({ path: file, handle })
+  } finally {
+    await handle.close()
+  }
+}
+
+export async function readOpenedSnapshot(opened: OpenedFile): Promise<SnapshotFile> {
+  const file = opened.path
+  const { bytes, size } = await readSnapshotPart(opened)
   const head = decodeHead(bytes, bytes.length)
   if (isDamage(head)) throw refused(file, head)
   const read = decodeSnapshot(bytes)
@@ -78,7 +100,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
   }
   const listed = blobsIn(image.rows)
   checkSize(file, size, bytes.length + encodedSize(listed))
-  const lacking = await readBlobs(file, listed)
+  const lacking = await readBlobs(opened, listed)
   const blobsMissing = lacking.length
   const essentialKeys = lacking.flatMap(({ key, isEssential }) => (isEssential ? key : []))
   const { clusterId, voters, learners } = snapshot.configuration
@@ -110,12 +132,14 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
  * Verifies every byte of a file whose blobs are known, and returns those that it lacks. It does not decode the state,
  * which would block a running node and double its memory.
  */
-export async function verifyWritten(file: string, blobs: readonly StoredBlob[]): Promise<StoredBlob[]> {
-  const { bytes, size } = await readSnapshotPart(file)
-  const read = decodeSnapshot(bytes)
-  if (isDamage(read)) throw refused(file, read)
-  checkSize(file, size, bytes.length + encodedSize(blobs))
-  return readBlobs(file, blobs)
+export function verifyWritten(file: string, blobs: readonly StoredBlob[]): Promise<StoredBlob[]> {
+  return withSnapshotFile(file, async (opened) => {
+    const { bytes, size } = await readSnapshotPart(opened)
+    const read = decodeSnapshot(bytes)
+    if (isDamage(read)) throw refused(file, read)
+    checkSize(file, size, bytes.length + encodedSize(blobs))
+    return readBlobs(opened, blobs)
+  })
 }
 
 function checkSize(file: string, size: number, expected: number): void {
@@ -183,25 +207,31 @@ function refused(file: string, { damage, isForeign }: Damage): OperatingError {
 }
 
 /** Reads the snapshot at the start of the file. Blobs may follow it. */
-async function readSnapshotPart(file: string): Promise<{ bytes: Uint8Array; size: number }> {
+async function readSnapshotPart({ path: file, handle }: OpenedFile): Promise<{ bytes: Uint8Array; size: number }> {
+  const readStart = async (length: number): Promise<Uint8Array> => {
+    const buffer = Buffer.alloc(length)
+    return buffer.subarray(0, (await handle.read(buffer, 0, length, 0)).bytesRead)
+  }
   try {
-    const found = await stat(file)
+    const found = await handle.stat()
     if (!found.isFile()) throw new OperatingError('storage-failed', `read the snapshot ${file}: it ${isNoFile}`)
     const { size } = found
-    const length =
-      size < headBytes ? size : Math.min(size, statedLength(await readRange(realFiles, file, 0, headBytes)))
+    const length = size < headBytes ? size : Math.min(size, statedLength(await readStart(headBytes)))
     if (length > snapshotBytesMax)
       throw new OperatingError(
         'storage-failed',
         `read the snapshot ${file}: it has ${size} bytes, which exceeds the snapshot size limit (${snapshotBytesMax})`,
       )
-    return { bytes: await readRange(realFiles, file, 0, length), size }
+    return { bytes: await readStart(length), size }
   } catch (cause) {
-    if (cause instanceof OperatingError) throw cause
-    const isMissing = cause instanceof Error && 'code' in cause && cause.code === 'ENOENT'
-    if (isMissing) throw new OperatingError('not-found', `file not found: ${file}`)
-    throw new OperatingError('storage-failed', `read the snapshot ${file}: the file is not readable`, { cause })
+    throw cause instanceof OperatingError ? cause : unreadable(file, cause)
   }
+}
+
+function unreadable(file: string, cause: unknown): OperatingError {
+  const isMissing = cause instanceof Error && 'code' in cause && cause.code === 'ENOENT'
+  if (isMissing) return new OperatingError('not-found', `file not found: ${file}`)
+  return new OperatingError('storage-failed', `read the snapshot ${file}: the file is not readable`, { cause })
 }
 
 /** A device may be endless and a pipe may have no writer. Neither may be replaced by a file. */

@@ -98,6 +98,7 @@ export async function writeCertificate(
   { chain, key }: { readonly chain: string; readonly key: string },
 ): Promise<void> {
   await files.mkdir(path.dirname(file), { recursive: true, mode: 0o700 })
+  await files.rm(`${file}.new`, { force: true })
   await files.writeFile(`${file}.new`, chain + key, { mode: 0o600 })
   await withFile(files.open(`${file}.new`, 'r+'), (handle) => handle.sync())
   await files.rename(`${file}.new`, file)

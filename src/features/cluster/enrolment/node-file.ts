@@ -20,6 +20,8 @@ export type NodeFile = {
   readonly labels: Readonly<Record<string, string>>
   readonly mayVote: boolean
   readonly privatePaths: readonly string[]
+  /** The earlier text names a certificate of the admin's choice, which stays. */
+  readonly hasOwnCertificate?: boolean
   /** The sections that are the same on every node. */
   readonly settings: Readonly<Record<string, unknown>>
 }
@@ -37,7 +39,10 @@ export function nodeFileText(file: NodeFile, earlier: string | null = null): str
   if (earlier === null) document.commentBefore = ' docs/reference/configuration.md describes every key.'
   const set = (key: readonly string[], value: unknown): void => document.setIn(key, document.createNode(value))
   set(['cluster', 'name'], file.clusterName)
-  if (file.peers.length > 0) set(['cluster', 'join'], [...new Set(file.peers)])
+  // A list with only the node's own address would be invalid.
+  const peers = [...new Set(file.peers)].filter((peer) => peer !== (advertise.peer ?? listen.peer))
+  if (peers.length > 0) set(['cluster', 'join'], peers)
+  else document.deleteIn(['cluster', 'join'])
   set(['node', 'id'], file.id)
   set(['node', 'dataDir'], dataDir)
   if (!file.mayVote) set(['node', 'voter'], false)
@@ -46,7 +51,7 @@ export function nodeFileText(file: NodeFile, earlier: string | null = null): str
   set(['listen'], listen)
   if (isLoopbackHost(host)) document.delete('advertise')
   else set(['advertise'], advertise)
-  set(['tls'], { certFile: certificate, keyFile: certificate })
+  if (file.hasOwnCertificate !== true) set(['tls'], { certFile: certificate, keyFile: certificate })
   return document.toString({ lineWidth: 0 })
 }
 

@@ -1,5 +1,8 @@
 import {
+  chmodSync,
   chownSync,
+  lchownSync,
+  linkSync,
   existsSync,
   lstatSync,
   mkdirSync,
@@ -7,6 +10,7 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs'
 import type * as fsPromises from 'node:fs/promises'
@@ -119,8 +123,97 @@ it('leaves a configuration file and a secret file that lie in the data directory
   expect(everything()).toEqual(expect.arrayContaining(['cluster.yaml', path.join('keys', 'secret')]))
 })
 
-it.runIf(process.geteuid?.() === 0)("as root, leaves every file with the directory's owner", async () => {
-  for (const name of ['', ...everything()]) chownSync(at('data', name), 4242, 4243)
+const asRoot = it.runIf(process.geteuid?.() === 0)
+
+function giveToUser(): void {
+  chmodSync(dir, 0o755)
+  for (const name of ['', ...everything()]) lchownSync(at('data', name), 4242, 4243)
+}
+
+function plantLink(name: string, target: string): void {
+  rmSync(at(name), { recursive: true, force: true })
+  symlinkSync(at(target), at(name))
+  lchownSync(at(name), 4242, 4243)
+}
+
+const recover = (...flags: string[]) => runAgainst('http://127.0.0.1:1', ['raft', 'recover', ...flags])
+const ofRoot = () =>
+  ['', ...readdirSync(at('root'), { recursive: true }).map(String)].toSorted().map((name) => {
+    const stats = lstatSync(at('root', name))
+    return [name, stats.uid, stats.isFile() && read('root', name)]
+  })
+
+asRoot.each(['data/founding', 'data/raft', 'data/snapshots', 'data/blobs', 'data'])(
+  "as root, changes nothing through the user's link at %s",
+  async (name) => {
+    write('monday', savedSnapshot(2))
+    const restore = ['snapshot', 'restore', at('monday'), '--config', at('cluster.yaml'), '--replace']
+    expect(await runAgainst('', restore)).toMatchObject({ code: 0 })
+    for (const each of ['precious', 'new/precious', 'stopped/precious', 'likeness/precious'])
+      write(`root/${each}`, each)
+    giveToUser()
+    plantLink(name, 'root')
+    const before = ofRoot()
+    await recover('--data-dir', at('data'))
+    await recover('--data-dir', at('data'), '--force-new-cluster', '--yes')
+    await runAgainst('', restore)
+    expect([ofRoot(), process.geteuid?.()]).toEqual([before, 0])
+  },
+)
+
+asRoot("as root, lets the user's file name only the user's directory", async () => {
+  write('root/precious', 'precious')
+  giveToUser()
+  write('cluster.yaml', JSON.stringify({ node: { id: 'n1', dataDir: at('root') } }))
+  chownSync(at('cluster.yaml'), 4242, 4243)
+  const before = ofRoot()
+  for (const { code, stderr } of [
+    await replace('--secret-file', at('secret')),
+    await recover('--config', at('cluster.yaml')),
+  ])
+    expect([code, stderr]).toEqual([2, expect.stringContaining('add --data-dir')])
+  expect(ofRoot()).toEqual(before)
+  expect(await replace('--data-dir', at('data'))).toMatchObject({ code: 0 })
+})
+
+asRoot("as root, reads root's inputs, but not through the user's link", async () => {
+  giveToUser()
+  chownSync(at('data/backups/monday'), 0, 0)
+  plantLink('data/copy', 'secret')
+  expect((await replace('--secret-file', at('data/copy'))).stderr).toContain('cannot read --secret-file')
+  expect(await replace('--secret-file', at('secret'))).toMatchObject({ code: 0 })
+})
+
+asRoot("as root, is not stopped by root's leftovers, and gives away no file that has a name elsewhere", async () => {
+  write('root/precious', 'precious')
+  chmodSync(dir, 0o755)
+  chownSync(at('data'), 4242, 4243)
+  linkSync(at('root/precious'), at('data/audit/link'))
+  const before = ofRoot()
+  expect(await replace()).toMatchObject({ code: 0 })
+  expectRestored()
+  expect(ofRoot()).toEqual(before)
+})
+
+it('needs only the keys that it uses', async () => {
+  const unused = {
+    mcpServers: { a: { url: 'https://example.org', headers: { Authorization: '${TOKEN}' } }, b: { envFile: 'gone' } },
+    auth: { apiKeys: [{ name: 'admin', key: '${ADMIN_KEY}' }] },
+    listen: { http: '${HOST}:6270' },
+    unknown: 1,
+  }
+  write('cluster.yaml', JSON.stringify({ ...unused, node: { dataDir: at('data'), labels: { zone: '${ZONE}' } } }))
+  expect(await replace()).toMatchObject({ code: 0 })
+  expect(await recover('--config', at('cluster.yaml'))).toMatchObject({ code: 0 })
+  for (const node of [{ dataDir: '${DATA}' }, { datadir: at('data') }]) {
+    write('cluster.yaml', JSON.stringify({ ...unused, node }))
+    const { code, stderr } = await replace()
+    expect([code, stderr]).toEqual([2, expect.stringMatching(/^[^\n]*node\.data[dD]ir[^\n]*\n$/)])
+  }
+})
+
+asRoot("as root, leaves every file with the directory's owner", async () => {
+  giveToUser()
   for (const flags of [[], ['--secret-file', at('secret')]]) {
     expect(await replace(...flags)).toMatchObject({ code: 0 })
     const owners = everything().map((name) => lstatSync(at('data', name)))
