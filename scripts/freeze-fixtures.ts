@@ -17,6 +17,7 @@ import { writeLevel6 } from '../test/fixtures/releases/level-6.ts'
 import { batch, writeLevel7 } from '../test/fixtures/releases/level-7.ts'
 import { startShop, writeLevel8 } from '../test/fixtures/releases/level-8.ts'
 import { startBank, writeLevel9, writeLevel9Commands } from '../test/fixtures/releases/level-9.ts'
+import { writeCreatedCluster } from '../test/fixtures/releases/level-10.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
@@ -174,6 +175,10 @@ try {
   )
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   await writeFile(path.join(target, 'connected.json'), await connectFile(cli))
+  await writeFile(
+    path.join(target, 'created-cluster.json.gz'),
+    gzipSync(JSON.stringify(await writeCreatedCluster(cli))),
+  )
   console.log(Object.keys(stored).join('\n'))
 } catch (error) {
   await rm(target, { recursive: true })

@@ -18,6 +18,7 @@ export const releases = [
   { commit: '1685b487', version: '0.7.0', featureLevel: 7 },
   { commit: 'd66f496f', version: '0.8.0', featureLevel: 8 },
   { commit: 'a83a906b', version: '0.9.0', featureLevel: 9 },
+  { commit: 'c79b8f28', version: '0.10.0', featureLevel: 10 },
 ] as const
 
 export const [firstRelease, secondRelease, thirdRelease] = releases

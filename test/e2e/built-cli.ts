@@ -1,6 +1,6 @@
 /**
  * Runs the built CLI in a process of its own. An `env` in the options replaces the whole environment, and
- * `via` is a command that runs the CLI, such as `nsenter`.
+ * `via` is a command that runs the CLI, such as `nsenter`. `cli` names another build.
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
 import { promisify } from 'node:util'
@@ -25,7 +25,10 @@ export const execCliSync = (args: readonly string[], options = {}) =>
 /** For a command that keeps running. */
 export const spawnCli = (args: readonly string[], options = {}) => spawn(...commandOf(args, options), options)
 
-function commandOf(args: readonly string[], { via = [] }: { via?: readonly string[] }): [string, string[]] {
-  const [command, ...rest] = [...via, process.execPath, builtCli, ...args]
+function commandOf(
+  args: readonly string[],
+  { via = [], cli = builtCli }: { via?: readonly string[]; cli?: string },
+): [string, string[]] {
+  const [command, ...rest] = [...via, process.execPath, cli, ...args]
   return [command, rest]
 }

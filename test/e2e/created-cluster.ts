@@ -11,7 +11,7 @@ import { spawnCli, tryCli } from './built-cli.ts'
 import { roomyAddresses } from './roomy-addresses.ts'
 
 /** Further variables for a machine's commands, and a command through which they run. */
-type Setup = { readonly env?: Record<string, string>; readonly via?: readonly string[] }
+type Setup = { cli?: string; readonly env?: Record<string, string>; readonly via?: readonly string[] }
 
 export class CreatedCluster {
   readonly root = mkdtempSync(path.join(tmpdir(), 'quorate-created-'))
@@ -119,8 +119,8 @@ export class CreatedCluster {
   #options(machine: string, extra = {}) {
     const home = path.join(this.root, machine)
     mkdirSync(home, { recursive: true })
-    const { env, via } = this.#setupOf(machine)
-    return { cwd: home, via, env: { PATH: process.env['PATH'], HOME: home, ...env, ...extra } }
+    const { env, via, cli } = this.#setupOf(machine)
+    return { cwd: home, via, cli, env: { PATH: process.env['PATH'], HOME: home, ...env, ...extra } }
   }
 }
 
