@@ -32,8 +32,15 @@ const ownMutants: readonly Mutant[] = [
     // A joining node is accepted but never added to the configuration.
     name: 'joiner-is-not-added',
     file: 'features/cluster/membership/joins.ts',
-    search: "await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)",
+    search: "await cluster.change({ kind: 'add-learner', node, promote: false, ...place }, stepMs)",
     replace: '',
+  },
+  {
+    // No member is bound to its data directory, so a replaced machine votes again.
+    name: 'members-count-by-name',
+    file: 'model/cluster/feature-level.ts',
+    search: 'directoryIds: 11,',
+    replace: 'directoryIds: 1000,',
   },
   {
     // A leaving node exits without removing itself from the configuration.

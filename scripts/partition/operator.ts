@@ -14,6 +14,18 @@ export async function askToLeave(nodes: readonly NodeTarget[], id: string): Prom
   await ask(nodes, { method: 'POST', path: `/v1/nodes/${id}/leave`, body: {} })
 }
 
+export async function askToReplace(nodes: readonly NodeTarget[], id: string): Promise<void> {
+  await ask(nodes, { method: 'POST', path: `/v1/nodes/${id}/replace`, body: {} })
+}
+
+export async function untilVoter(nodes: readonly NodeTarget[], id: string): Promise<void> {
+  const votes = async (): Promise<boolean> => {
+    const { voters } = await ask(nodes, { method: 'GET', path: '/v1/raft', body: null })
+    return Array.isArray(voters) && voters.includes(id)
+  }
+  await waitFor(`${id} to vote`, votes, answeredMs)
+}
+
 export async function askToDrain(nodes: readonly NodeTarget[], id: string): Promise<void> {
   await ask(nodes, { method: 'POST', path: `/v1/nodes/${id}/drain`, body: {} })
 }

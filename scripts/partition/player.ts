@@ -3,6 +3,7 @@
  * leave and drain. Slow steps such as restarts and joins run alongside later ones, and `settle` waits for them. It
  * reports when the cluster is healed.
  */
+import { renameSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { waitFor } from '../../test/wait.ts'
@@ -10,7 +11,7 @@ import type { Random } from '../../src/std/random.ts'
 import type { LocalCluster, LocalNode } from '../lib/local-cluster.ts'
 import type { Links } from './links.ts'
 import { resolveNames } from './names.ts'
-import { askToDrain, askToLeave, askToServeAgain, makeJoinToken } from './operator.ts'
+import { askToDrain, askToLeave, askToReplace, askToServeAgain, makeJoinToken, untilVoter } from './operator.ts'
 import { describeAction, namesOf, type Action, type Scenario, type Step, type Ways } from './scenario.ts'
 import { changeLinks, setWays, unreachableFrom } from './step-links.ts'
 import { drawAction } from './storm.ts'
@@ -28,6 +29,8 @@ const livesFor: Partial<Record<Action['verb'], readonly Life[]>> = {
   pause: ['up'],
   kill: ['up', 'paused'],
   join: ['planned'],
+  replace: ['down'],
+  swap: ['down'],
 }
 const memberLives: readonly Life[] = ['up', 'paused', 'down', 'leaving']
 
@@ -236,6 +239,10 @@ export class Player {
         return this.#track(at, this.#join(action.node))
       case 'leave':
         return this.#track(at, this.#leave(action.node))
+      case 'replace':
+        return this.#track(at, this.#replace(action.node))
+      case 'swap':
+        return this.#swap(action.node)
       case 'drain':
         this.#draining.add(action.node)
         return this.#track(at, askToDrain(this.#in('up'), action.node))
@@ -292,6 +299,21 @@ export class Player {
     this.#starting.add(id)
     const token = await makeJoinToken(this.#in('up')).finally(() => this.#starting.delete(id))
     await this.#start(id, () => this.#node(id).join(token))
+  }
+
+  async #replace(id: string): Promise<void> {
+    const node = this.#node(id)
+    await askToReplace(this.#in('up'), id)
+    renameSync(node.dataDir, `${node.dataDir}.other`)
+    await this.#start(id, () => node.restart())
+    await untilVoter(this.#in('up'), id)
+  }
+
+  #swap(id: string): void {
+    const { dataDir } = this.#node(id)
+    renameSync(`${dataDir}.other`, `${dataDir}.next`)
+    renameSync(dataDir, `${dataDir}.other`)
+    renameSync(`${dataDir}.next`, dataDir)
   }
 
   async #start(id: string, start: () => Promise<void>): Promise<void> {

@@ -24,7 +24,7 @@ export type Action =
   | { readonly verb: 'delay'; readonly ways: Ways; readonly delayMs: number; readonly jitterMs: number }
   | { readonly verb: 'loss'; readonly ways: Ways; readonly loss: number }
   | { readonly verb: 'bandwidth'; readonly ways: Ways; readonly bytesPerSecond: number }
-  | { readonly verb: 'pause' | 'kill' | 'join' | 'leave' | 'drain'; readonly node: NodeName }
+  | { readonly verb: 'pause' | 'kill' | 'join' | 'leave' | 'drain' | 'replace' | 'swap'; readonly node: NodeName }
   /** Null: all that were paused, killed or drained. */
   | { readonly verb: 'resume' | 'restart' | 'undrain'; readonly node: NodeName | null }
   | { readonly verb: 'heal' }
@@ -180,7 +180,7 @@ function parseStep(line: Line): Step {
 }
 
 const verbs =
-  'isolate, split, cut, bridge, ring, flap, delay, loss, bandwidth, pause, resume, kill, restart, join, leave, drain, undrain, heal, wait, storm'
+  'isolate, split, cut, bridge, ring, flap, delay, loss, bandwidth, pause, resume, kill, restart, join, leave, replace, swap, drain, undrain, heal, wait, storm'
 
 export const stepsHelp = `Steps (a node is n1, n2, ..., leader or follower1; "others" is the rest):
   isolate leader                    cut all of a node's links
@@ -197,6 +197,8 @@ export const stepsHelp = `Steps (a node is n1, n2, ..., leader or follower1; "ot
   pause n1, resume [n1]             freeze a node, and let it continue
   drain n1, undrain [n1]            take a node out of service, and back in
   join n4, leave n1                 add or remove a member
+  replace n1                        replace a killed node, and keep its old disk
+  swap n1                           exchange a killed node's disk with that one
   storm every 1s for 20s            start and end random faults
   wait                              wait for restarts, joins, leaves and drains`
 
@@ -209,6 +211,8 @@ function parseAction(line: Line): Action {
     case 'kill':
     case 'join':
     case 'leave':
+    case 'replace':
+    case 'swap':
     case 'drain':
       return { verb, node: line.node() }
     case 'resume':
