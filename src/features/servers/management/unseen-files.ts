@@ -1,5 +1,5 @@
 /** Warns of files that are safe in a server's volume, but that the server does not see. */
-import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { unseenFilesPrefix } from '../../../model/server/package.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
@@ -19,7 +19,7 @@ const whyHidden =
 /** For `server show`. A node of an earlier release does not answer. */
 export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: NodeId): Promise<string[]> {
   if (!policy.package || !policy.volume) return []
-  const server = policy.name as ServerName
+  const server = policy.name
   const found = await rpc.request(node, readUnseenFiles, { server }, { timeoutMs: showTimeoutMs }).catch(asNull)
   const { hidden = [], setAside = [] } = found ?? {}
   const user = hasUserVolumes(policy) ? ' --user USER' : ''
