@@ -3,12 +3,21 @@ import { isObject } from '../std/is-object.ts'
 import { jsonMember, sliceJson } from '../std/json/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
 import type { NodeAccess } from '../api/client/transport.ts'
+import { machineInterfaces } from '../features/cluster/address/interfaces.ts'
+import { isLoopbackHost } from '../model/addresses.ts'
 import { isReachableFrom, loginPassedOver, trustedCa, urlsOf } from './cluster-address.ts'
 import { savedAccess, withoutUnsaved } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
 import { SavedLogins, usesTls, type Destination } from './saved-logins.ts'
 
-const connectHint = 'start a node there, or choose another with --url or QUORATE_URL'
+/** Only someone at that machine can start a node, and anyone else might make a second cluster by trying. */
+export function connectHint(urls: readonly string[]): string {
+  const own = Object.values(machineInterfaces() ?? {}).flatMap((each = []) => each.map(({ address }) => address))
+  const hosts = urls.map((url) => (URL.canParse(url) ? new URL(url).hostname.replace(/^\[|\]$/g, '') : ''))
+  return hosts.every((host) => isLoopbackHost(host) || own.includes(host))
+    ? 'start a node there, or choose another with --url or QUORATE_URL'
+    : 'check your network, ask your admin whether the cluster runs or has a new link, or choose another node with --url or QUORATE_URL'
+}
 
 const movedHint = (self: string): string => `; if its address has changed, run "${self} login --url" with the new URL`
 
@@ -33,7 +42,7 @@ export function makeClient(terminal: Terminal, list?: string, signal = terminal.
   const passedOver = list === undefined ? loginPassedOver(env) : undefined
   const hint =
     passedOver === undefined
-      ? connectHint + (isAtSavedLogin(terminal, urls) ? movedHint(self) : '')
+      ? connectHint(urls) + (isAtSavedLogin(terminal, urls) ? movedHint(self) : '')
       : `QUORATE_API_KEY is set, so the address of your saved login is not used; if the key is for that cluster, set QUORATE_URL=${passedOver}`
   return new ApiClient({ urls, ca, env, connectHint: hint, apiKey: env['QUORATE_API_KEY']?.trim(), accessTo, signal })
 }
@@ -44,7 +53,7 @@ export function clientAt(
   { urls, ca, apiKey }: Destination & { readonly apiKey?: string },
   signal?: AbortSignal,
 ): ApiClient {
-  return new ApiClient({ urls, ca: ca ?? undefined, apiKey, env, connectHint, signal })
+  return new ApiClient({ urls, ca: ca ?? undefined, apiKey, env, connectHint: connectHint(urls), signal })
 }
 
 /** Untrusted JSON as an object; empty if it is not one. */

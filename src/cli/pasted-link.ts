@@ -6,5 +6,5 @@ export function linkIn(text: string, start: RegExp): string {
   const links = text.match(new RegExp(`${start.source}[^\\s'"\`<>()|‘’“”«»]+`, 'g')) ?? []
   // A message may name the bare address before the link.
   const link = links.find((each) => each.includes('#/')) ?? links[0]
-  return link?.replace(/[,;]$/, '') ?? text.trim()
+  return link?.replace(/(?<=[^/])[,;.]$/, '') ?? text.trim()
 }

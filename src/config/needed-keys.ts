@@ -20,6 +20,8 @@ export type NodeKeys = Pick<Config, (typeof sections)[number]> & {
   readonly written: Readonly<Record<string, unknown>>
   /** The `envFile` of each server. */
   readonly envFiles: readonly string[]
+  /** The keys that are invalid or lack a variable. */
+  readonly skipped: readonly string[]
 }
 
 export type FileText = { readonly file: string; readonly text: string }
@@ -38,10 +40,11 @@ export function readNodeKeys(
   for (const [key, { path }] of source.problems)
     if (valueAt(source.values, path) !== undefined) source.problems.delete(key)
   const config = validate(source)
+  const skipped = [...source.problems.keys()]
   for (const [key, problem] of source.problems) if (!affects(problem, needs)) source.problems.delete(key)
   if (source.problems.size > 0) throw badConfig(source)
   const { cluster, node, listen, advertise, tls } = config ?? configSchema.parse({})
-  return { cluster, node, listen, advertise, tls, envFiles, written: source.written }
+  return { cluster, node, listen, advertise, tls, envFiles, skipped, written: source.written }
 }
 
 /** If a needed key is misspelled, its default would be wrong. */

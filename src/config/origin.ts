@@ -3,9 +3,9 @@
  * only with a link. The record lies beside the node's file, because it must outlast the data directory, and because
  * earlier releases refuse an unknown key in that file.
  */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { hasClusterCertificate } from './cluster-certificate.ts'
+import { clusterCertificateFile, hasClusterCertificate } from './cluster-certificate.ts'
 import type { Config } from './schema.ts'
 import { valueAt } from './values.ts'
 
@@ -17,7 +17,17 @@ export function originText(node: string): string {
   return `${JSON.stringify({ node, formsCluster: false })}\n`
 }
 
-export function hasOriginRecord(configFile: string, node: string | null): boolean {
+/** Adds the record to a node of release 0.10.0, while its data directory still shows where it is from. */
+export function addOriginRecord({ node }: Pick<Config, 'node'>, configFile: string): void {
+  if (node.id === null || !existsSync(clusterCertificateFile(node.dataDir))) return
+  try {
+    writeFileSync(originFile(configFile), originText(node.id), { flag: 'wx', flush: true })
+  } catch {
+    // It exists already, or the folder is read-only, as it is for a service.
+  }
+}
+
+function hasOriginRecord(configFile: string, node: string | null): boolean {
   try {
     return valueAt(JSON.parse(readFileSync(originFile(configFile), 'utf8')), ['node']) === node
   } catch {

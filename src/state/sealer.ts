@@ -131,6 +131,11 @@ export function sealedByAnotherSecret(needed: readonly string[], given: string):
   )
 }
 
+/** Opens a value of a backup, without a running cluster. `wrapped` is the data key as the keyring has it for `secret`. */
+export function openWithWrappedKey(secret: WrappingSecret, wrapped: string, sealed: string, context: string): string {
+  return decrypt(decrypt(wrappingKey(secret), wrapped, 'data key'), sealed, context).toString()
+}
+
 /** No JSON text starts like a sealed value. */
 export const isSealedText = (text: string): boolean => text.startsWith(prefix)
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { isUneditedUnit, unitText } from '../../src/cli/commands/setup/service-unit.ts'
+import { isUneditedUnit, lastingPath, unitText } from '../../src/cli/commands/setup/service-unit.ts'
 
 const shipped = readFileSync('examples/deploy/systemd/quorate.service', 'utf8')
 const usual = unitText(shipped, { node: '/usr/bin/node', script: '/usr/lib/node_modules/quorate/dist/cli/main.js' })
@@ -16,6 +16,15 @@ it('adds the folder of another Node.js to PATH, and quotes spaces and specifiers
   const text = unitText(shipped, { node: '/opt/my node/100%/node', script: '/opt/$&/main.js' })
   expect(text).toContain('\nEnvironment="PATH=/opt/my node/100%%:/usr/local/sbin:')
   expect(text).toContain('\nExecStart="/opt/my node/100%%/node" "/opt/$&/main.js" start')
+})
+
+it('names the current revision of a snap, because snapd deletes old ones', () => {
+  const paths = ['/snap/node/10653/bin/node', '/var/lib/snapd/snap/node/x1/bin/node', '/opt/snap/node/24/bin/node']
+  expect(paths.map(lastingPath)).toEqual([
+    '/snap/node/current/bin/node',
+    '/var/lib/snapd/snap/node/current/bin/node',
+    paths[2],
+  ])
 })
 
 it('tells a unit that it has written from an edited, a foreign and a masked one', () => {

@@ -9,7 +9,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { asOwner, resolveLinks } from './owner.ts'
 
 /** Far more than any secret, and less than a backup that is given by mistake. */
-const secretBytesMax = 1_048_576
+export const secretBytesMax = 1_048_576
 
 /** A link that another user has made is followed with that user's rights, or it could show them a file of root. */
 export async function openInput(file: string, flags: string | number = 'r'): Promise<FileHandle> {

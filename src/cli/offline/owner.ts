@@ -33,6 +33,17 @@ export function ownerOf(target: string): Owner {
   )
 }
 
+/**
+ * For a file that root writes under its own name, such as a backup. Throws if the way there has a link of another user
+ * that leads out of that user's files. The operator may have made such a link on purpose.
+ */
+export function refuseForeignLinks(file: string): void {
+  if (process.geteuid?.() !== 0) return
+  const operator = Number(process.env['SUDO_UID'])
+  for (const each of [file, path.dirname(file)])
+    if (resolveLinks(each).linkOwners.some(({ uid }) => uid !== operator)) ownerOf(each)
+}
+
 /** The owner of `target`, or if that does not exist, of the folder in which it will be made. */
 export function nearestOwnerOf(target: string): Owner {
   const parent = path.dirname(path.resolve(target))

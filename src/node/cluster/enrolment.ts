@@ -1,6 +1,8 @@
 /** Wires the CA of a cluster from `quorate create`: joins by link, renewal, and its replacement. */
+import { X509Certificate } from 'node:crypto'
 import { hasClusterCertificate, clusterCertificateFile } from '../../config/cluster-certificate.ts'
 import { CertificateRenewal } from '../../features/cluster/enrolment/certificate-renewal.ts'
+import { authorityNamesIn } from '../../features/cluster/enrolment/cluster-authority.ts'
 import { Enrolments, type EnrolmentsOptions } from '../../features/cluster/enrolment/enrolments.ts'
 import { sharedSettings } from '../../features/cluster/enrolment/shared-settings.ts'
 import { enrolmentState } from '../../features/cluster/enrolment/state.ts'
@@ -22,14 +24,18 @@ export function makeEnrolments(
 export function startAuthority(
   parts: Parts<'authority' | 'cluster' | 'operations' | 'peers' | 'selfChecks' | 'certificates'>,
 ): void {
-  const { config, cluster, authority, operations } = parts
+  const { config, cluster, authority, operations, disk } = parts
   operations.register(secretReplaceCa, async (_, { timeoutMs }) => {
     if (cluster.module(keyringState).tables.rotation.get('latest')?.completedAt === null)
       throw new OperatingError(
         'conflict',
         'the old cluster secret is still valid, and whoever has it could read a new CA key; see: quorate secret status',
       )
-    return { ca: await authority.replace(timeoutMs) }
+    // A backup of a cluster from `init` has no CA, also after it was restored on a node from `create`.
+    const file = clusterCertificateFile(config.node.dataDir)
+    const needsNames = authority.stored === undefined && disk.files.existsSync(file)
+    const leaf = needsNames ? new X509Certificate(await disk.files.readFile(file)) : null
+    return { ca: await authority.replace(timeoutMs, leaf && authorityNamesIn(leaf, advertisedHost(parts))) }
   })
   checkCertificate(parts, hasClusterCertificate(config) ? startRenewal(parts) : null)
 }

@@ -1,5 +1,6 @@
 import path from 'node:path'
 import { membershipFileName } from '../../config/check.ts'
+import { clusterCertificateFile } from '../../config/cluster-certificate.ts'
 import { downTimes } from '../../features/cluster/membership/outages.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { OutdatedSecret } from '../../features/security/tls/outdated-secret.ts'
@@ -12,7 +13,7 @@ import type { Parts } from '../parts.ts'
 
 /** Wires rotation of the cluster secret: operations, events and the metric. */
 export function startSecretRotation(
-  parts: Parts<'consensus' | 'cluster' | 'isLeader' | 'events' | 'metrics' | 'operations' | 'peers'>,
+  parts: Parts<'authority' | 'consensus' | 'cluster' | 'isLeader' | 'events' | 'metrics' | 'operations' | 'peers'>,
 ): void {
   const { node, consensus, cluster, peers, isLeader, operations, events, metrics, stops, clock, random, log } = parts
   const { secrets, sealer } = consensus
@@ -39,7 +40,11 @@ export function startSecretRotation(
   })
   stops.add('secret-rotation', () => rotation.stop())
   consensus.onStatus(() => rotation.trigger())
-  operations.register(secretStatus, () => rotation.status())
+  const certificateFile = clusterCertificateFile(parts.config.node.dataDir)
+  operations.register(secretStatus, () => ({
+    ...rotation.status(),
+    canReplaceCa: parts.authority.stored !== undefined || parts.disk.files.existsSync(certificateFile),
+  }))
   operations.register(secretRotate, async (input, { timeoutMs }) => {
     await cluster.requireLevel(keyringState.level, 'rotating the cluster secret', timeoutMs)
     await rotation.begin(input, timeoutMs)

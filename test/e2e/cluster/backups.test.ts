@@ -1,5 +1,6 @@
 /** Scheduled backups and `snapshot restore --replace` on a cluster from `quorate create`. The tests build on each other. */
 import { execFileSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import { appendFileSync, copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
@@ -79,7 +80,7 @@ it('restores a scheduled backup with one command, and the other machines join ag
     0,
     expect.stringMatching(/start --config[^]*token create --uses 2[^]*join LINK DIR --replace/),
   ])
-  expect(stderr).not.toContain('sign in again')
+  expect(stderr).not.toMatch(/sign in again|colleagues|may still be running/)
   await cluster.start('a')
   await hasVoters('n1')
   const again = (await cluster.json('token', 'create', '--uses', '2')).link
@@ -108,10 +109,14 @@ it('restores on a new machine from only a backup and the secret', async () => {
   expect((await restore('d', outside('backup'))).stderr).toContain('add --secret-file')
   const { code, stderr } = await restore('d', outside('backup'), '--secret-file', outside('secret'))
   expect([code, stderr]).toEqual([0, expect.stringContaining(`${cluster.at('d', 'secret')} holds another secret`)])
+  expect(stderr).toMatch(/colleagues.*\n +quorate key print/)
+  // The certificate is there before the start, so the printed sign-in works at the first attempt.
+  const issuerAt = (machine: string) => new X509Certificate(cluster.read(machine, 'data/tls/node.pem')).issuer
+  expect(issuerAt('d')).toBe(issuerAt('a'))
   await cluster.start('d')
   const [, connect] = /key print \| .*?(connect .*) -$/m.exec(stderr)
   writeFileSync(outside('key'), await must(['key', 'print'], 'd'))
-  await until('the sign-in', async () => (await cluster.run([...connect.split(' '), outside('key')], 'd')).code === 0)
+  await must([...connect.split(' '), outside('key')], 'd')
   const { link } = JSON.parse(await must(['token', 'create', '--json'], 'd'))
   expect(await cluster.join('e', link)).toMatchObject({ code: null })
   expect(await dataAt('d', 'd')).toEqual(['monday', 'monday'])

@@ -1,5 +1,6 @@
 /** The commands that repair a cluster from `quorate create`, after a mistake or a loss. The tests build on each other. */
 import { execFileSync, spawnSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import {
   chmodSync,
   mkdirSync,
@@ -15,7 +16,11 @@ import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { holdPorts, refuseOtherNodeAt } from '../../../src/cli/commands/setup/machine-checks.ts'
+import { loadConfig } from '../../../src/config/load.ts'
+import { savedSnapshot } from '../../fixtures/saved-snapshot.ts'
 import { waitFor } from '../../wait.ts'
+import { tryCli } from '../built-cli.ts'
 import { CreatedCluster } from '../created-cluster.ts'
 
 const cluster = new CreatedCluster()
@@ -39,6 +44,16 @@ it('create finishes after an attempt that was interrupted before its last step',
   renameSync(cluster.at('a', 'cluster.yaml'), cluster.at('a', 'cluster.yaml.creating'))
   expect((await cluster.create('a')).stderr).toContain('node n1 is ready')
   expect(await cluster.json('whoami')).toMatchObject({ principal: 'key:admin' })
+})
+
+it("join refuses a --host at which another machine's node answers", async () => {
+  // On loopback, the port would be in use here too, so this asks the check itself.
+  const port = await cluster.portOf('a')
+  await expect(refuseOtherNodeAt({ host: '127.0.0.1', port }, '127.0.0.2')).rejects.toThrow('--host 127.0.0.2')
+  const unused = await cluster.portOf('b')
+  const release = await holdPorts('127.0.0.1', unused, false)
+  await refuseOtherNodeAt({ host: '127.0.0.1', port: unused }, '127.0.0.2')
+  await release()
 })
 
 it('join finds the link in a pasted command', async () => {
@@ -95,3 +110,85 @@ it.runIf(canActAsUser)(
     expect(new Set(owners)).toEqual(new Set([4242]))
   },
 )
+
+const outside = (name: string) => path.join(cluster.root, name)
+const issuerAt = (machine: string) => new X509Certificate(cluster.read(machine, 'data/tls/node.pem')).issuer
+const restore = (machine: string, file: string, ...flags: string[]) =>
+  cluster.run(
+    ['snapshot', 'restore', file, '--config', cluster.at(machine, 'cluster.yaml'), '--replace', ...flags],
+    machine,
+  )
+
+it('a secret that is not new gets no new CA, and a plain repeat says that it has changed nothing', async () => {
+  await cluster.stop('a')
+  await cluster.create('c')
+  const rotate = (file: string, ...flags: string[]) => cluster.run(['secret', 'rotate', file, ...flags], 'c')
+  expect(await rotate('second')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warning') })
+  const before = issuerAt('c')
+  for (const file of ['second', cluster.at('c', 'secret')])
+    expect(await rotate(file, '--new-ca')).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('a file that does not exist yet'),
+    })
+  expect(await rotate('second')).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/warning: .*nothing has changed/),
+  })
+  expect(issuerAt('c')).toBe(before)
+})
+
+it('a restore warns while a former member answers, and needs nothing of a lost data directory', async () => {
+  await cluster.run(['snapshot', 'save', outside('of-c')], 'c')
+  rmSync(cluster.at('a', 'data'), { recursive: true })
+  const { code, stderr } = await restore('a', outside('of-c'), '--secret-file', outside('c/second'))
+  expect([code, stderr]).toEqual([
+    0,
+    expect.stringContaining(`a node answers at 127.0.0.1:${(await cluster.portOf('c')) + 1} (n1)`),
+  ])
+  expect(issuerAt('a')).toBe(issuerAt('c'))
+})
+
+it('a first node with its own certificate gets a new CA, and forms no cluster without its data', async () => {
+  await cluster.stop('c')
+  await cluster.run(['init', outside('own'), '--hosts', '127.0.0.1'], 'c')
+  edit('c', (file) => (file.tls = { certFile: outside('own/n1/cert.pem'), keyFile: outside('own/n1/key.pem') }))
+  // Release 0.10.0 did not write it, so a start does.
+  rmSync(cluster.at('c', 'origin.json'))
+  writeFileSync(outside('c/key'), (await cluster.run(['key', 'print'], 'c')).stdout)
+  await cluster.start('c')
+  const env = {
+    QUORATE_CA_FILE: outside('own/ca.pem'),
+    QUORATE_API_KEY: readFileSync(outside('c/key'), 'utf8'),
+    HOME: outside('own'),
+  }
+  const url = ['--url', `https://127.0.0.1:${await cluster.portOf('c')}`]
+  await until('its readiness', async () => (await tryCli(['status', '--check', ...url], { env })).code === 0)
+  const rotated = await tryCli(['secret', 'rotate', outside('third'), '--new-ca', ...url], { env })
+  expect(rotated).toMatchObject({ code: 0, stderr: expect.stringContaining('keeps its own certificate') })
+  await cluster.stop('c')
+  rmSync(cluster.at('c', 'data'), { recursive: true })
+  expect(await cluster.start('c')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('token create --replace n1'),
+  })
+  edit('c', (file) => (file.cluster.secretFile = outside('third')))
+  const { config, warnings } = loadConfig({ file: cluster.at('c', 'cluster.yaml') })
+  expect([config.cluster.bootstrapExpect, warnings]).toEqual([
+    null,
+    [expect.stringContaining('does not hold the data')],
+  ])
+})
+
+it('a backup without a CA is restored on a node from create, and the printed steps add a machine', async () => {
+  writeFileSync(outside('without-ca'), savedSnapshot(2))
+  await cluster.create('d', '--aliases', 'mcp.example.org')
+  await cluster.stop('d')
+  const { stderr } = await restore('d', outside('without-ca'))
+  expect(stderr).toMatch(/warning: this backup is from a cluster without a CA[^]*rotate FILE --new-ca[^]*token create/)
+  await cluster.start('d')
+  await until('its readiness', async () => (await cluster.run(['status', '--check'], 'd')).code === 0)
+  expect(await cluster.run(['secret', 'rotate', 'FILE', '--new-ca'], 'd')).toMatchObject({ code: 0 })
+  const { link } = JSON.parse((await cluster.run(['token', 'create', '--json'], 'd')).stdout)
+  expect((await cluster.join('e', link)).stderr).toContain('is ready')
+  expect(new X509Certificate(cluster.read('e', 'data/tls/node.pem')).checkHost('mcp.example.org')).toBeDefined()
+})

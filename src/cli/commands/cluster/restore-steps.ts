@@ -1,12 +1,13 @@
 /** The commands that make a whole cluster again, after `snapshot restore --replace` or `raft recover` on one node. */
 import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
-import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
+import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
 import type { NodeKeys } from '../../../config/needed-keys.ts'
+import { joinsByLink as isFromCreateOrJoin } from '../../../config/origin.ts'
 import type { Replaced } from '../../../features/cluster/backup/replace.ts'
 import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts'
-import { caFingerprint, rootOf } from '../../../features/security/invitations/certificates.ts'
+import { caFingerprint } from '../../../features/security/invitations/certificates.ts'
 import { formatLink } from '../../../model/cluster/cluster-link.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 
@@ -18,12 +19,23 @@ type Outcome = RestoreOptions &
     readonly givenDataDir: string | undefined
   }
 
+/** Stands for an address that comes from a variable of the service. */
+const unknownAddress = 'HOST:PORT'
+
 export type Step = readonly [what: string, ...commands: string[]]
 
 export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
   const { self } = terminal
   const { facts, isService, configFile, givenDataDir } = outcome
+  const joinsByLink =
+    isFromCreateOrJoin(outcome.keys, configFile) || existsSync(clusterCertificateFile(outcome.dataDir))
   sayOfSecret(terminal, outcome)
+  if (joinsByLink && outcome.ca === null)
+    warn(
+      terminal,
+      'this backup is from a cluster without a CA of its own, such as one from "quorate init"; until you make one, as shown below, no machine can join with a link, and no certificate is renewed',
+    )
+  const needsCa = joinsByLink && (outcome.ca === null || outcome.discardSecrets === true)
   const others = facts.voters.length + facts.learners.length - 1
   const dataDir = givenDataDir === undefined ? '' : ` --data-dir ${shellWord(givenDataDir)}`
   const start = isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}${dataDir}`
@@ -33,8 +45,9 @@ export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
   saySteps(terminal, [
     ...(others > 0 ? [stop] : []),
     ['start this node:', start],
-    ...certificateSteps(terminal, outcome),
-    ...joinSteps(terminal, { others, isService, joinsByLink: outcome.ca !== null }),
+    ...(needsCa ? [newCaStep(terminal, outcome)] : signInSteps(terminal, outcome)),
+    ...joinSteps(terminal, { others, isService, joinsByLink }),
+    ...(needsCa ? [] : colleagueSteps(outcome)),
     ['check the cluster:', `${self} status`],
   ])
 }
@@ -64,26 +77,49 @@ function textOf(file: string): string | null {
   }
 }
 
-/** The node replaces a certificate that is not from the restored CA, and a saved login then no longer trusts it. */
-function certificateSteps({ self }: Terminal, { ca, keys, dataDir, discardSecrets }: Outcome): Step[] {
-  if (ca === null) return []
-  if (discardSecrets === true)
-    return [
-      [
-        "make a new CA, because the old one's key was discarded; FILE receives a new cluster secret:",
-        `${self} secret rotate FILE --new-ca`,
-      ],
-    ]
-  const restored = new X509Certificate(ca).toString()
-  if (rootOf(readFileSync(clusterCertificateFile(dataDir), 'utf8')) === restored) return []
-  const urls = [`https://${keys.advertise.http ?? keys.listen.http}`]
-  const link = formatLink({ urls, token: null, pin: caFingerprint(restored), isPublic: false })
+function newCaStep({ self }: Terminal, { ca }: Outcome): Step {
+  const why = ca === null ? 'the backup has none' : "the old one's key was discarded"
+  return [
+    `make a new CA, because ${why}; FILE receives a new cluster secret; send your colleagues the command that this prints:`,
+    `${self} secret rotate FILE --new-ca`,
+  ]
+}
+
+/** A saved login no longer trusts a node that has a certificate from another CA. */
+function signInSteps({ self }: Terminal, outcome: Outcome): Step[] {
+  if (!outcome.hasNewCertificate) return []
   return [
     [
-      'sign in again, because the node now gets a certificate from the CA in the backup:',
-      `${self} key print | ${self} connect ${link} --force --no-clients --key-file -`,
+      'sign in again, because the node now has a certificate from the CA in the backup:',
+      `${self} key print | ${self} connect ${linkTo(outcome)} --force --no-clients --key-file -`,
     ],
   ]
+}
+
+/** Their logins and their MCP clients have only the old addresses. */
+function colleagueSteps(outcome: Outcome): Step[] {
+  const address = httpAddressOf(outcome)
+  const { formerMembers } = outcome
+  if (address === unknownAddress || formerMembers.length === 0) return []
+  if (formerMembers.some(({ addresses }) => addresses.http === address)) return []
+  return [
+    [
+      `the old cluster had no node at ${address}; unless your colleagues use an address or a name that still works, have each of them run this, and restart their MCP clients:`,
+      `quorate key print | quorate connect ${linkTo(outcome)} --force --key-file -`,
+    ],
+  ]
+}
+
+function linkTo(outcome: Outcome): string {
+  const { ca, keys } = outcome
+  const urls = [`${keys.tls.certFile === null ? 'http' : 'https'}://${httpAddressOf(outcome)}`]
+  if (ca === null || !hasClusterCertificate(keys)) return urls.join()
+  return formatLink({ urls, token: null, pin: caFingerprint(new X509Certificate(ca).toString()), isPublic: false })
+}
+
+function httpAddressOf({ keys }: Outcome): string {
+  const isUnknown = keys.advertise.http === null && keys.skipped.some((key) => /^(?:listen|advertise)\.http$/.test(key))
+  return isUnknown ? unknownAddress : (keys.advertise.http ?? keys.listen.http)
 }
 
 type Rejoining = {

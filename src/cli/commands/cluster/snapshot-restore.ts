@@ -14,6 +14,7 @@ import { asOwner } from '../../offline/owner.ts'
 import { openStoppedNode, type StoppedNode } from '../../offline/stopped-node.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+import { warnIfOldClusterRuns } from './former-members.ts'
 import { warnIfIncomplete } from './incomplete-snapshot.ts'
 
 type Options = Readonly<
@@ -75,6 +76,7 @@ async function fill(terminal: Terminal, request: RestoreOptions, node: StoppedNo
   const { restoreSnapshot } = await import('../../../features/cluster/backup/restore.ts')
   const restored = await asOwner(node.owner, () => restoreSnapshot(request))
   report(terminal, request, restored, options)
+  await checkOldCluster(terminal, request, node, restored)
   const { facts } = restored
   if (facts.sealedSecrets && discardSecrets !== true && givenSecret === null)
     say(
@@ -95,6 +97,7 @@ async function replace(
   const { sayNextSteps } = await import('./restore-steps.ts')
   const replaced = await asOwner(node.owner, () => replaceWithSnapshot({ ...request, ...node, now: Date.now() }))
   report(terminal, request, replaced, options)
+  await checkOldCluster(terminal, request, node, replaced)
   const { aside } = replaced.founded
   if (aside !== null)
     say(terminal, `moved the old data to ${path.resolve(request.dataDir, aside)}; delete it when you no longer need it`)
@@ -104,6 +107,16 @@ async function replace(
     await asOwner(node.owner, () =>
       sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir }),
     )
+}
+
+/** Without `--config`, this may be a trial beside the cluster. With `--cluster-id`, voters of the new one may answer. */
+async function checkOldCluster(
+  terminal: Terminal,
+  { clusterId }: RestoreOptions,
+  { configFile, keys }: StoppedNode,
+  { formerMembers }: Restored,
+): Promise<void> {
+  if (configFile !== null && clusterId === null) await warnIfOldClusterRuns(terminal, formerMembers, keys.cluster.join)
 }
 
 /** It may have had another file or other options, so the restore that was asked for still follows. */

@@ -7,6 +7,7 @@ import { printsJson, type CommandContext, type NodeOptions } from '../../command
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { readSecretFile } from '../../offline/input.ts'
+import { refuseForeignLinks } from '../../offline/owner.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { warnIfIncomplete } from './incomplete-snapshot.ts'
@@ -28,6 +29,7 @@ export function addSnapshot(program: Command, context: CommandContext): void {
 }
 
 async function save({ terminal, client, options }: Invocation<SaveOptions>, file: string): Promise<void> {
+  refuseForeignLinks(file)
   const consistency = options.stale === true ? 'stale' : undefined
   const { writeSnapshotFile } = await import('../../../features/cluster/backup/snapshot-file.ts')
   const parts = client.download(snapshotSave, { consistency }, { waitMs: encodeMsMax, silenceMs })

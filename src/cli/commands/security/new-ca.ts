@@ -15,21 +15,29 @@ import { answers } from '../../sign-in-destination.ts'
 /** A node needs about a second to replace its certificate and to notice the file. */
 const switchMs = 30_000
 
-/** The link with which clients connect. It is read first, so that nothing is rotated for a cluster without a CA. */
-export async function setupWithOwnCa(client: ApiClient): Promise<ClusterLink> {
-  const { ca, link } = await client.call(clientSetup, {})
-  const parsed = parseLink(link)
-  if (parsed !== null && ca !== null && new X509Certificate(ca).subject.startsWith(`CN=${clusterAuthorityPrefix}`))
-    return parsed
+type Setup = {
+  /** The link with which clients connect. */
+  readonly link: ClusterLink
+  /** False if an admin has given the answering node another certificate. */
+  readonly usesClusterCa: boolean
+}
+
+/** It is read first, so that nothing is rotated for a cluster without a CA. Release 0.10.0 does not say `canReplaceCa`. */
+export async function setupWithOwnCa(client: ApiClient, canReplaceCa: boolean | undefined): Promise<Setup> {
+  const { ca, link: text } = await client.call(clientSetup, {})
+  const link = parseLink(text)
+  const usesClusterCa = ca !== null && new X509Certificate(ca).subject.startsWith(`CN=${clusterAuthorityPrefix}`)
+  if (link !== null && (canReplaceCa ?? usesClusterCa)) return { link, usesClusterCa }
   throw new OperatingError(
     'not-configured',
     '--new-ca is for a cluster from "quorate create"; for one from "quorate init", run: quorate init DIR --renew --new-ca',
   )
 }
 
-export async function replaceCa(terminal: Terminal, client: ApiClient, link: ClusterLink): Promise<void> {
+export async function replaceCa(terminal: Terminal, client: ApiClient, { link, usesClusterCa }: Setup): Promise<void> {
   const { self, env } = terminal
   const { ca } = await client.call(secretReplaceCa, {})
+  if (!usesClusterCa) return sayOfOtherNodes(terminal, client.url, { link, ca })
   // The new CA came over the connection that this login trusts.
   const store = SavedLogins.of(env)
   await store?.update(client.url, (login) => (login?.caFile === undefined ? login : { ...login, ...store.saveCa(ca) }))
@@ -46,6 +54,21 @@ export async function replaceCa(terminal: Terminal, client: ApiClient, link: Clu
       `each user must run this, and restart their MCP clients:`,
       `  quorate key print | quorate connect ${formatLink({ ...link, pin: caFingerprint(ca) })} --force --key-file -`,
       `to check the nodes: ${self} status`,
+    ].join('\n'),
+  )
+}
+
+/** This login trusts the node's own certificate, which stays, so the login must stay too. */
+function sayOfOtherNodes(terminal: Terminal, url: string, { link, ca }: { link: ClusterLink; ca: string }): void {
+  const caFile = SavedLogins.of(terminal.env)?.saveCa(ca).caFile
+  const others = link.urls.filter((each) => each !== url)
+  const urls = others.length > 0 ? others : link.urls
+  say(
+    terminal,
+    [
+      `the cluster has a new CA${caFile === undefined ? '' : `, which is in ${caFile}`}; ${url} keeps its own certificate, so its clients notice nothing`,
+      'the other nodes replace the certificates that they have from the cluster; whoever trusted the old CA must run this, and restart their MCP clients:',
+      `  quorate key print | quorate connect ${formatLink({ ...link, urls, pin: caFingerprint(ca) })} --force --key-file -`,
     ].join('\n'),
   )
 }

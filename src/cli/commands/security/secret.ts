@@ -1,9 +1,11 @@
 /** `quorate secret`: rotate the cluster secret. */
 import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import type { Command } from 'commander'
 import type { View } from '../../../operations/operation.ts'
+import { idOf } from '../../../features/security/tls/held-secrets.ts'
 import { secretRotate, secretStatus, type secretView } from '../../../features/security/tls/operations.ts'
+import { secretBytesMin } from '../../../model/cluster/handshake.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { realClock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
@@ -11,7 +13,9 @@ import { onward, millisecondsOption, type CommandContext, type NodeOptions } fro
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows } from '../../printers/printers.ts'
 import { replaceCa, setupWithOwnCa } from './new-ca.ts'
-import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
+import { readInput, secretBytesMax } from '../../offline/input.ts'
+import { refuseForeignLinks } from '../../offline/owner.ts'
+import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 
 type Status = View<typeof secretView>
 type RotateOptions = NodeOptions & { readonly force?: boolean; readonly newCa?: boolean; readonly waitMs: string }
@@ -33,10 +37,22 @@ async function show({ terminal, client, report }: Invocation): Promise<void> {
 async function rotate({ terminal, client, options, report }: Invocation<RotateOptions>, file: string): Promise<void> {
   const { force = false } = options
   const deadline = realClock.monotonic() + millisecondsOption('--wait-ms', options.waitMs, 0)
-  const setup = options.newCa === true ? await setupWithOwnCa(client) : null
-  let status = await client.call(secretRotate, { secret: readOrGenerate(terminal, file), force })
+  const before = await client.call(secretStatus, {})
+  const setup = options.newCa === true ? await setupWithOwnCa(client, before.canReplaceCa) : null
+  // Whoever has the cluster secret can read the key of a new CA. So a secret that is not new locks nobody out.
+  const objectToOldSecret = (problem: string): void => {
+    const again = onward(terminal, options, `secret rotate NEW-FILE${setup === null ? '' : ' --new-ca'}`)
+    const wayOut = `to lock out former members, name a file that does not exist yet: ${again}`
+    if (setup !== null) throw new OperatingError('conflict', `${problem}; the CA was not replaced; ${wayOut}`)
+    warn(terminal, `${problem}; ${wayOut}`)
+  }
+  const secret = await readOrGenerate(terminal, file)
+  if (Buffer.byteLength(secret) >= secretBytesMin && before.earlierSecretIds?.includes(idOf(secret)) === true)
+    objectToOldSecret(`the cluster has used the secret in ${file} before, so former members may have it`)
+  let status = await client.call(secretRotate, { secret, force })
   const target = status.nextSecretId ?? status.secretId
-  if (isFinished(status)) say(terminal, `the cluster already uses the secret in ${file}`)
+  const isRepeat = status.nextSecretId === null
+  if (isRepeat) objectToOldSecret(`the cluster already uses the secret in ${file}, so nothing has changed`)
   for (let shown = ''; !isFinished(status);) {
     const waiting = `waiting for ${namesIn(status, 'pending') || 'the nodes to retire the old secret'}`
     if (realClock.monotonic() >= deadline) {
@@ -49,7 +65,7 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
       const wayOut =
         setup === null
           ? 'start or remove unreachable nodes'
-          : 'the CA is not replaced yet: start or remove unreachable nodes and repeat this command'
+          : 'the CA is not replaced yet: start or remove unreachable nodes and repeat this command, with a new file if the rotation has finished by then'
       throw new OperatingError(
         'change-under-way',
         `the rotation is still ${waiting}, and the old secret stays valid until it finishes; ${wayOut}, or run: ${forced}`,
@@ -60,6 +76,8 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
     status = await client.call(secretStatus, {})
   }
   if (status.secretId !== target) throw new OperatingError('conflict', 'another rotation has replaced this one')
+  if (!isRepeat && status.formerHolders !== undefined)
+    objectToOldSecret(`${status.formerHolders.join(', ')} received the secret in ${file}, and then left the cluster`)
   report(status, () => print(terminal, status))
   say(terminal, `next: back up ${file}, and copy it to cluster.secretFile on each node that has one`)
   if (setup !== null) await replaceCa(terminal, client, setup)
@@ -74,13 +92,14 @@ function namesIn({ nodes }: Status, wanted: Status['nodes'][number]['state']): s
 }
 
 /** The secret is on disk before the cluster depends on it. */
-function readOrGenerate(terminal: Terminal, file: string): string {
+async function readOrGenerate(terminal: Terminal, file: string): Promise<string> {
+  refuseForeignLinks(file)
   try {
     if (!existsSync(file)) {
       writeFileSync(file, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flag: 'wx', flush: true })
       say(terminal, `generated a new secret in ${file}`)
     }
-    return readFileSync(file, 'utf8').trim()
+    return (await readInput(file, secretBytesMax)).toString().trim()
   } catch (cause) {
     throw new OperatingError('bad-request', `cannot read or create the secret file ${file}`, { cause })
   }

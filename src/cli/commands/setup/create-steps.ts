@@ -31,7 +31,7 @@ import { pendingKeyName } from './earlier-node.ts'
 import { checkClock, hasOnlyIpv6, holdPorts, ownHost } from './machine-checks.ts'
 import { localUrlOf, startCommand, urlOf } from './new-node.ts'
 import { inheritedSecret, refuseContradictions } from './node-environment.ts'
-import { writePrivateFile, type Place } from './place.ts'
+import { pendingFileOf, writePrivateFile, type Place } from './place.ts'
 import { checkServicePort } from './service.ts'
 import { badUsage } from './setup-options.ts'
 
@@ -56,7 +56,7 @@ export async function createCluster(context: CommandContext, request: CreateRequ
   const { place, clusterName, port, aliases } = request
   const { configFile, owners } = place
   const secretFile = path.join(place.dir, 'secret')
-  const pendingFile = `${configFile}.creating`
+  const pendingFile = pendingFileOf(place)
 
   // 1. Refuse whatever can be refused, before anything is written.
   if (place.isService) checkServicePort(port)

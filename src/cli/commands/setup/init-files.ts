@@ -16,6 +16,7 @@ import type { ExistingNode } from '../../../features/security/tls/added-node.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { decodeText } from '../../../std/text/decode-text.ts'
 import { replaceFile } from '../../../std/os/platform.ts'
+import { refuseForeignLinks } from '../../offline/owner.ts'
 
 /** Writes the files of `quorate init`, all private except the CA certificate. It never overwrites one. */
 export function writeAll(dir: string, files: ReadonlyMap<string, string>): void {
@@ -45,6 +46,7 @@ export function replaceAll(
 ): string {
   const targets = Array.from(files, ([name, text]) => {
     const named = path.join(dir, name)
+    refuseForeignLinks(named)
     const exists = existsSync(named)
     return { file: exists ? realpathSync(named) : named, text, exists, isKept: keeps(name) }
   })

@@ -28,7 +28,9 @@ const joinMs = 90_000
 /** No message repeats the text, because it may hold a token. */
 export async function readLink(terminal: Terminal, given: string | undefined): Promise<Link> {
   const { self } = terminal
-  const text = linkIn(given === '-' ? await readSecret(terminal, 'The link: ') : (given ?? ''), /quorate:\/\//)
+  const pasted = (given === '-' ? await readSecret(terminal, 'The link: ') : (given ?? '')).trim()
+  // A node's id, which ends some links, may itself end with a full stop.
+  const text = /^quorate:\S+[\w.-]$/.test(pasted) ? pasted : linkIn(pasted, /quorate:\/\//)
   const link = parseJoinLink(text)
   if (link !== null) return { ...link, token: parseJoinToken(link.token) }
   const source = `"${self} create" prints one on the first machine, and "${self} token create" prints another wherever an admin is signed in`

@@ -32,7 +32,7 @@ import { askToJoin, reachCluster, type Link } from './join-request.ts'
 import { hasOnlyIpv6, holdPorts, refuseOtherNodeAt } from './machine-checks.ts'
 import type { NewNode } from './new-node.ts'
 import { inheritedSecret, refuseContradictions } from './node-environment.ts'
-import { writePrivateFile, type Place } from './place.ts'
+import { pendingFileOf, writePrivateFile, type Place } from './place.ts'
 import { checkServicePort } from './service.ts'
 import { usualPort } from './setup-options.ts'
 
@@ -72,14 +72,18 @@ export async function joinCluster(context: CommandContext, request: JoinRequest)
   const mayVote = request.vote && earlier.file?.keys.node.voter !== false
   const formerId = earlier.file?.keys.node.id ?? null
   const release = await asOwner(owners.dataDir, () => holdPorts(host, port, isIpv6))
-  const ask = async (): Promise<Awaited<ReturnType<typeof askToJoin>> & { readonly key: string }> => {
+  let key: string
+  let answer: Awaited<ReturnType<typeof askToJoin>>
+  try {
     await refuseOtherNodeAt({ host, port }, address)
-    const key = await asOwner(owners.dataDir, () => pendingKey(dataDir))
+    key = await asOwner(owners.dataDir, () => pendingKey(dataDir))
     const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' })
     const ports = mayVote ? [port + 1, port + 2] : []
-    return { key, ...(await askToJoin(context, link, { publicKey, host, address, ports, id, formerId })) }
+    answer = await askToJoin(context, link, { publicKey, host, address, ports, id, formerId })
+  } finally {
+    await release()
   }
-  const { enrolment, key, ...joined } = await ask().finally(release)
+  const { enrolment, ...joined } = answer
   say(terminal, `cluster "${joined.clusterName}" has admitted this machine as ${enrolment.node}`)
   warnOfDifferences(terminal, enrolment, { host, formerId, configFile })
 
@@ -108,6 +112,7 @@ export async function joinCluster(context: CommandContext, request: JoinRequest)
   const kept = earlier.file === null ? null : keptFile(terminal, configFile, earlier.file, node)
   await asOwner(owners.dir, () => {
     if (kept === null && earlier.hasFile) renameSync(configFile, `${configFile}.${aside}`)
+    rmSync(pendingFileOf(place), { force: true })
     writePrivateFile(originFile(configFile), originText(node.id))
     writePrivateFile(configFile, kept?.text ?? nodeFileText(node))
   })

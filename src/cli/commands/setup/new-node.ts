@@ -126,7 +126,11 @@ async function announce(
   for (; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
     const reason = await whyNotReady(terminal, place, node).catch(async (error: unknown) => {
       await onNoAnswer?.()
-      return describeError(error)
+      // The error's own advice is for commands that take --url.
+      const cause = error instanceof OperatingError && error.code === 'timeout' ? error.cause : undefined
+      return cause === undefined
+        ? describeError(error)
+        : `no answer at ${localAddressOf(node)}: ${describeError(cause)}`
     })
     if (reason === null) {
       say(terminal, `node ${node.id} is ready, and serves MCP at ${urlOf(node)}/mcp`)

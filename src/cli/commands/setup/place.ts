@@ -57,6 +57,11 @@ function isInNodeDir(): boolean {
   return existsSync(usualFile) && (path.basename(process.cwd()) === usualDir || signs.some((file) => existsSync(file)))
 }
 
+/** The node's file while `create` is not finished. It tells the next attempt that no node has used what it finds. */
+export function pendingFileOf({ configFile }: Place): string {
+  return `${configFile}.creating`
+}
+
 /** Only its owner can read the file, and a crash leaves either the old one or the new one. It follows no link. */
 export function writePrivateFile(file: string, text: string): void {
   mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 })

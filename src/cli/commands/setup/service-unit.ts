@@ -18,6 +18,11 @@ export function unitText(shipped: string, { node, script }: Program): string {
   return headOf(body) + body
 }
 
+/** snapd deletes the folder of a revision after two refreshes, but keeps the link `current` beside it up to date. */
+export function lastingPath(file: string): string {
+  return file.replace(/^((?:\/var\/lib\/snapd)?\/snap\/[^/]+)\/x?\d+\//, '$1/current/')
+}
+
 /** False for a unit that an admin has written or changed. */
 export function isUneditedUnit(text: string): boolean {
   const body = text.slice(text.indexOf('\n') + 1)

@@ -14,7 +14,7 @@ import type { Account } from '../../offline/owner.ts'
 import { servicePlace } from '../../offline/stopped-node.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { cacheFolders, precompile } from './precompile.ts'
-import { isUneditedUnit, unitText, type Program } from './service-unit.ts'
+import { isUneditedUnit, lastingPath, unitText, type Program } from './service-unit.ts'
 import { badUsage } from './setup-options.ts'
 
 export const startServiceCommand = 'sudo quorate start --service'
@@ -91,7 +91,7 @@ function isRunning(): Promise<boolean> {
 
 /** The PATH of systemd may have neither. */
 function program(): Program {
-  return { node: realpathSync(process.execPath), script: realpathSync(process.argv[1] ?? '') }
+  return { node: lastingPath(realpathSync(process.execPath)), script: lastingPath(realpathSync(process.argv[1] ?? '')) }
 }
 
 /** The user and the group may each exist already. */

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { hasClusterCertificate } from '../../../config/cluster-certificate.ts'
 import { readNodeKeys } from '../../../config/needed-keys.ts'
-import { hasOriginRecord, originFile, originText } from '../../../config/origin.ts'
+import { addOriginRecord } from '../../../config/origin.ts'
 import { parseAddress } from '../../../model/addresses.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { asOwner, ownerOf } from '../../offline/owner.ts'
@@ -10,7 +10,7 @@ import { readNodeFile } from '../../offline/stopped-node.ts'
 import { say, type Terminal } from '../../printers/terminal.ts'
 import { warnOfLostAddress } from './lost-address.ts'
 import { awaitService } from './new-node.ts'
-import { placeOfService, writePrivateFile } from './place.ts'
+import { placeOfService } from './place.ts'
 import { checkService, serviceEnvironment, startService } from './service.ts'
 import { badUsage } from './setup-options.ts'
 
@@ -31,9 +31,7 @@ export async function startAsService(terminal: Terminal): Promise<ExitCode> {
   })
   await asOwner(ownerOf(place.dataDir), () => warnOfLostAddress(terminal, config))
   const { id } = config.node
-  // Release 0.10.0 did not record this, and the node itself cannot write there.
-  if (id !== null && hasClusterCertificate(config) && !hasOriginRecord(place.configFile, id))
-    await asOwner(ownerOf(place.dir), () => writePrivateFile(originFile(place.configFile), originText(id)))
+  await asOwner(ownerOf(place.dir), () => addOriginRecord(config, place.configFile))
   const listen = parseAddress(config.listen.http)
   const address = parseAddress(config.advertise.http ?? config.listen.http)
   const sayNext = (): void =>

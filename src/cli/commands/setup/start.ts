@@ -7,6 +7,7 @@
  */
 import { Option, type Command } from 'commander'
 import { checkStart } from '../../../config/check.ts'
+import { addOriginRecord } from '../../../config/origin.ts'
 import type { FlagOverride } from '../../../config/override.ts'
 import type { Config } from '../../../config/schema.ts'
 import type { NodeOptions, RunningNode } from '../../../node/node.ts'
@@ -91,6 +92,7 @@ export async function runNode(
   if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void reload().catch(() => undefined))
   checkStart(config, { insecure: options.insecure === true })
   await warnOfLostAddress(terminal, config)
+  if (configSource !== undefined) addOriginRecord(config, configSource.file)
   const noInit = missingInitWarning()
   if (noInit !== null) warn(terminal, noInit)
   const reloads = options.reloadSocket === undefined ? null : await serveReloads(options.reloadSocket, reload)

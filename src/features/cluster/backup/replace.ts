@@ -7,21 +7,20 @@ import { link, mkdir, realpath, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { LevelRecords } from '../../../cluster/storage/level-records.ts'
 import { membershipFileName } from '../../../config/check.ts'
-import { clusterCertificateFile, hasClusterCertificate } from '../../../config/cluster-certificate.ts'
+import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
 import { configuredSecret, type NodeKeys } from '../../../config/needed-keys.ts'
 import { entryOf } from '../../../config/sections/backup.ts'
-import { parseAddress } from '../../../model/addresses.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { secretIdsOf } from '../../../state/machine/keyring.ts'
 import { realFiles } from '../../../std/os/files.ts'
 import { idOf, secretAtStart, secretsFileName } from '../../security/tls/held-secrets.ts'
-import { mayCertify } from '../enrolment/cluster-authority.ts'
-import { enrolmentState, type StoredAuthority } from '../enrolment/state.ts'
+import { writeCertificate } from '../enrolment/certificate-renewal.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { readMembership } from '../membership/membership-file.ts'
 import { bootstrapCluster, removeStaging, type Founding } from './bootstrap-files.ts'
 import { asideName, asidePrefix, outlastingNames } from './move-aside.ts'
 import { prepareRestore, type Restored, type RestoreOptions } from './restore.ts'
+import { certificateFor } from './restored-certificate.ts'
 
 export type ReplaceOptions = RestoreOptions & {
   readonly keys: NodeKeys
@@ -30,8 +29,10 @@ export type ReplaceOptions = RestoreOptions & {
 }
 
 export type Replaced = Restored & {
-  /** The CA from which the node will get its certificate. Null unless node and backup are from `create` or `join`. */
+  /** The certificate of the CA in the backup. Null if its cluster is not from `quorate create`. */
   readonly ca: string | null
+  /** The node has got a certificate from that CA, instead of one from another. */
+  readonly hasNewCertificate: boolean
   /** The node starts with the given secret, instead of the one that it had. */
   readonly hasNewSecret: boolean
 }
@@ -41,16 +42,21 @@ export async function replaceWithSnapshot(options: ReplaceOptions): Promise<Repl
   const { dataDir } = options
   const release = await keepNodeStopped(dataDir)
   try {
-    const { founding, facts } = await prepareRestore(options)
-    const ca = authorityFor(options, founding)
-    const { replacedFiles, membership } = await settleSecret(options, founding)
+    // 1. Check the backup, and that this node can use it.
+    const { founding, ...read } = await prepareRestore(options)
+    const { secret, replacedFiles, membership } = await settleSecret(options, founding)
+    const { ca, issued } = await certificateFor(options, founding.image, secret)
+    // 2. Decide what stays in place.
     const secretFiles = [membershipFileName, secretsFileName].filter((name) => !replacedFiles.includes(name))
     const kept = [...outlastingNames, ...secretFiles, ...(await ownFilesIn(options))]
     const names = await namesIn(realFiles, dataDir)
     const hasOldData = names.some((name) => ![...kept, stagingName].includes(name) && !name.startsWith(asidePrefix))
     const aside = hasOldData ? unusedAsideName(names, options.now) : null
+    // 3. Build the new data, move the old data aside, and put the new data in place.
     const founded = await bootstrapCluster({ ...founding, aside, kept, membership })
-    return { founded, facts, ca, hasNewSecret: replacedFiles.length > 0 }
+    // 4. Replace a certificate from another CA.
+    if (issued !== null) await writeCertificate(realFiles, clusterCertificateFile(dataDir), issued)
+    return { ...read, founded, ca, hasNewCertificate: issued !== null, hasNewSecret: replacedFiles.length > 0 }
   } finally {
     await release()
   }
@@ -90,29 +96,11 @@ export async function keepNodeStopped(dataDir: string): Promise<() => Promise<vo
   }
 }
 
-function authorityFor({ keys, dataDir, configFile }: ReplaceOptions, { image }: Founding): string | null {
-  if (!hasClusterCertificate(keys)) return null
-  if (!existsSync(clusterCertificateFile(dataDir)))
-    throw new OperatingError(
-      'bad-request',
-      `${dataDir} has lost the certificate of this node; move ${path.dirname(configFile)} away, run "quorate create", stop the new node, and restore there with --secret-file`,
-    )
-  const row = image.rows.find(({ table }) => table === `${enrolmentState.name}.authority`)
-  if (row === undefined) return null
-  const authority = row.value as StoredAuthority
-  const host = parseAddress(keys.advertise.http ?? keys.listen.http)?.host ?? ''
-  if (mayCertify(authority, host)) return authority.cert
-  throw new OperatingError(
-    'bad-request',
-    `the CA in the backup may certify only ${authority.dnsNames.join(', ')} and IP addresses, not ${host}; put this machine's IP address under "advertise" in ${configFile}`,
-  )
-}
-
 /** Makes sure that the node will start with a secret that opens the backup. Says which files must go for that. */
 async function settleSecret(
   { keys: { cluster }, dataDir, nodeId, givenSecret }: ReplaceOptions,
   { image, clusterId }: Founding,
-): Promise<Pick<Founding, 'membership'> & { readonly replacedFiles: readonly string[] }> {
+): Promise<Pick<Founding, 'membership'> & { readonly secret: string; readonly replacedFiles: readonly string[] }> {
   const stored = await readMembership(realFiles, dataDir)
   if (stored !== null && stored.node !== nodeId)
     throw new OperatingError('bad-request', `${dataDir} belongs to node ${stored.node}, not to ${nodeId}`)
@@ -122,7 +110,8 @@ async function settleSecret(
   const current = first === undefined ? undefined : await secretAtStart(realFiles, dataDir, first)
   if (givenSecret === null) {
     const needed = secretIdsOf(image.rows)
-    if (current !== undefined && (needed.length === 0 || needed.includes(idOf(current)))) return { replacedFiles: [] }
+    if (current !== undefined && (needed.length === 0 || needed.includes(idOf(current))))
+      return { secret: current, replacedFiles: [] }
     const wanted = needed.length === 0 ? 'a cluster secret' : `the cluster secret ${needed.join(' or ')}`
     throw new OperatingError(
       'wrong-secret',
@@ -130,8 +119,8 @@ async function settleSecret(
     )
   }
   const { secret, file: secretFile } = givenSecret
-  if (secret === current) return { replacedFiles: [] }
-  if (secret === configured) return { replacedFiles: [secretsFileName] }
+  if (secret === current) return { secret, replacedFiles: [] }
+  if (secret === configured) return { secret, replacedFiles: [secretsFileName] }
   if (configured !== null)
     throw new OperatingError(
       'wrong-secret',
@@ -140,7 +129,7 @@ async function settleSecret(
   const joined = { clusterName: cluster.name, peers: [], ...stored?.joined, clusterId, secret }
   const tokenClusterId = stored?.tokenClusterId ?? stored?.joined?.clusterId
   const membership = { ...stored, node: nodeId, joined, tokenClusterId }
-  return { replacedFiles: [membershipFileName, secretsFileName], membership }
+  return { secret, replacedFiles: [membershipFileName, secretsFileName], membership }
 }
 
 /** The entries of the data directory that hold the admin's files, which the node or a second attempt still needs. */

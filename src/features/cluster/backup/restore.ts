@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { crc32 } from '../../../std/hash.ts'
+import type { Addresses } from '../../../model/addresses.ts'
 import { compareIds } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
@@ -38,9 +39,9 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       'bad-request',
       `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): to move its data aside, stop the node and restore with --config FILE --replace; or choose another directory`,
     )
-  const { founding, facts } = await prepareRestore(options)
+  const { founding, ...read } = await prepareRestore(options)
   await verifyKept(founding.image, dataDir, nodeId)
-  return { founded: await bootstrapCluster(founding), facts }
+  return { founded: await bootstrapCluster(founding), ...read }
 }
 
 export type RestoreOptions = {
@@ -59,12 +60,18 @@ export type RestoreOptions = {
 /** The content of `--secret-file`. */
 export type GivenSecret = { readonly file: string; readonly secret: string }
 
-export type Restored = { readonly founded: Founded; readonly facts: SnapshotFacts }
+export type FormerMember = { readonly id: NodeId; readonly addresses: Addresses }
+
+export type Restored = {
+  readonly founded: Founded
+  readonly facts: SnapshotFacts
+  readonly formerMembers: readonly FormerMember[]
+}
 
 /** Reads the file and checks the options against it. It changes nothing. */
 export async function prepareRestore(
   options: RestoreOptions,
-): Promise<{ readonly founding: Founding; readonly facts: SnapshotFacts }> {
+): Promise<Omit<Restored, 'founded'> & { readonly founding: Founding }> {
   const { backup, dataDir, nodeId, voters, clusterId, givenSecret, discardSecrets = false } = options
   if (!voters.includes(nodeId))
     throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
@@ -84,7 +91,8 @@ export async function prepareRestore(
     )
   const copyBlobs = (target: BlobFiles): Promise<unknown> => readBlobs(backup, blobsIn(image.rows), target)
   const founding = { dataDir, nodeId, voters, image, copyBlobs, term: snapshot.term, aside: null }
-  return { founding: { ...founding, clusterId: clusterId ?? newClusterId(mark) }, facts }
+  const formerMembers = image.members.map(({ node, addresses }) => ({ id: node, addresses }))
+  return { founding: { ...founding, clusterId: clusterId ?? newClusterId(mark) }, facts, formerMembers }
 }
 
 /** A node that joined with a token, or has seen a rotation, starts from the secret in its data directory. */

@@ -3,7 +3,9 @@
  * sign, and no machine is special. The price is that a former member may have kept the key. The CA is therefore
  * constrained to the DNS names that `create` was given.
  */
+import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
+import { certifiableHost } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
@@ -25,6 +27,16 @@ const sealContext = 'cluster CA'
 
 export function authorityNames(host: string, aliases: readonly string[]): AuthorityNames {
   return { dnsNames: certificateNames(host, aliases).filter((name) => isIP(name) === 0), aliases }
+}
+
+/** The names that `create` was given, read back from the certificate that it made for the node at `host`. */
+export function authorityNamesIn(leaf: X509Certificate, host: string): AuthorityNames {
+  const names = Array.from(leaf.subjectAltName?.matchAll(/(?:DNS|IP Address):([^,]+)/g) ?? [], ([, name = '']) => name)
+  const own = certificateNames(host, [])
+  return authorityNames(
+    host,
+    names.map((name) => certifiableHost(name) ?? name).filter((name) => !own.includes(name)),
+  )
 }
 
 export async function newClusterAuthority({ dnsNames }: AuthorityNames, now: number): Promise<Authority> {
@@ -55,32 +67,39 @@ export class ClusterAuthority {
     await state.propose('setAuthority', { cert, sealedKey, dnsNames, aliases }, { timeoutMs })
   }
 
-  /** Every node then replaces its certificate. Returns the new CA's. */
-  async replace(timeoutMs: number): Promise<string> {
+  /** Every node then replaces its certificate. Returns the new CA's. `firstNames` are for a cluster that has no CA yet. */
+  async replace(timeoutMs: number, firstNames: AuthorityNames | null = null): Promise<string> {
     const { state, clock } = this.#options
     await state.barrier(timeoutMs)
-    const { stored } = this
-    if (stored === undefined)
+    const names = this.stored ?? firstNames
+    if (names === null)
       throw new OperatingError(
         'not-configured',
         'this cluster stores no CA, because it is not from "quorate create"; for a cluster from "quorate init", run: quorate init DIR --renew --new-ca',
       )
-    const authority = await newClusterAuthority(stored, clock.now())
-    await this.store(authority, stored, timeoutMs)
+    const authority = await newClusterAuthority(names, clock.now())
+    await this.store(authority, names, timeoutMs)
     return authority.cert
   }
 
-  async open({ cert, sealedKey }: StoredAuthority): Promise<Authority> {
-    const { sealer, clock } = this.#options
-    const { openAuthority } = await import('../../security/tls/authority.ts')
-    try {
-      return await openAuthority({ cert, key: sealer.open(sealedKey, sealContext) }, clock.now())
-    } catch {
-      // The cause would advise commands for the files of `quorate init`.
-      throw new OperatingError(
-        'not-configured',
-        'the CA of the cluster has expired, or its key was discarded in a restore; replace it: quorate secret rotate FILE --new-ca',
-      )
-    }
+  open(stored: StoredAuthority): Promise<Authority> {
+    return openStoredAuthority(stored, this.#options.sealer, this.#options.clock.now())
+  }
+}
+
+export async function openStoredAuthority(
+  { cert, sealedKey }: StoredAuthority,
+  sealer: Pick<Sealer, 'open'>,
+  now: number,
+): Promise<Authority> {
+  const { openAuthority } = await import('../../security/tls/authority.ts')
+  try {
+    return await openAuthority({ cert, key: sealer.open(sealedKey, sealContext) }, now)
+  } catch {
+    // The cause would advise commands for the files of `quorate init`.
+    throw new OperatingError(
+      'not-configured',
+      'the CA of the cluster has expired, or its key was discarded in a restore; replace it: quorate secret rotate FILE --new-ca',
+    )
   }
 }

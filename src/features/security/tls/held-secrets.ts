@@ -54,6 +54,11 @@ export class HeldSecrets {
     return secretList(this.texts).map(idOf)
   }
 
+  /** The secrets that this node has held before, as far as its file tells. */
+  get earlierIds(): string[] {
+    return this.#stored.knownIds.filter((id) => !this.ids.includes(id))
+  }
+
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
   }

@@ -9,6 +9,12 @@ export const secretView = z.object({
   secretId: z.string().describe('A fingerprint of the secret in use'),
   nextSecretId: z.string().nullable().describe('Set while a rotation is in progress'),
   rotatedAt: z.int().nullable(),
+  earlierSecretIds: z.array(z.string()).optional().describe('The retired secrets that the answering node remembers'),
+  formerHolders: z
+    .array(z.string())
+    .optional()
+    .describe('Nodes that received the newest secret and are no longer members'),
+  canReplaceCa: z.boolean().optional().describe('Whether "secret.replace-ca" works in this cluster'),
   nodes: z.array(
     z.object({
       id: z.string(),

@@ -54,7 +54,11 @@ export class SecretRotation {
     const { keyring, secrets, members, isReachable } = this.#options
     const rotation = this.#rotation
     const unfinished = rotation?.completedAt === null ? rotation : undefined
+    const ids: readonly string[] = memberIds(members())
+    const formerHolders = keyring.tables.progress.keys().filter((node) => !ids.includes(node))
     return {
+      ...(secrets.earlierIds.length > 0 && { earlierSecretIds: secrets.earlierIds }),
+      ...(formerHolders.length > 0 && { formerHolders }),
       secretId: unfinished?.from ?? rotation?.to ?? idOf(secrets.texts.secret),
       nextSecretId: unfinished?.to ?? null,
       rotatedAt: rotation?.completedAt ?? null,

@@ -123,7 +123,7 @@ it('leaves a configuration file and a secret file that lie in the data directory
   expect(everything()).toEqual(expect.arrayContaining(['cluster.yaml', path.join('keys', 'secret')]))
 })
 
-const asRoot = it.runIf(process.geteuid?.() === 0)
+const isRoot = process.geteuid?.() === 0
 
 function giveToUser(): void {
   chmodSync(dir, 0o755)
@@ -143,7 +143,7 @@ const ofRoot = () =>
     return [name, stats.uid, stats.isFile() && read('root', name)]
   })
 
-asRoot.each(['data/founding', 'data/raft', 'data/snapshots', 'data/blobs', 'data'])(
+it.runIf(isRoot).each(['data/founding', 'data/raft', 'data/snapshots', 'data/blobs', 'data'])(
   "as root, changes nothing through the user's link at %s",
   async (name) => {
     write('monday', savedSnapshot(2))
@@ -161,7 +161,7 @@ asRoot.each(['data/founding', 'data/raft', 'data/snapshots', 'data/blobs', 'data
   },
 )
 
-asRoot("as root, lets the user's file name only the user's directory", async () => {
+it.runIf(isRoot)("as root, lets the user's file name only the user's directory", async () => {
   write('root/precious', 'precious')
   giveToUser()
   write('cluster.yaml', JSON.stringify({ node: { id: 'n1', dataDir: at('root') } }))
@@ -176,7 +176,7 @@ asRoot("as root, lets the user's file name only the user's directory", async () 
   expect(await replace('--data-dir', at('data'))).toMatchObject({ code: 0 })
 })
 
-asRoot("as root, reads root's inputs, but not through the user's link", async () => {
+it.runIf(isRoot)("as root, reads root's inputs, but not through the user's link", async () => {
   giveToUser()
   chownSync(at('data/backups/monday'), 0, 0)
   plantLink('data/copy', 'secret')
@@ -184,16 +184,19 @@ asRoot("as root, reads root's inputs, but not through the user's link", async ()
   expect(await replace('--secret-file', at('secret'))).toMatchObject({ code: 0 })
 })
 
-asRoot("as root, is not stopped by root's leftovers, and gives away no file that has a name elsewhere", async () => {
-  write('root/precious', 'precious')
-  chmodSync(dir, 0o755)
-  chownSync(at('data'), 4242, 4243)
-  linkSync(at('root/precious'), at('data/audit/link'))
-  const before = ofRoot()
-  expect(await replace()).toMatchObject({ code: 0 })
-  expectRestored()
-  expect(ofRoot()).toEqual(before)
-})
+it.runIf(isRoot)(
+  "as root, is not stopped by root's leftovers, and gives away no file that has a name elsewhere",
+  async () => {
+    write('root/precious', 'precious')
+    chmodSync(dir, 0o755)
+    chownSync(at('data'), 4242, 4243)
+    linkSync(at('root/precious'), at('data/audit/link'))
+    const before = ofRoot()
+    expect(await replace()).toMatchObject({ code: 0 })
+    expectRestored()
+    expect(ofRoot()).toEqual(before)
+  },
+)
 
 it('needs only the keys that it uses', async () => {
   const unused = {
@@ -212,7 +215,7 @@ it('needs only the keys that it uses', async () => {
   }
 })
 
-asRoot("as root, leaves every file with the directory's owner", async () => {
+it.runIf(isRoot)("as root, leaves every file with the directory's owner", async () => {
   giveToUser()
   for (const flags of [[], ['--secret-file', at('secret')]]) {
     expect(await replace(...flags)).toMatchObject({ code: 0 })
