@@ -78,7 +78,10 @@ it('leaves the features of a node that nobody uses unloaded', () => {
   expect(matching(node.evaluated, /workflow-engine|policy-engine|sandbox\/sandbox\.ts|api\/oauth\/endpoints/)).toEqual(
     [],
   )
-  expect(matching(node.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/setup/start.ts'])
+  expect(matching(node.evaluated, /cli\/commands\//)).toEqual([
+    'src/cli/commands/setup/start.ts',
+    'src/cli/commands/setup/lost-address.ts',
+  ])
 })
 
 it('loads only its own command for quorate status', () => {
