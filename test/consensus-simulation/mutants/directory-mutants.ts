@@ -4,7 +4,6 @@ const raft = (file: string): string => `src/cluster/raft/${file}.ts`
 const membership = (file: string): string => `src/features/cluster/membership/${file}.ts`
 const rule = (name: string): string => `test/cluster/raft/directories.test.ts#${name}`
 const scenario = (name: string): string => `test/cluster-simulation/cluster/directories.test.ts#${name}`
-const namesakes = (name: string): string => `test/net/transport/websocket-transport.test.ts#${name}`
 
 /** Each breaks one rule that binds a member to its data directory. */
 export const directoryMutants: readonly Mutant[] = [
@@ -126,7 +125,7 @@ export const directoryMutants: readonly Mutant[] = [
     file: 'src/net/identity/namesakes.ts',
     search: 'a.directory !== b.directory',
     replace: 'a.node !== b.node',
-    within: namesakes('another data directory'),
+    within: 'test/net/transport/websocket-transport.test.ts#another data directory',
   },
   {
     name: 'namesake-keeps-the-lanes',
@@ -134,7 +133,7 @@ export const directoryMutants: readonly Mutant[] = [
     file: 'src/net/identity/namesakes.ts',
     search: '(newcomer.commitIndex ?? 0) > (linked.commitIndex ?? 0)',
     replace: '(newcomer.commitIndex ?? 0) < (linked.commitIndex ?? 0)',
-    within: namesakes('another data directory'),
+    within: 'test/net/transport/open-lanes.test.ts#another data directory',
   },
   {
     name: 'older-release-drops-the-id',

@@ -179,3 +179,24 @@ it('a lane is taken while open or claimed, and free once its connection closes',
   if (end !== undefined) world.lanes.a.release(end)
   expect(world.lanes.a.isTaken(b, 'ctl')).toBe(false)
 })
+
+it.each([
+  [9, true],
+  [5, false],
+])(
+  'another data directory with the id of a linked node that has committed %i entries takes the lanes: %s',
+  (commitIndex, takes) => {
+    const lanes = new OpenLanes({
+      node: hellos.a.node,
+      admit: () => null,
+      probeTimeoutMs: 10,
+      reservations: new IdReservations(realClock, 10),
+      closed: () => undefined,
+    })
+    const endOf = (more) => Object.assign(new End('a', 'b'), { peer: helloOf('b', { clusterId: 'c', ...more }) })
+    const [linked, newcomer] = [endOf({ directory: 'a', commitIndex: 5 }), endOf({ directory: 'b', commitIndex })]
+    lanes.opened(linked, linked.peer)
+    lanes.decide(newcomer, newcomer.peer)
+    expect([linked.terminated, newcomer.verdict]).toEqual([takes, 'gave way'])
+  },
+)
