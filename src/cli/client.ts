@@ -19,6 +19,8 @@ export function connectHint(urls: readonly string[]): string {
     : 'check your network, ask your admin whether the cluster runs or has a new link, or choose another node with --url or QUORATE_URL'
 }
 
+const serviceHint = 'see whether the node runs with "systemctl status quorate", or choose another with --url'
+
 const movedHint = (self: string): string => `; if its address has changed, run "${self} login --url" with the new URL`
 
 function isAtSavedLogin({ env }: Terminal, [url = '']: readonly string[]): boolean {
@@ -28,7 +30,11 @@ function isAtSavedLogin({ env }: Terminal, [url = '']: readonly string[]): boole
 /** `list` is comma-separated. QUORATE_API_KEY takes precedence over a saved login. */
 export function makeClient(terminal: Terminal, list?: string, signal = terminal.interrupted): ApiClient {
   terminal.onClient?.()
-  const { env, self } = terminal
+  const { env, self, machineLogin } = terminal
+  if (machineLogin !== undefined && [machineLogin.url, `${machineLogin.url}/`].includes(list ?? machineLogin.url)) {
+    const { url, ca, key: apiKey } = machineLogin
+    return new ApiClient({ urls: [url], ca, apiKey, env, connectHint: serviceHint, signal })
+  }
   const urls = withoutUnsaved(terminal, urlsOf(terminal, list))
   const ca = trustedCa(env, urls)
   const trustHint = `it lacks the CA of your saved login; if the cluster has a new CA, run "${self} connect" with a new link, or "${self} login" with QUORATE_CA_FILE set`

@@ -12,6 +12,7 @@ import { defaultUrl } from './cluster-address.ts'
 import { printsJson, urlOption, type CommandContext, type NodeOptions } from './command.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { withExamples } from './help/examples.ts'
+import { withMachineLogin } from './machine-login.ts'
 import { printJson } from './printers/printers.ts'
 import { say, type Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
@@ -37,9 +38,9 @@ export function verbsOf(parent: Command, context: CommandContext): Verb {
 }
 
 export function talksToNode(command: Command, context: CommandContext, handler: Handler): Command {
-  const { terminal } = context
   async function run(): Promise<ExitCode> {
     const options = command.opts<NodeOptions>()
+    const terminal = await withMachineLogin(context.terminal, options.url)
     let client: ApiClient | undefined
     const invocation = invocationOf(terminal, options, () => (client ??= makeClient(terminal, options.url)))
     try {
@@ -47,7 +48,7 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
       if (client !== undefined) await learnNewNodes(terminal, client)
       return exitCode ?? exitCodes.done
     } catch (error) {
-      throw withSignInAdvice(error, client?.url, terminal.self)
+      throw withSignInAdvice(withMachineAdvice(error, terminal), client?.url, terminal.self)
     } finally {
       await client?.close()
     }
@@ -57,12 +58,20 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
     .action(() => context.run(run))
 }
 
+function withMachineAdvice(error: unknown, { machineLogin }: Terminal): unknown {
+  if (machineLogin === undefined || !(error instanceof OperatingError) || error.code !== 'unauthenticated') return error
+  return new OperatingError(
+    error.code,
+    `the cluster refuses this machine's admin key, which was revoked or has left the node's file; sign in with a link from an admin, or set QUORATE_API_KEY`,
+  )
+}
+
 /** On a machine from `quorate join`, a secure node has the default port, and nobody is signed in. */
 export function withSignInAdvice(error: unknown, url: string | undefined, self: string): unknown {
   if (url !== defaultUrl || !(error instanceof OperatingError) || error.message !== needsTls) return error
   return new OperatingError(
     error.code,
-    `the node on this machine requires TLS and a key; run this command where you are signed in, such as on the first machine; to sign in here, run "${self} invite NAME --role admin" there and "${self} connect LINK" here, or set QUORATE_URL (https://…), QUORATE_CA_FILE and QUORATE_API_KEY`,
+    `the node on this machine requires TLS and a key; if it runs as a service, use sudo; otherwise run this command where you are signed in, such as on the first machine; to sign in here, run "${self} invite NAME --role admin" there and "${self} connect LINK" here, or set QUORATE_URL (https://…), QUORATE_CA_FILE and QUORATE_API_KEY`,
   )
 }
 

@@ -24,7 +24,11 @@ export type Terminal = {
   onHangup?(listener: () => void): void
   /** Tells the process that its command talks to a node. */
   onClient?(): void
+  /** Set if root runs a command on a machine with the service, and has no other login. */
+  readonly machineLogin?: MachineLogin
 }
+
+export type MachineLogin = { readonly url: string; readonly ca: string | undefined; readonly key: string }
 
 export type Output = {
   write(data: string | Uint8Array): unknown

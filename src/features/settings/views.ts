@@ -2,6 +2,7 @@
 import { masked } from '../../config/secret-keys.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { isLostFile, nodeOfFile, settingSections } from '../../model/cluster/settings.ts'
+import { isMachineKey } from '../../model/identity/machine-key.ts'
 import type { View } from '../../operations/operation.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { withMarkers } from './core/secrets.ts'
@@ -112,7 +113,7 @@ function takenAwayWith({ stored, declared, access, nodeFiles, definedOnlyBy }: S
   })
   return [
     ...replicated.map(([key]) => key),
-    ...keys.map(({ name }) => `auth.apiKeys.${name}`),
+    ...keys.filter(({ name }) => !isMachineKey(name)).map(({ name }) => `auth.apiKeys.${name}`),
     ...local,
     ...definedOnlyBy(node),
   ]

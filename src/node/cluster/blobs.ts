@@ -10,6 +10,8 @@ import { noConfiguration } from '../../cluster/raft/configuration.ts'
 import { MemberChanges, type ChangeMembers } from '../../features/cluster/membership/member-changes.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { encodeMissing, missingBlobsKey, MissingCopies } from '../../features/cluster/membership/missing-copies.ts'
+import { revokeMachineKey } from '../../features/security/access/machine-keys.ts'
+import { accessState } from '../../features/security/access/state.ts'
 import { levelOf } from '../../model/cluster/feature-level.ts'
 import { deferred } from '../../std/deferred.ts'
 import type { NodeBase } from '../parts.ts'
@@ -77,6 +79,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     copies: registered.promise,
     outages: cluster.module(outagesState),
     voting: peers.voting,
+    revokeMachineKey: (member, timeoutMs) => revokeMachineKey(cluster.module(accessState), member, timeoutMs),
     isStatefulSet: config.cluster.statefulSet !== null,
     clock,
   })

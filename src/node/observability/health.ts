@@ -12,6 +12,7 @@ import type { NodeStatus } from '../../features/observability/status/node-status
 import { accessState } from '../../features/security/access/state.ts'
 import { impairedServers, type ServerViewParts } from '../../features/servers/management/views.ts'
 import { volumesState } from '../../features/servers/volumes/state.ts'
+import { isMachineKey } from '../../model/identity/machine-key.ts'
 import { hasSharedVolume } from '../../model/server/volume.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
@@ -113,7 +114,9 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       isAwaited: !registered.has(id),
       hasMissedRotation: wasRotated && !progress.has(id),
       closedPorts: peers.voting.mayVote(id) ? peers.dialReports.closedPorts(id) : [],
-      fileKeys: declarations.get(id)?.declaration.keys.filter(({ hash }) => !revoked.has(hash)) ?? [],
+      fileKeys:
+        declarations.get(id)?.declaration.keys.filter(({ name, hash }) => !revoked.has(hash) && !isMachineKey(name)) ??
+        [],
     })),
     voterSets: [voters, votersOutgoing].filter(({ length }) => length > 0),
     links: peers.linkReports.problems(),

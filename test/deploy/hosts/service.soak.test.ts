@@ -124,6 +124,22 @@ it.each([0, 2])('runs an npx server in a sandbox on host %i', async (index) => {
   expect(await callMemory(index)).toContain('"entities"')
 })
 
+it('makes root an admin on a host without a login, with a key that nobody else can read', async () => {
+  expect(await second('sudo quorate whoami')).toContain('key:quorate:root@n2')
+  await expect(second('quorate whoami')).rejects.toThrow('use sudo')
+  await expect(hosts[1].sh('runuser -u quorate -- cat /etc/quorate-admin/key')).rejects.toThrow('Permission denied')
+  expect(await hosts[1].sh('grep -o "quorate:root@n." /etc/quorate/cluster.yaml')).toBe('quorate:root@n2')
+  const invitation = await second('sudo quorate invite grace --role admin 2>/dev/null')
+  await second(`export XDG_CONFIG_HOME=$HOME/grace\nquorate connect '${invitation}'\nquorate key list`)
+})
+
+it("sends the machine's key to no other address", async () => {
+  const elsewhere =
+    'sudo env QUORATE_CA_FILE=/var/lib/quorate/tls/node.pem quorate key list --url https://10.0.0.1:6270'
+  await expect(second(elsewhere)).rejects.toThrow(/key/)
+  expect(await second('sudo quorate whoami --url https://10.0.0.2:6270')).toContain('key:quorate:root@n2')
+})
+
 it('reloads', async () => {
   await second('sudo systemctl reload quorate')
   await expect.poll(() => hosts[1].sh('journalctl -u quorate')).toContain('config-reloaded')
@@ -185,4 +201,12 @@ it('saves scheduled backups, and restores one with the steps that the restore pr
   await expect.poll(verdict).toBe('healthy')
   expect(JSON.parse(await first('quorate kv get kept --json --url https://10.0.0.3:6270')).value).toBe(1)
   for (const { sh } of hosts) expect(await sh('ls -d /var/lib/quorate/before-*')).toContain('before-')
+})
+
+it('lets a node leave with its own key, which then ends', async () => {
+  await expect.poll(verdict).toBe('healthy')
+  const key = await hosts[1].sh('cat /etc/quorate-admin/key')
+  expect(await second('sudo quorate node leave')).toContain('n2 has left')
+  const whoami = `sudo env QUORATE_API_KEY=${key} QUORATE_CA_FILE=/var/lib/quorate/tls/node.pem quorate whoami --url https://10.0.0.1:6270`
+  await expect.poll(() => first(whoami).catch(() => 'refused')).toBe('refused')
 })

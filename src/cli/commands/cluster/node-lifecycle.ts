@@ -144,6 +144,11 @@ async function leave(
     const rest = await restOf(witness)
     const text = `${id} has left and is shutting down; ${rest}; next: ${terminal.self} node list --url ${witness.url}`
     report(body, text)
+  } catch (error) {
+    // The key of this machine ends with its member, so the others refuse it once the node has left.
+    const isKeyGone = error instanceof OperatingError && error.code === 'unauthenticated'
+    if (!isKeyGone || terminal.machineLogin === undefined || asked !== id) throw error
+    report(body, `${id} has left and is shutting down; this machine's admin key has ended with it`)
   } finally {
     if (witness !== client) await witness.close()
   }

@@ -66,7 +66,7 @@ async function invite(invocation: Invocation<Options>, name?: string): Promise<v
  * What this command trusts, because a node may hold only its own certificate. A bundle of many authorities is no pin.
  */
 function ownCa(terminal: Terminal, { url }: Options): string | undefined {
-  const ca = certificatesIn(trustedCa(terminal.env, urlsOf(terminal, url)) ?? '').join('')
+  const ca = certificatesIn(terminal.machineLogin?.ca ?? trustedCa(terminal.env, urlsOf(terminal, url)) ?? '').join('')
   return ca === '' || ca.length > caLengthMax ? undefined : ca
 }
 

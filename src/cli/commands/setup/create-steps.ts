@@ -29,6 +29,7 @@ import { callOnce } from '../../saved-keys.ts'
 import { saveAdminLogin, type AdminLogin } from './admin-login.ts'
 import { pendingKeyName } from './earlier-node.ts'
 import { checkClock, hasOnlyIpv6, holdPorts, ownHost } from './machine-checks.ts'
+import { withMachineKey } from './machine-key.ts'
 import { localUrlOf, startCommand, urlOf } from './new-node.ts'
 import { inheritedSecret, refuseContradictions } from './node-environment.ts'
 import { pendingFileOf, writePrivateFile, type Place } from './place.ts'
@@ -105,9 +106,10 @@ export async function createCluster(context: CommandContext, request: CreateRequ
   const privatePaths = [secretFile, ...(place.isService ? [] : logins.map((file) => path.resolve(path.dirname(file))))]
 
   // 5. Give the node its file.
+  const complete = await withMachineKey(place, { ...node, privatePaths })
   await asOwner(owners.dir, async () => {
     writePrivateFile(originFile(configFile), originText(firstId))
-    writePrivateFile(pendingFile, nodeFileText({ ...node, privatePaths }))
+    writePrivateFile(pendingFile, nodeFileText(complete))
     renameSync(pendingFile, configFile)
     await syncFolder(realFiles, place.dir)
   })

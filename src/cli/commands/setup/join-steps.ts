@@ -30,6 +30,7 @@ import {
 } from './earlier-node.ts'
 import { askToJoin, reachCluster, type Link } from './join-request.ts'
 import { hasOnlyIpv6, holdPorts, refuseOtherNodeAt } from './machine-checks.ts'
+import { withMachineKey } from './machine-key.ts'
 import type { NewNode } from './new-node.ts'
 import { inheritedSecret, refuseContradictions } from './node-environment.ts'
 import { pendingFileOf, writePrivateFile, type Place } from './place.ts'
@@ -97,7 +98,7 @@ export async function joinCluster(context: CommandContext, request: JoinRequest)
     say(terminal, `moved the old data to ${path.join(dataDir, aside)}; delete it when you no longer need it`)
 
   // 5. Write the node's file.
-  const node: NodeFile = {
+  const node = await withMachineKey(place, {
     ...joined,
     id: enrolment.node,
     host: enrolment.host,
@@ -108,7 +109,7 @@ export async function joinCluster(context: CommandContext, request: JoinRequest)
     mayVote,
     privatePaths: [],
     settings: enrolment.settings,
-  }
+  })
   const kept = earlier.file === null ? null : keptFile(terminal, configFile, earlier.file, node)
   await asOwner(owners.dir, () => {
     if (kept === null && earlier.hasFile) renameSync(configFile, `${configFile}.${aside}`)

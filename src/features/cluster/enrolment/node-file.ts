@@ -1,10 +1,11 @@
 /** The `cluster.yaml` of a node from `quorate create` or `quorate join`. It has no secret, and cannot form a cluster. */
 import path from 'node:path'
-import { Document, parseDocument } from 'yaml'
+import { Document, isMap, isSeq, parseDocument } from 'yaml'
 import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
 import { backupSection, backupsFolder } from '../../../config/sections/backup.ts'
 import { valueAt } from '../../../config/values.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
+import { isMachineKey } from '../../../model/identity/machine-key.ts'
 import { nodeAddresses } from '../../security/tls/node-addresses.ts'
 
 export type NodeFile = {
@@ -22,6 +23,8 @@ export type NodeFile = {
   readonly privatePaths: readonly string[]
   /** The earlier text names a certificate of the admin's choice, which stays. */
   readonly hasOwnCertificate?: boolean
+  /** The entry of this machine's own admin key. It takes the place of any in the earlier text. */
+  readonly machineKey?: { readonly name: string; readonly sha256: string; readonly roles: readonly string[] }
   /** The sections that are the same on every node. */
   readonly settings: Readonly<Record<string, unknown>>
 }
@@ -52,7 +55,17 @@ export function nodeFileText(file: NodeFile, earlier: string | null = null): str
   if (isLoopbackHost(host)) document.delete('advertise')
   else set(['advertise'], advertise)
   if (file.hasOwnCertificate !== true) set(['tls'], { certFile: certificate, keyFile: certificate })
+  replaceMachineKey(document, file.machineKey)
   return document.toString({ lineWidth: 0 })
+}
+
+/** A member of an older release passes on its own machine's key, which is dropped here too. */
+function replaceMachineKey(document: Document, machineKey: NodeFile['machineKey']): void {
+  const keys = document.getIn(['auth', 'apiKeys'])
+  if (!isSeq(keys)) return
+  keys.items = keys.items.filter((key) => !isMap(key) || !isMachineKey(key.get('name')))
+  // A first key would turn authentication on for good.
+  if (machineKey !== undefined && keys.items.length > 0) keys.add(document.createNode(machineKey))
 }
 
 /** A file of another cluster must not be kept, because its keys would become valid in this one. */

@@ -5,6 +5,7 @@
  */
 import type { LoadedConfig } from '../../../config/load.ts'
 import { valueAt } from '../../../config/values.ts'
+import { isMachineKey } from '../../../model/identity/machine-key.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -27,7 +28,7 @@ const settingsBytesMax = 24 * 1024
 
 export function sharedSettings({ config, written }: Pick<LoadedConfig, 'config' | 'written'>): Record<string, unknown> {
   const apiKeys = config.auth.apiKeys
-    .filter(({ roles }) => roles.includes('admin'))
+    .filter(({ name, roles }) => roles.includes('admin') && !isMachineKey(name))
     .map(({ name, key, sha256, roles }) => ({ name, sha256: sha256 ?? sha256Hex(key?.trim() ?? ''), roles }))
   if (apiKeys.length === 0)
     throw new OperatingError(

@@ -30,6 +30,7 @@ export type MemberChangesOptions = {
   readonly voting: Pick<Voting, 'mayVote' | 'hasHeardFrom'>
   /** Pods are admitted by their names, so revoking a token would keep none of them out. */
   readonly isStatefulSet: boolean
+  readonly revokeMachineKey: (node: NodeId, timeoutMs: number) => Promise<void>
   readonly clock: Clock
 }
 
@@ -123,6 +124,8 @@ export class MemberChanges {
       : used.filter(({ usesMax }) => cause === 'requested' || (cause === 'replaced' && usesMax === 1))
     await Promise.all([
       ...revoked.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)),
+      (cause === 'requested' || cause === 'replaced') &&
+        this.#options.revokeMachineKey(node, timeoutMs).catch(unlessDiskFull),
       outages.isEnabled && outages.propose('removing', { node, cause }, { timeoutMs }).catch(unlessDiskFull),
     ])
   }

@@ -1,4 +1,5 @@
 /** Warns before the cluster is left without an admin. */
+import { isMachineKey } from '../../../model/identity/machine-key.ts'
 import { dayOf } from '../tls/expiry.ts'
 import { principalOf, type Policy } from './core/policy.ts'
 import { issuerMakesAdmins } from './core/admins.ts'
@@ -14,7 +15,7 @@ export function adminExpiryWarnings(
   if (!policy.isEnabled || issuerMakesAdmins(policy) || policies.hasHook) return []
   let last: number | null = null
   for (const key of policy.keys) {
-    if (key.status !== 'active' || !policy.grantsOf(principalOf(key)).has('admin')) continue
+    if (key.status !== 'active' || isMachineKey(key.name) || !policy.grantsOf(principalOf(key)).has('admin')) continue
     const expiresAt = key.expiresAt ?? Infinity
     if (expiresAt - now > aheadMs) return []
     last = Math.max(last ?? 0, expiresAt)

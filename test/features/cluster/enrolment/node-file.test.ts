@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import * as fc from 'fast-check'
 import { expect, it, onTestFinished } from 'vitest'
+import { parse } from 'yaml'
 import {
   checkedClusterName,
   checkedLabels,
@@ -11,6 +12,7 @@ import {
 } from '../../../../src/cli/commands/setup/setup-options.ts'
 import { loadConfig } from '../../../../src/config/load.ts'
 import { nodeFileText } from '../../../../src/features/cluster/enrolment/node-file.ts'
+import { machineKeyName } from '../../../../src/model/identity/machine-key.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { bySuite } from '../../../suite.ts'
 
@@ -77,4 +79,31 @@ it('writes a file that loads with the same values, for any flags that join accep
 it('accepts the labels that people write', () => {
   const labels = { zone: 'eu-west-1', 'example.com/rack': 'A 12', city: 'São Paulo', gpu: 'true', query: 'a=b' }
   expect(checkedLabels(Object.entries(labels).map((pair) => pair.join('=')))).toEqual(labels)
+})
+
+it("a file has its own machine's key, and no other machine's", () => {
+  const entry = (name: string) => ({ name, sha256: 'a'.repeat(64), roles: ['admin'] })
+  const fileOf = (id: string, apiKeys, earlier = null) => {
+    const node = {
+      clusterName: 'c',
+      id,
+      host: '10.0.0.2',
+      port: 6270,
+      dataDir: '/d',
+      peers: [],
+      labels: {},
+      mayVote: true,
+    }
+    return nodeFileText(
+      { ...node, privatePaths: [], settings: { auth: { apiKeys } }, machineKey: entry(machineKeyName(id)) },
+      earlier,
+    )
+  }
+  const namesIn = (file: string) => parse(file).auth.apiKeys.map(({ name }) => name)
+  const first = fileOf('n2', [entry('admin'), entry(machineKeyName('n1'))])
+  expect(namesIn(first)).toEqual(['admin', 'quorate:root@n2'])
+  expect(namesIn(fileOf('n4', [], first))).toEqual(['admin', 'quorate:root@n4'])
+  expect(namesIn(fileOf('n2', []))).toEqual([])
+  expect(new Set(['a', 'b'].map((last) => machineKeyName('n'.repeat(63) + last))).size).toBe(2)
+  expect(machineKeyName('n'.repeat(64))).toHaveLength(64)
 })

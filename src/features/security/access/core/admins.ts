@@ -5,6 +5,8 @@
  * and checks that again with the policy's mapping.
  */
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
+import { isMachineKey } from '../../../../model/identity/machine-key.ts'
+import { keyNameOf } from '../../../../model/identity/principal.ts'
 import { isInRealm } from '../../../../model/identity/realm.ts'
 import type { Admin } from '../state.ts'
 import { readingOf, rolesOfClaim, type RoleGrounds } from './claims.ts'
@@ -19,7 +21,9 @@ export type SeenUser = {
 
 /** The keys and the users that are admins under `policy`. `present` is the policy in force, if that is another one. */
 export function knownAdmins(policy: Policy, users: readonly SeenUser[] = [], present = policy): Admin[] {
-  const keys = [...policy.activeKeys.values()].filter((key) => policy.grantsOf(key).has('admin'))
+  const keys = [...policy.activeKeys.values()].filter(
+    (key) => policy.grantsOf(key).has('admin') && !isMachineKey(keyNameOf(key.id)),
+  )
   return [...keys, ...users.filter((user) => isAdminUser(user, policy, present))].map(({ id, roles }) => ({
     id,
     roles,

@@ -2,6 +2,7 @@ import type { JwtConfig, LoginConfig } from '../../../../config/sections/auth.ts
 import type { AuthorizationServerConfig } from '../../../../config/sections/authorization-server.ts'
 import { credentialIn, credentialKey, credentialKeyOf, isOfApiKey } from '../../../../model/identity/caller.ts'
 import type { Origin } from '../../../../model/identity/holding.ts'
+import { keysInForce } from '../../../../model/identity/machine-key.ts'
 import { isGuardCall, systemContext, type Principal } from '../../../../model/identity/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
 import { sha256Hex } from '../../../../std/hash.ts'
@@ -324,11 +325,16 @@ function oldestFirst(tables: Tables, own: OwnDeclaration): Declaration[] {
   const replicated = tables.declarations
     .entries()
     .sort(([, a], [, b]) => a.index - b.index)
-    .flatMap(([node, { declaration }]): Declaration | Declaration[] => {
+    .flatMap(([node, stored]): Declaration | Declaration[] => {
+      const declaration = inForce(node, stored.declaration)
       if (own.without?.includes(node))
         return { enablesAuthentication: true, keys: declaration.keys, jwt: null, roles: {} }
       if (pending === null || node !== own.node) return declaration
       return own.keepsEarlier ? { ...declaration, keys: [] } : []
     })
-  return pending === null ? replicated : [...replicated, pending]
+  return pending === null ? replicated : [...replicated, inForce(own.node, pending)]
+}
+
+function inForce(node: string, declaration: Declaration): Declaration {
+  return { ...declaration, keys: keysInForce(node, declaration.keys) }
 }

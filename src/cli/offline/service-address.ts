@@ -1,0 +1,54 @@
+/** Where this machine's service listens, and which certificate it shows, according to the node's file. */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { hasClusterCertificate } from '../../config/cluster-certificate.ts'
+import { configBytesMax } from '../../config/files.ts'
+import { readNodeKeys, type NodeKeys } from '../../config/needed-keys.ts'
+import { rootOf } from '../../features/security/invitations/certificates.ts'
+import { formatAddress, isWildcardHost, parseAddress } from '../../model/addresses.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { trustedCa } from '../cluster-address.ts'
+import { machineKeyFile } from '../machine-login.ts'
+import type { MachineLogin, Terminal } from '../printers/terminal.ts'
+import { readInput } from './input.ts'
+import { environmentFor, readNodeFile, serviceFile, servicePlace } from './stopped-node.ts'
+
+/** Undefined if the machine has no service, or if `url` names anything but its node. The key must go nowhere else. */
+export async function readMachineLogin(
+  env: Terminal['env'],
+  url: string | undefined,
+): Promise<MachineLogin | undefined> {
+  if (!existsSync(serviceFile)) return undefined
+  try {
+    const keys = readNodeKeys(await readNodeFile(serviceFile), {
+      env: await environmentFor(serviceFile, {}),
+      flags: [{ key: 'node.dataDir', flag: '--data-dir', value: servicePlace.dataDir }],
+      needs: ['listen.http'],
+    })
+    const urls = urlsOfService(keys)
+    const chosen = url === undefined ? urls[0] : urls.find((each) => each === url.replace(/\/$/, ''))
+    if (chosen === undefined) return undefined
+    const { certFile } = keys.tls
+    const root = certFile === null ? null : rootOf((await readInput(certFile, configBytesMax)).toString())
+    return { url: chosen, ca: root ?? trustedCa(env), key: (await readFile(machineKeyFile, 'utf8')).trim() }
+  } catch (cause) {
+    // A command for another node must not depend on this machine's files.
+    if (url !== undefined) return undefined
+    throw new OperatingError(
+      'bad-config',
+      `cannot find this machine's node; correct ${serviceFile}, or choose a node with --url`,
+      { cause },
+    )
+  }
+}
+
+/** The best comes first. Only a certificate from the cluster's CA is valid on loopback. */
+export function urlsOfService(keys: Pick<NodeKeys, 'node' | 'listen' | 'advertise' | 'tls'>): string[] {
+  const { listen, advertise, tls } = keys
+  const bound = parseAddress(listen.http)
+  if (bound === undefined) return []
+  const local = formatAddress(isWildcardHost(bound.host) ? { ...bound, host: '127.0.0.1' } : bound)
+  const advertised = advertise.http ?? local
+  const addresses = tls.certFile === null || hasClusterCertificate(keys) ? [local, advertised] : [advertised, local]
+  return addresses.map((address) => `${tls.certFile === null ? 'http' : 'https'}://${address}`)
+}
