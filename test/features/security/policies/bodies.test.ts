@@ -140,6 +140,9 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
     'tax_amount: 5, tax-amount=5, amounts: 5, <amount-due>',
     '<b>Amount</b> is <i>500</i>',
     '<p>The Amount is 500</p>',
+    '<p><b>Amount</b>: 500</p>',
+    '<table><tr><th>Amount</th></tr><tr><td class="amount">500</td></tr></table>',
+    '<!DOCTYPE html><html><body><h1>Amount</h1>&nbsp;</body></html>',
     '<ada@example.org> wrote: Amount: 500',
     'Subject: =?utf-8?B?SGk=?=',
   ])('has no field in %j', (text) => expect(judged(text)).toBe('allowed'))
@@ -152,6 +155,10 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
     '&quot;amount&quot;: 500',
     '<p><amount>500</amount></p> and more',
     '<p>amount: 500</p>',
+    '<p amount="500"/>',
+    `<Pay data='{"amount":500}'/>`,
+    '<Pay><![CDATA[<amount>500</amount>]]></Pay>',
+    '<Pay><!-- <a &amount=500& > --></Pay>',
     '&lt;amount value="500"/>',
     'amount%3D500',
   ])('has the field in %j', (text) => expect(judged(text)).toMatch(/it is plain text, and it has "amount"/))
@@ -159,6 +166,10 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
   it.each([
     ['<Pay><Amount>500</Amount></Pay>', 'denied'],
     ['\uFEFF<?xml version="1.0"?>\n<Pay Amount="500"/>\n', 'denied'],
+    ['<p><Amount>500</Amount></p>', 'denied'],
+    ['<p Amount="500"/>', 'denied'],
+    ['<Pay><Field name="Amount">500</Field></Pay>', 'cannot be decoded'],
+    ['<Pay amount="50"/>', 'allowed'],
     ['<Pay><Amount>50</Amount></Pay>', 'allowed'],
     ['<pay><amount>50</amount></pay>', 'allowed'],
     ['<!DOCTYPE Pay [<!ENTITY n "500">]><Pay><Amount>&n;</Amount></Pay>', 'cannot be decoded'],

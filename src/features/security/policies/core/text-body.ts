@@ -12,6 +12,7 @@ import { inDeclaredCharsets } from './charsets.ts'
 import { unknown, type Decoding } from './decoding.ts'
 import { lettersOf, type FieldUse } from './field-use.ts'
 import { decodeForm } from './form-fields.ts'
+import { hasOnlyHtmlTags, withoutXmlNames } from './markup.ts'
 import { NamedFields } from './named-fields.ts'
 import { isPlainText, PlainText } from './plain-text.ts'
 import { decodeRecords, isCsv, recordsIn, type Records } from './records.ts'
@@ -27,6 +28,7 @@ export class TextBody {
   readonly #isTypeKnown: boolean
   #json: Decoding[] | null | undefined
   #records: Records | null | undefined
+  #mayBeXml: boolean | undefined
   #isXml: boolean | undefined
   #letters: string | undefined
   #named: NamedFields | undefined
@@ -89,7 +91,8 @@ export class TextBody {
 
   /** Many servers parse XML whatever the content type says. Empty unless the text is XML with one of the fields. */
   #asUndeclaredXml(use: FieldUse): Decoding[] {
-    if (this.#records === undefined) this.#records = /^\s*</.test(this.#text) ? recordsIn(this.#text, 'text/xml') : null
+    if (!(this.#mayBeXml ??= /^\s*</.test(this.#text) && !hasOnlyHtmlTags(this.#text))) return []
+    if (this.#records === undefined) this.#records = recordsIn(this.#text, 'text/xml')
     if (this.#records !== null && use.readsOnlyFields)
       return [...decodeRecords(this.#records, use)].filter(({ kind }) => kind !== 'unrelated')
     if (!(this.#isXml ??= this.#records !== null || isXmlDocument(this.#text))) return []
@@ -99,7 +102,7 @@ export class TextBody {
 
   /** Call it after `#asUndeclaredXml`, which has checked the tags of a document. */
   #asPlain(use: FieldUse): Decoding[] {
-    this.#plain ??= new PlainText(this.#records ? this.#text.replaceAll(xmlTags, ' ') : this.#text)
+    this.#plain ??= new PlainText(this.#records ? withoutXmlNames(this.#text) : this.#text)
     const why = this.#plain.whyMayHave(use)
     return why === null ? [] : [unknown(`it is plain text, and ${why}`)]
   }
@@ -116,8 +119,6 @@ export class TextBody {
 
 /** Also a list with an object in it, but not a prefix such as `[2027-01-02]`. */
 const startsAsJsonObject = /^\s*(?:\[[^\]{]*)?\{/
-
-const xmlTags = /<\/?[\p{L}_][^<>]*>/gu
 
 const isCollection = (each: Decoding): boolean =>
   each.kind === 'json' && (isMap(each.value) || Array.isArray(each.value))
