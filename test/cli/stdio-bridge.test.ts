@@ -1,5 +1,6 @@
-import type { ServerResponse } from 'node:http'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { once } from 'node:events'
+import { createServer, type ServerResponse } from 'node:http'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { BatchAnswers } from '../../src/cli/stdio-bridge/stdio-batch.ts'
 import { StdioBridge } from '../../src/cli/stdio-bridge/stdio-bridge.ts'
 import { BridgedNodes } from '../../src/cli/stdio-bridge/stdio-nodes.ts'
@@ -18,7 +19,7 @@ type UnderTest = { bridge: StdioBridge; lines: string[]; said: string[] }
 /** On a busy machine a scripted node may be late too. */
 const patient = { ...silenceDefaults, headLateMs: 60_000, streamLateMs: 60_000 }
 
-function bridgeTo(nodes: readonly ScriptedNode[], deliveryTimeoutMs = 3000, silence = patient): UnderTest {
+function bridgeTo(nodes: readonly Pick<ScriptedNode, 'url'>[], deliveryTimeoutMs = 3000, silence = patient): UnderTest {
   const lines: string[] = []
   const said: string[] = []
   const bridge = new StdioBridge({
@@ -659,6 +660,22 @@ describe('failover', () => {
       { id: 1, error: { code: rpcCodes.unavailable, message: `cannot connect to ${node.url.href}` } },
     ])
   })
+})
+
+it.each(['http', 'https'])('names the variable of a proxy that refuses a node with %s', async (scheme) => {
+  const proxy = createServer((_, response) => response.writeHead(403).end())
+  proxy.on('connect', (_, socket) => socket.on('error', () => {}).end('HTTP/1.1 403 Forbidden\r\n\r\n'))
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => {
+    proxy.close().closeAllConnections()
+    vi.unstubAllEnvs()
+  })
+  vi.stubEnv(`${scheme}_proxy`, `http://127.0.0.1:${proxy.address().port}`)
+  vi.stubEnv('no_proxy', 'localhost')
+  const under = bridgeTo([{ url: new URL(`${scheme}://127.0.0.2:1/mcp`) }], 200)
+  await under.bridge.take(initialize)
+  const message = expect.stringMatching(new RegExp(`the proxy in ${scheme}_proxy.*NO_PROXY$`))
+  expect(await answered(under)).toMatchObject([{ error: { message } }])
 })
 
 describe('a saved key that has ended', () => {

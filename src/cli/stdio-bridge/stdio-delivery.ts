@@ -6,6 +6,7 @@ import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
 import type { ExchangeEnd } from '../../mcp/upstream/http/http-exchange.ts'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
+import { proxyAdvice, proxyAdviceForStatus } from '../../net/http-client/proxy-advice.ts'
 import { tlsHint } from '../../net/http-client/trust.ts'
 import { loginAdvice } from '../login-advice.ts'
 import { isReadOnlyTool } from './read-only-tools.ts'
@@ -188,6 +189,7 @@ export class Deliveries {
     { parcel, resumeFrom }: { parcel: OutgoingMessage; resumeFrom: string | null },
   ): Judgement {
     const mayBeRepeated = resumeFrom !== null || parcel.isRepeatable
+    const url = this.#nodes.names[node] as string
     switch (end.kind) {
       case 'done':
         if (!parcel.isRequest) return { kind: 'delivered' }
@@ -206,22 +208,24 @@ export class Deliveries {
           return { kind: 'again', error: unavailable(`${this.#nodes.names[node]} ${notAccepting}`), turns: false }
         return {
           kind: 'again',
-          error: unavailable(this.#nothingAnswers() + hintFor(end.reason, this.#nodes.caOf(node))),
+          error: unavailable(this.#nothingAnswers() + hintFor(end.reason, url, this.#nodes.caOf(node))),
           turns: true,
         }
       case 'refused':
-        return this.#judgeRefusal(end, { mayBeRepeated, isResumption: resumeFrom !== null, parcel })
+        return this.#judgeRefusal(end, url, { mayBeRepeated, isResumption: resumeFrom !== null, parcel })
     }
   }
 
   #judgeRefusal(
     { status, body, retryAfterMs }: Extract<ExchangeEnd, { kind: 'refused' }>,
+    url: string,
     at: { readonly mayBeRepeated: boolean; readonly isResumption: boolean; readonly parcel: OutgoingMessage },
   ): Judgement {
     const theirs = errorIn(body)
+    const ofProxy = proxyAdviceForStatus(url, process.env, status)
     // A node sends these only if it has not started the request.
     if (status === 503 || status === 429) {
-      const error = theirs ?? unavailable(`the node returned HTTP status ${status}`)
+      const error = theirs ?? unavailable(`the node returned HTTP status ${status}${ofProxy}`)
       if (at.isResumption) return { kind: 'again', error: unknown('no node can resume the call'), turns: true }
       const afterMs = askedWaitMs(theirs, retryAfterMs)
       // A rate limit holds on every node. Any other refusal is that node's own, so another may serve at once.
@@ -234,8 +238,8 @@ export class Deliveries {
     // After a saved credential that could not be replaced, the exchange has read no body.
     if (status === 401 && body === '') return { kind: 'failed', error: credentialEnded(), isFinal: true }
     if (theirs !== undefined && !at.isResumption) return { kind: 'failed', error: theirs, isFinal: true }
-    if (status < 500) return { kind: 'failed', error: unavailable(`HTTP status ${status}: ${isItOne}`) }
-    return this.#unfinished(`the node returned HTTP status ${status}`, {
+    if (status < 500) return { kind: 'failed', error: unavailable(`HTTP status ${status}${ofProxy || `: ${isItOne}`}`) }
+    return this.#unfinished(`the node returned HTTP status ${status}${ofProxy}`, {
       mayBeRepeated: at.mayBeRepeated,
       turns: true,
     })
@@ -290,9 +294,11 @@ function askedWaitMs(error: JsonText | undefined, headerMs = 0): number {
   return typeof exact === 'number' ? exact : headerMs
 }
 
-function hintFor(reason: string, ca: string | undefined): string {
-  const hint = tlsHint({ code: reason }, { ca }) ?? localNetworkHint(reason)
-  return hint === undefined ? '' : `; ${hint}`
+function hintFor(reason: string, url: string, ca: string | undefined): string {
+  // Advice about a proxy may follow the code.
+  const [code = ''] = reason.split('; ', 1)
+  const hint = tlsHint({ code }, { ca }) ?? localNetworkHint(code)
+  return (hint === undefined ? '' : `; ${hint}`) + proxyAdvice(url, process.env, { code })
 }
 
 function unavailable(clause: string): JsonText {
