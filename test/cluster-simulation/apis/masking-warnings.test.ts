@@ -97,6 +97,28 @@ it('warns of the masked value of a credential only if the run or a child writes 
     )
   }))
 
+it('warns if the masked value of a credential is remembered through a child, or comes from run_workflow', () =>
+  withApi({ config: { mcp: { builtinTools: 'all' } } }, async ({ cluster, api, run }) => {
+    await cluster.admin('PUT /credentials/zone', { value: zone })
+    await update(cluster, { url: fromCredential })
+    api.serve = () => ({ body: { zone } })
+    const remembering = (value: string) => ({ remember: { zone: `\${{ ${value} }}` }, concurrency: { max: 1 } })
+    await cluster.admin('PUT /workflows/reader', { steps: { read }, outputs: '${{ steps.read.output.body }}' })
+    await cluster.admin('PUT /workflows/keeper', { steps: { one: { value: 1 } }, ...remembering('inputs.zone') })
+
+    const ofChild = await run({ steps: { load: { workflow: 'reader' } }, ...remembering('steps.load.output.zone') })
+    expect(ofChild.warning).toMatch(/^step "load\/read" got/)
+    expect(await recordWarning(cluster)).toContain(ofChild.warning)
+    const keep = { workflow: 'keeper', inputs: '${{ steps.read.output.body }}' }
+    expect((await run({ steps: { read, keep } })).warning).toMatch(/^step "read" got/)
+
+    const load = { tool: 'quorate__run_workflow', arguments: { name: 'reader', wait: true } }
+    const write = { tool: 's__post', arguments: { body: '${{ steps.load.output.outputs }}' } }
+    const reading = await run({ steps: { load } })
+    expect([reading.status, reading.warning]).toEqual(['succeeded', undefined])
+    expect((await run({ steps: { load, write } })).warning).toMatch(/^step "load" .* built-in tool, and step "write"/)
+  }))
+
 it("refuses a credential's value in api.public, whichever is set first", () =>
   withApi({}, async ({ cluster }) => {
     const refusal = async (route: string, body: object) =>

@@ -13,6 +13,7 @@
  *
  * tools.ts makes the call itself, and item-pacer.ts decides when the call of a `forEach` item may leave.
  */
+import { builtinServerName } from '../../../model/server/builtin-server.ts'
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -36,6 +37,7 @@ import {
   timingOf,
   toAttemptOutcome,
   withApiNotes,
+  withBuiltinNote,
 } from '../runtime/outcomes.ts'
 import { RecentWaits } from './recent-waits.ts'
 import { StateLease } from './state-lease.ts'
@@ -243,6 +245,7 @@ export class Executor {
     let end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
     if ((end.kind === 'error' || end.kind === 'unknown') && state.featureLevel >= levelOf.recordedEffects)
       end = { ...end, ...failureFactsOf(outcome) }
+    if (this.#serverOf(call) === builtinServerName) end = withBuiltinNote(end, outcome, state.featureLevel)
     if (timing === null) return withApiNotes(end, outcome, state.featureLevel)
     return { ...end, ...timing, ...(end.kind === 'not-sent' && waitMs !== undefined && { cause: 'busy' as const }) }
   }

@@ -5,11 +5,13 @@ import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { asksToWait, errorStatusOf, requestedWaitMaxMs } from '../../../model/requested-wait.ts'
+import { redacted } from '../../../model/secrets.ts'
 import { jsonScalarAt, type JsonScalar } from '../../../std/json/json-text.ts'
 import { toPayload, type RunBlobs } from './run-blobs.ts'
 import type { AttemptOutcome, FailureFacts, NotSent, Timing } from '../core/ports.ts'
 import { textOf } from '../core/values.ts'
 import { limits } from '../base/limits.ts'
+import { fromBuiltinTool } from '../state/masked-read.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 import type { CallEnd } from './options.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
@@ -75,6 +77,12 @@ export function withApiNotes(end: AttemptOutcome, outcome: Outcome, level: numbe
     ...(note(maskedSettingKey, 'maskedSettings') === true && { hasMaskedSetting: true }),
     ...(maskedFrom !== '' && { maskedFrom }),
   }
+}
+
+/** A built-in tool such as `run_workflow` passes on masked values without such notes. See state/masked-read.ts. */
+export function withBuiltinNote(end: AttemptOutcome, outcome: Outcome, level: number): AttemptOutcome {
+  if (end.kind !== 'result' || outcome.kind !== 'result' || level < levelOf.placeholderWrites) return end
+  return outcome.result.includes(redacted) ? { maskedFrom: fromBuiltinTool, ...end } : end
 }
 
 export function failureFactsOf(outcome: Outcome): FailureFacts {

@@ -12,8 +12,14 @@
  */
 import { maskedSecretAdvice } from '../../../model/failure-phrases.ts'
 import { redacted } from '../../../model/secrets.ts'
-import type { Task, WorkflowTables } from './records.ts'
+import type { Run, Task, WorkflowTables } from './records.ts'
 import { stepNameOf } from '../base/task-key.ts'
+
+/**
+ * Takes the place of the settings if a built-in tool has returned the placeholder. It may come from another run's
+ * outputs, and that run has only read it, so it has no warning of its own.
+ */
+export const fromBuiltinTool = 'a built-in tool'
 
 export type MaskedRead = {
   /** `order/read` is a step of the child run of `order`. */
@@ -31,24 +37,35 @@ export type MaskedRead = {
  * One masked read of the run or its children. A guess comes first, because it probably hides ordinary data. The state
  * machine calls this too, which freezes it.
  */
-export function maskedReadOf(tables: Pick<WorkflowTables, 'tasks'>, run: string): MaskedRead | undefined {
+export function maskedReadOf(
+  tables: Pick<WorkflowTables, 'tasks' | 'runs'>,
+  id: string,
+  run = tables.runs.get(id),
+): MaskedRead | undefined {
+  let isRemembered = remembersPlaceholder(run)
   let first: MaskedRead | undefined
   let secret: MaskedRead | undefined
   let writtenBy: string | undefined
   // Nobody searches a file for the placeholder, so passing one on counts as a write if a masked result was saved.
   let hasMaskedFile = false
   let fileSentBy: string | undefined
-  for (const [step, task] of relevantTasks(tables, run)) {
-    const { maskedFrom, maskedBy, secretFrom, server = '' } = task
+  for (const [step, task] of relevantTasks(tables, id)) {
+    const { maskedFrom, maskedBy, secretFrom, child, server = '' } = task
     if (maskedFrom !== undefined && maskedBy !== undefined) return { step, server, settings: maskedFrom, isGuess: true }
     if (maskedFrom !== undefined) first ??= { step, server, settings: maskedFrom }
     if (secretFrom !== undefined) secret ??= { step, server, settings: secretFrom }
     if (task.writesPlaceholder) writtenBy ??= step
     if (takesFiles(task)) fileSentBy ??= step
+    isRemembered ||= child !== undefined && remembersPlaceholder(tables.runs.get(child))
     hasMaskedFile ||= secretFrom !== undefined && (task.files?.length ?? 0) > 0
   }
   if (secret !== undefined && writtenBy !== undefined) return { ...secret, writtenBy }
-  return first ?? (hasMaskedFile && fileSentBy !== undefined ? secret : undefined)
+  return first ?? (isRemembered || (hasMaskedFile && fileSentBy !== undefined) ? secret : undefined)
+}
+
+function remembersPlaceholder(run: Run | undefined): boolean {
+  const remembered = run?.progress.remembered
+  return remembered !== undefined && 'hasPlaceholder' in remembered
 }
 
 const takesFiles = ({ fileRequest }: Task): boolean => (fileRequest?.in.length ?? 0) > 0
@@ -72,5 +89,7 @@ export function maskedReadWarning({ step, server, settings, isGuess, writtenBy }
     writtenBy === undefined
       ? 'so conditions, keys and writes that use it may be wrong'
       : `and step "${writtenBy}" passed ${redacted} to a write`
+  if (settings === fromBuiltinTool)
+    return `step "${step}" got a result with ${redacted} from ${fromBuiltinTool}, ${damage}; if it is another run's result, start that run with a "workflow" step to learn which value is masked`
   return `step "${step}" got a result with ${redacted} in place of a value from ${settings} of server ${server}, ${damage}; ${advice}`
 }

@@ -66,11 +66,9 @@ export function notePlaceholderWrite(draft: Draft, ref: TaskRef, given: unknown)
   if (draft.get(ref.key).status === 'delayed') draft.update(ref, { writesPlaceholder: true })
 }
 
-/** A later run would use a remembered placeholder without reading it, so this run warns of its masked read. */
-export function noteRememberedPlaceholder(draft: Draft, values: unknown): void {
-  if (!mayHavePlaceholder(values)) return
-  const [key, read] = [...draft.tasks].find(([, { secretFrom }]) => secretFrom !== undefined) ?? []
-  if (key !== undefined && read?.secretFrom !== undefined) draft.update(draft.ref(key), { maskedFrom: read.secretFrom })
+/** A later run would use a remembered placeholder without reading it, so remembering it counts as a write. */
+export function placeholderNoteOf({ ports }: Draft, remembered: unknown): { readonly hasPlaceholder?: true } {
+  return ports.supports?.('placeholderWrites') && mayHavePlaceholder(remembered) ? { hasPlaceholder: true } : {}
 }
 
 export function withInheritedMasking(draft: Draft, ref: TaskRef, child: NewRun, inputs: unknown): NewRun {

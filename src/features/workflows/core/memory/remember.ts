@@ -6,7 +6,7 @@ import { evaluate } from '../evaluate.ts'
 import { limits } from '../../base/limits.ts'
 import { sizeOf, type Progress } from '../../state/records.ts'
 import { failedTasksOf } from '../../state/tolerated.ts'
-import { maskingOf, noteRememberedPlaceholder } from '../masking/masked-data.ts'
+import { maskingOf, placeholderNoteOf } from '../masking/masked-data.ts'
 
 /** What the run stores if it succeeds. Throws ValueError. */
 export function evaluateRemembered(draft: Draft): Progress['remembered'] {
@@ -20,6 +20,9 @@ export function evaluateRemembered(draft: Draft): Progress['remembered'] {
     throw new ValueError(
       `the values take ${bytes} bytes, and the limit is ${limits.memoryBytes}; remember a cursor, and use "once" instead of a list of ids`,
     )
-  noteRememberedPlaceholder(draft, values)
-  return { ...draft.ports.memory.remembered(values), ...maskingOf(draft, remember, values) }
+  return {
+    ...draft.ports.memory.remembered(values),
+    ...maskingOf(draft, remember, values),
+    ...placeholderNoteOf(draft, values),
+  }
 }

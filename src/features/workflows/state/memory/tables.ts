@@ -57,6 +57,8 @@ export type RememberedValues = {
   readonly secretNames?: readonly string[] | undefined
   /** Since feature level 9. They hold the placeholder of a value that one of these servers has masked. */
   readonly maskedBy?: readonly string[]
+  /** Since feature level 11. They hold the `[redacted]` placeholder, whatever its source. */
+  readonly hasPlaceholder?: true
   /** Set if the run's values were private: whose they are, or null without authentication. */
   readonly privateTo?: string | null | undefined
 }

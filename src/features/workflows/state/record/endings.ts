@@ -45,7 +45,7 @@ export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run 
 
 /** No task has a masked read below level 10. A later run without one leaves it, because it undoes no damage. */
 function withMaskedRead(tables: WorkflowTables, record: WorkflowRecord, spec: RunSpec, run: Run): WorkflowRecord {
-  const read = maskedReadOf(tables, spec.id)
+  const read = maskedReadOf(tables, spec.id, run)
   if (read === undefined) return record
   const { at, isRestricted } = endingOf(spec, run)
   return { ...record, masked: { ...read, run: spec.id, at, isRestricted } }
