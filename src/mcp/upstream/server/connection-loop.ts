@@ -371,7 +371,8 @@ export class ConnectionLoop {
       return '; if it allows only one process at a time, set "isolation: shared"'
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
     if (isReady || !hadSiblings || hasOtherCause || server.isolation === 'shared') return ''
-    return '; if it allows only one connection at a time, set "isolation: shared"'
+    // Otherwise the update that sets the key would itself open a second connection, and be rolled back.
+    return '; if it allows only one connection at a time, set "isolation: shared", and make it exclusive with one replica'
   }
 
   #lose(attempt: Attempt, why: string, kind: LinkEnd['kind']): void {

@@ -204,7 +204,9 @@ describe('a server that refuses a second connection', () => {
     ['status 500', (res) => res.writeHead(500).end('Already connected to a transport')],
     ['a closed socket', (res) => res.destroy()],
   ])('with %s gets the advice to share one', async (_, refuse) =>
-    expect(await failureOf(refuse)).toMatch(/only one connection at a time, set "isolation: shared"$/),
+    expect(await failureOf(refuse)).toMatch(
+      /only one connection at a time, set "isolation: shared", and make it exclusive/,
+    ),
   )
 
   it.each([401, 403])('with status %i gets no such advice', async (status) =>
