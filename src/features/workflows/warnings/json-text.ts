@@ -13,6 +13,7 @@ const methodArguments = new Set(['path', 'query', 'headers', 'body', 'saveAs'])
 const startsAsJson = /^\s*(?:\{\s*"[^"]*"\s*:|\[\s*[{"])/
 const sentAsString = 'body is encoded as JSON when it is sent, so the API would get this JSON text as one quoted string'
 const asText = 'to send JSON text as it is, use "text" with a content-type header'
+const ofMcpTool = 'if it is an MCP tool that takes text, write ${{ string(toJson(...)) }}'
 
 /** `schema` is the tool's input schema, if it is known. */
 export function* checkJsonText({ path, call }: Use, schema: unknown): Generator<Problem> {
@@ -27,7 +28,9 @@ export function* checkJsonText({ path, call }: Use, schema: unknown): Generator<
     for (const [key, value] of Object.entries(isObject(given) ? given : {})) {
       if (typeof value !== 'string') continue
       const message =
-        isApiMethod && key === 'body' ? problemInBody(value) : problemInArgument(value, propertyOf(known ?? {}, key))
+        isApiMethod && key === 'body'
+          ? problemInBody(value, known === undefined)
+          : problemInArgument(value, propertyOf(known ?? {}, key))
       if (message !== null) yield { path: [...path, ...place, key], message }
     }
 }
@@ -39,9 +42,11 @@ function fitsApiMethod(given: unknown, schema: Schema | undefined): boolean {
   return body !== undefined && typesOf(body).length === 0 && ['form', 'text'].every((key) => propertyOf(schema, key))
 }
 
-function problemInBody(value: string): string | null {
+function problemInBody(value: string, isGuess: boolean): string | null {
   const advice = withoutToJson(value) ?? (startsAsJson.test(value) ? 'write it as a map or list, without quotes' : null)
-  return advice && `${sentAsString}; ${advice}; ${asText}`
+  if (advice === null) return null
+  const problem = `${sentAsString}; ${advice}; ${asText}`
+  return isGuess ? `if this tool belongs to an HTTP API, ${problem}; ${ofMcpTool}` : problem
 }
 
 function problemInArgument(value: string, schema: Schema = {}): string | null {

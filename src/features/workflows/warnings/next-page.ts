@@ -31,7 +31,7 @@ export function* checkNextPage({ path, call }: Use, context: ShapeContext): Gene
 function lossInMap(key: string, first: unknown, later: Members, context: ShapeContext): string | null {
   const ifMeant = 'if that is meant, write the map as one expression, as in ${{ {"cursor": output.next} }}'
   if (isWholeExpression(first) && membersOf(first, context) === null)
-    return `this map replaces arguments.${key} whole, so later pages lose its other keys; to keep them, use merge() on the first map; ${ifMeant}`
+    return `this map replaces arguments.${key} whole, so later pages lose its other keys; to keep them, write \${{ FIRST.merge({...}) }} with the first map; ${ifMeant}`
   const lost = lostKeys(first, later, context).map(keyText)
   if (lost.length === 0) return null
   return `later pages lose ${listed(lost)}, because this map replaces arguments.${key} whole; repeat what they need here; ${ifMeant}`
