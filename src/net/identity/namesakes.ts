@@ -12,6 +12,15 @@ export function areNamesakes(a: PeerHello, b: PeerHello): boolean {
 }
 
 /**
+ * Whether a newcomer is a namesake of the process that has the links. The hello of a link is as old as the link, and a
+ * successor is bound to no cluster yet when it first connects. So it is enough that the newcomer has a log.
+ */
+export function isNamesakeOfLinked(newcomer: PeerHello, linked: PeerHello): boolean {
+  const hasOtherLog = (newcomer.commitIndex ?? 0) > 0 && ![undefined, newcomer.directory].includes(linked.directory)
+  return hasOtherLog || areNamesakes(newcomer, linked)
+}
+
+/**
  * Whether a newcomer takes the links of its namesake, if admission lets in both. A replaced machine gets no entries after
  * its removal, so its successor has committed more.
  */

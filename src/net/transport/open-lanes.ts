@@ -1,7 +1,7 @@
 import type { AdmitPeer, PeerHello } from '../../model/cluster/handshake.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { areNamesakes, displaces } from '../identity/namesakes.ts'
+import { displaces, isNamesakeOfLinked } from '../identity/namesakes.ts'
 import { duplicateError, type IdReservations } from './duplicates.ts'
 import type { LaneConnection } from './lane-connection.ts'
 import { LaneMove } from './relay/lane-move.ts'
@@ -41,7 +41,7 @@ export class OpenLanes {
   decide(connection: Contender, peer: PeerHello): void {
     if (connection.isClosed) return
     const older = [...(this.#open.get(peer.node)?.values() ?? [])].filter((open) => open.peer?.boot !== peer.boot)
-    const namesake = older.find((open) => open.peer !== null && areNamesakes(open.peer, peer))?.peer
+    const namesake = older.find((open) => open.peer !== null && isNamesakeOfLinked(peer, open.peer))?.peer
     if (namesake) return this.#meetNamesake(connection, peer, { namesake, older })
     if (older.length > 0) return this.#probeOlder(connection, peer, older)
     if (this.#options.reservations.defers(peer, () => this.decide(connection, peer))) return

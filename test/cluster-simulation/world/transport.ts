@@ -5,7 +5,7 @@
  */
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
-import { areNamesakes, displaces } from '../../../src/net/identity/namesakes.ts'
+import { displaces, isNamesakeOfLinked } from '../../../src/net/identity/namesakes.ts'
 import { Dialer } from '../../../src/net/transport/dialer.ts'
 import { RefusalReports } from '../../../src/net/transport/refusal-reports.ts'
 import type { Transport, TransportEvents } from '../../../src/net/transport/transport.ts'
@@ -375,8 +375,8 @@ export class SimulatedTransport implements Transport {
     const others = [...this.#ends.values()].filter(
       ({ hello }) => hello.node === peer.node && hello.directory !== peer.directory,
     )
-    for (const end of others) if (areNamesakes(end.hello, peer) && displaces(peer, end.hello)) this.#close(end)
-    return others.some((end) => areNamesakes(end.hello, peer) || end.other.isOpen)
+    for (const end of others) if (isNamesakeOfLinked(peer, end.hello) && displaces(peer, end.hello)) this.#close(end)
+    return others.some((end) => isNamesakeOfLinked(peer, end.hello) || end.other.isOpen)
   }
 
   #newEnd(peer: string, lane: string, dialer: Dialer | null, tunnel: Tunnel | null): End {

@@ -237,6 +237,19 @@ describe('another data directory with the same node id', () => {
     expect(old.transport.isOpen(a.node, 'ctl')).toBe(false)
   })
 
+  it('is told that it was replaced, though its successor has connected while it was still empty', async () => {
+    const replaced = new OperatingError('removed', 'node twin was replaced')
+    const a = await station('a', {}, { admit: ({ commitIndex }) => (commitIndex === 5 ? replaced : null) })
+    const successor = await station('twin', { clusterId: null, directory: 'b'.repeat(16) as never, commitIndex: 0 })
+    successor.transport.dial(a.address)
+    await linked(a, successor)
+    const old = await twin('a', 5)
+    old.transport.dial(a.address)
+    await waitFor('a refusal', () => old.recorder.refusals.length > 0)
+    expect(old.recorder.refusals[0]).toMatchObject({ code: 'removed' })
+    expect(successor.transport.isOpen(a.node, 'ctl')).toBe(true)
+  })
+
   it('is no duplicate when the two connect', async () => {
     const [old, successor] = [await twin('a', 5), await twin('b', 9)]
     old.transport.dial(successor.address)
