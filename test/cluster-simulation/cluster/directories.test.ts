@@ -87,7 +87,7 @@ it.each(['replace', 'remove'])('"raft add-learner" takes back a directory that w
   }),
 )
 
-it('"raft add-learner" takes back a directory whose successor has come and gone', () =>
+it('"raft add-learner" takes back a directory whose successor has come and gone, if its generation is later', () =>
   play(async (cluster) => {
     const old = cluster.machine('n3')
     const successor = await retire(cluster, old, 'replace')
