@@ -138,7 +138,7 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
         }
       }),
     lastWrite: () => null,
-    oversize: () => null,
+    unstoredCode: () => null,
     unstored: () => [],
     scratch: () => `${root}/.tmp`,
     confirm() {},

@@ -35,3 +35,6 @@ export function withPackageDirectory(text: string, directory: string): string {
 export function withRelativePackagePaths<Entry extends object>(entry: Entry): Entry {
   return JSON.parse(JSON.stringify(entry).replaceAll(packageReference, '.')) as Entry
 }
+
+/** How the warning begins that a volume cannot hold the directory of a server's code. */
+export const ownDirectoryPrefix = "its package's own directory"

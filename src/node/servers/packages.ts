@@ -8,6 +8,7 @@ import {
   readFilesBesideCode,
   readFilesLostBy,
   readOversize,
+  readUnstoredCode,
   readProgress,
   readUnseenFiles,
 } from '../../features/servers/packages/views.ts'
@@ -55,7 +56,11 @@ export function wirePackages(
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
   peers.rpc.handle(readUnseenFiles, async ({ server }) => (await load()).machine.unseenFiles(server))
   peers.rpc.handle(readFilesLostBy, async (query) => (await load()).machine.filesLostBy(query))
-  peers.rpc.handle(readOversize, async ({ server }) => (await load()).machine.oversize(server))
+  peers.rpc.handle(readUnstoredCode, async ({ server }) => (await load()).machine.unstoredCode(server))
+  peers.rpc.handle(readOversize, async ({ server }) => {
+    const code = (await load()).machine.unstoredCode(server)
+    return code?.obstacle === 'bytes' ? code.bytes : null
+  })
   revocations.onRevoked(async (hasEnded) =>
     (await loading)?.machine.removeCopiesOf((key) => hasEnded(key) && !parts.dataOwners.isKept(key)),
   )

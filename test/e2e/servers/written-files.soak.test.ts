@@ -78,3 +78,15 @@ it.runIf(hasSandbox)("reports a file in a sandbox's working directory below /tmp
   await write('script', `'notes.db'`)
   expect(await warningsOf('script')).toContain(`${cwd}/notes.db`)
 })
+
+it('says that an upload is too large for its volume before the server has written anything', async () => {
+  const large = directoryWith({ 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) })
+  const flags = ['--volume', '--set', 'volume.bytesMax=1MiB', '--upload', large, ...quick]
+  const added = await quorate('server', 'add', 'large', ...flags, '--', 'node', 'main.mjs')
+  expect(added.stderr).toContain('not in its volume; if it saves there, raise volume.bytesMax to at least 2MiB')
+  await write('large', `'notes.db'`)
+  await quorate('server', 'update', 'large', '--set', 'volume.bytesMax=2MiB')
+  await quorate('server', 'restart', 'large')
+  expect(await warningsOf('large')).not.toContain('beside its code')
+  expect(await read('large', `'notes.db'`)).toBe('mine')
+})

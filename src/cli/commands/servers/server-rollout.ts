@@ -7,7 +7,7 @@ import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
 import { printHistory, printPlan, sayToolChange } from '../../printers/rollout-printers.ts'
-import { unseenFilesPrefix } from '../../../model/server/package.ts'
+import { ownDirectoryPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
@@ -26,8 +26,8 @@ export function addRolloutVerbs(verb: ServerVerb): void {
 
 type Server = View<typeof serverShow.output>
 
-/** `version` is the server's version when the rollout began. */
-type Started = { readonly rolloutId: number; readonly version: number | null }
+/** `version` is the server's version when the rollout began. `warnings` have been printed already. */
+type Started = { readonly rolloutId: number; readonly version: number | null; readonly warnings?: readonly string[] }
 
 const pollMs = 200
 const settleWaitMs = 120_000
@@ -58,7 +58,7 @@ async function rollback(invocation: ServerInvocation): Promise<void> {
   say(terminal, `server ${name} returns to version ${restored}${as}`)
   if (!options.wait) return options.json ? printJson(terminal, changed) : undefined
   if (rolloutId !== null && changed.rollout.status !== 'rolled-back')
-    return followRollout(invocation, { rolloutId, version: changed.version })
+    return followRollout(invocation, { rolloutId, version: changed.version, warnings: changed.warnings })
   const server = await settled(invocation)
   print(invocation, server)
   if (server.status === 'failed') throw new OperatingError('server-failed', `server ${name} does not start`)
@@ -83,7 +83,12 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   const isFailure = rollout.status !== 'complete' && rollout.status !== 'none'
   const final = await settled(invocation)
   print(invocation, final)
-  for (const warning of final.warnings) if (warning.startsWith(unseenFilesPrefix)) warn(terminal, warning)
+  for (const warning of final.warnings)
+    if (
+      warning.startsWith(unseenFilesPrefix) ||
+      (warning.startsWith(ownDirectoryPrefix) && !started.warnings?.includes(warning))
+    )
+      warn(terminal, warning)
   if (!isFailure) {
     if (final.rollout.status === 'complete' && final.refusals?.length && final.rollout.reason)
       warn(terminal, final.rollout.reason)

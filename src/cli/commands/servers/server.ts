@@ -198,7 +198,7 @@ async function update(invocation: ServerInvocation): Promise<void> {
   }
   if (!options.wait || rolloutId === null) return reportState(invocation, 'updating', changed)
   say(terminal, `rolling out version ${changed.rollout.version} of server ${name}`)
-  await followRollout(invocation, { rolloutId, version })
+  await followRollout(invocation, { rolloutId, version, warnings: changed.warnings })
 }
 
 async function allow(invocation: ServerInvocation): Promise<void> {
@@ -210,7 +210,7 @@ async function allow(invocation: ServerInvocation): Promise<void> {
   for (const warning of changed.warnings) warn(terminal, warning)
   if (!options.wait) return reportState(invocation, 'updating', changed)
   say(terminal, `rolling out version ${changed.rollout.version} of server ${name}`)
-  await followRollout(invocation, { rolloutId, version })
+  await followRollout(invocation, { rolloutId, version, warnings: changed.warnings })
 }
 
 async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Promise<{ name: string }> {

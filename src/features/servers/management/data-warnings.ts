@@ -3,15 +3,17 @@ import { homedir } from 'node:os'
 import path from 'node:path'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { ownDirectoryPrefix } from '../../../model/server/package.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
-import { readFilesBesideCode, readOversize } from '../packages/views.ts'
+import { readFilesBesideCode, readUnstoredCode, type UnstoredCode } from '../packages/views.ts'
 import { asNull } from './diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
+import { CallEvidence } from '../volumes/call-evidence.ts'
 import { sizeText } from '../volumes/core/image.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
 import { readLeftFiles, type LeftFiles } from '../volumes/users/left-files.ts'
@@ -43,24 +45,33 @@ export async function dataWarnings(
   const policy = parts.registry.entries.get(server)?.policy
   const hasUsers = policy?.isolation === 'principal'
   const asked = nodes.slice(0, hasUsers ? userNodesAskedMax : nodesAskedMax)
-  const [answers, unseen, oversize] = await Promise.all([
+  const [answers, unseen, unstored] = await Promise.all([
     Promise.all(asked.map((node) => dataWarning(parts, server, node))),
     Promise.all(asked.map(async (node) => (policy ? unseenFileWarnings(parts.rpc, policy, node) : []))),
-    policy?.package && hasUserVolumes(policy) && nodes[0]
-      ? parts.rpc.request(nodes[0], readOversize, { server }, { timeoutMs: answerMs }).catch(asNull)
+    policy?.package && policy.volume && nodes[0]
+      ? parts.rpc.request(nodes[0], readUnstoredCode, { server }, { timeoutMs: answerMs }).catch(asNull)
       : null,
   ])
   const found = answers.filter((answer) => answer !== null)
-  const inVolume = [...new Set(unseen.flat())]
-  if (hasUserVolumes(policy))
-    return [...inVolume, ...(oversize ? [tooLarge(oversize)] : []), ...found.slice(0, nodesAskedMax)]
+  const inVolume = [...new Set(unseen.flat()), ...(unstored ? [outsideVolume(unstored, hasUserVolumes(policy))] : [])]
+  if (hasUserVolumes(policy)) return [...inVolume, ...found.slice(0, nodesAskedMax)]
   const withFiles = asked.filter((_, at) => answers[at] !== null)
   const others = hasUsers && found.length > 1 ? `; its users' files are on ${withFiles.join(', ')}` : ''
   return [...inVolume, ...found.slice(0, 1).map((first) => first + others)]
 }
 
-function tooLarge(bytes: number): string {
-  return `its package's own directory (${sizeText(bytes)}) is larger than a quarter of volume.bytesMax, so anything that it saves beside its code is not in the users' volumes; if it saves there, raise volume.bytesMax to at least ${Math.ceil((4 * bytes) / 2 ** 20)}MiB`
+/** Comes before the server has written anything, because it is too late once the server has moved. */
+function outsideVolume({ module, bytes, obstacle }: UnstoredCode, isOfUsers: boolean): string {
+  const tell = `tell it to keep its data in ${volumeReference}`
+  const [why, cure] = {
+    bytes: [
+      `(${sizeText(bytes)}) is larger than a quarter of volume.bytesMax`,
+      `raise volume.bytesMax to at least ${Math.ceil((4 * bytes) / 2 ** 20)}MiB, and restart the server`,
+    ],
+    paths: ['has over 5,000 files and folders', tell],
+    link: ['has a symbolic link that leads out of it, or from node_modules into it', tell],
+  }[obstacle]
+  return `${ownDirectoryPrefix}${module === undefined ? '' : ` node_modules/${module}`} ${why}, so anything that it saves beside its code is not in ${isOfUsers ? "the users' volumes" : 'its volume'}; if it saves there, ${cure}`
 }
 
 /** An import replaces the whole volume, so the advice starts from an export. */
@@ -121,18 +132,23 @@ export type LocalFileParts = {
 /** Answers other nodes' questions about the files of this node's servers. */
 export function serveStrayFiles(parts: LocalFileParts): void {
   const { rpc, disk, dataDir, homeOf, definition, processes, wasInCall } = parts
+  const evidenceOf = new WeakMap<ConfiguredServer, CallEvidence>()
   rpc.handle(readFiles, async ({ server: name, isVolumeUsed }) => {
     const server = definition(name)
     if (server?.link.kind !== 'stdio') return { files: [], defaults: null }
     const { link, sandbox, volume: settings } = server
     const pids = [...processes()].flatMap(([pid, owner]) => (owner === name ? [pid] : []))
     const own = sandbox ? path.basename(homeOf(server)) : undefined
+    const evidence = evidenceOf.get(server) ?? new CallEvidence((time) => wasInCall(name, time))
+    evidenceOf.set(server, evidence)
     const files = await disk.findStrayFiles({
       name,
       home: own,
       sandbox: sandbox ?? null,
       pids,
-      wasInCall: (time) => wasInCall(name, time),
+      wasInCall: evidence.wasInCall,
+      hasOtherWriter: evidence.hasOtherWriter,
+      words: [...link.args, ...Object.values(link.env)],
       dataDir,
       ignoresOldFiles: isVolumeUsed,
       isPrivate: ['principal', 'session'].includes(server.isolation) || isPersonal(server),

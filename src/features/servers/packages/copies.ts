@@ -24,13 +24,14 @@ import { pause } from '../../../std/pause.ts'
 import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { readProc } from '../../../std/os/process-tree.ts'
 import { unpackArchive } from './archive.ts'
-import { livesInVolume, type Layout, type Part } from './core/layout.ts'
+import { obstacleOf, type Layout, type Part } from './core/layout.ts'
 import { DiskSpace } from './disk-space.ts'
-import { locate } from './modules.ts'
+import { locate, moduleFilesOf } from './modules.ts'
 import type { Placement } from './origin.ts'
 import { changedFiles, linkInLayer, ownFilesOf, placesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 import { copyFile, makeParents } from './safe-paths.ts'
+import type { UnstoredCode } from './views.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
 
@@ -140,12 +141,19 @@ export class Copies {
     return files.length === 0 ? null : { directory, changedAt: Math.max(...files.map(timeOf)) }
   }
 
-  /** The size of the copy's own directory, if only that keeps it out of a volume. */
-  oversize(copy: string, bytesMax: number): number | null {
-    const { own, isInVolume } = notesOf(copy)
-    const fits = (limit: number): boolean =>
-      own !== null && livesInVolume(own, { bytesMax: limit, isTold: false }, false)
-    return own !== null && !isInVolume && !fits(bytesMax) && fits(Infinity) ? own.bytes : null
+  /** The own directory of a copy that cannot enter a volume of this size. That of the script comes first. */
+  unstoredCode(copy: string, bytesMax: number): UnstoredCode | null {
+    const { own, isInVolume, script, modules = [] } = notesOf(copy)
+    const isScriptOutside = script !== undefined && !modules.some(({ module }) => module === script)
+    const outside = [
+      isScriptOutside ? moduleFilesOf(modulesRootOf(copy), script, madeAtOf(copy)) : null,
+      isInVolume ? null : own,
+    ]
+    for (const files of outside) {
+      const obstacle = files && obstacleOf(files, bytesMax, false)
+      if (files && obstacle) return { module: files.module, bytes: files.bytes, obstacle }
+    }
+    return null
   }
 
   /**

@@ -21,7 +21,7 @@ import { launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
 import type { PackageDisk } from './package-disk.ts'
-import { filesOfUsers, namedFilesMax, type UnseenFiles, type UpdateQuery } from './views.ts'
+import { filesOfUsers, namedFilesMax, type UnseenFiles, type UnstoredCode, type UpdateQuery } from './views.ts'
 import { copyIdsOf, referencesIn, type PackageUse, type Want } from './wants.ts'
 import { SavedLayers } from './saved-layers.ts'
 import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
@@ -213,13 +213,13 @@ export class LocalMachine implements Machine, PackageProvider {
     })
   }
 
-  /** The size of the own directory of the current definition's package, if that keeps it out of the volume. */
-  oversize(name: ServerName): number | null {
+  /** An own directory of the current definition's package that should live in the volume, but cannot. */
+  unstoredCode(name: ServerName): UnstoredCode | null {
     const server = this.#ports.replicas.get(name)?.state.current?.launched.server
     if (!server?.volume || refersToVolume(server.link)) return null
     const launch = this.#launches.get(server)
     const copy = this.#copies.all().find((each) => each.server === name && each.launch === launch)
-    return copy === undefined ? null : this.#copies.oversize(copy.directory, server.volume.bytesMax)
+    return copy === undefined ? null : this.#copies.unstoredCode(copy.directory, server.volume.bytesMax)
   }
 
   /** Copies what a principal has written beside the code into its new volume. Returns whether there was anything. */

@@ -146,5 +146,16 @@ function hasCandidate(entry: RegistryEntry, { reachable, nodes }: PackageViewPar
   return nodes().some((node) => reachable(node.id as NodeId) && exclusion(node) === null)
 }
 
-/** The size of the package's own directory, if a volume is too small to hold it. */
+/** An own directory that cannot live in its server's volume. `module` is absent for the root. */
+export type UnstoredCode = {
+  readonly module?: string | undefined
+  readonly bytes: number
+  readonly obstacle: 'bytes' | 'paths' | 'link'
+}
+
+export const readUnstoredCode: RpcMethod<{ server: ServerName }, UnstoredCode | null> = {
+  name: 'packages.unstored-code',
+}
+
+/** What releases up to 0.10.0 ask instead: the size, if that is the obstacle. */
 export const readOversize: RpcMethod<{ server: ServerName }, number | null> = { name: 'packages.oversize' }

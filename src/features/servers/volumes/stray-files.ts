@@ -7,8 +7,10 @@
  * Other servers share their directories with the machine. For those, the evidence comes from Linux's
  * /proc: files that a process has open for writing, and files beside its script or in its working directory that
  * changed after it started. Others write to such directories too, so a file there counts only if it last changed while
- * the server ran a tool. The node's own home is never searched. Caches and logs do not count, no link is followed, and
- * a search reads a bounded number of directory entries.
+ * the server ran a tool. That is too little evidence in a home, or once the volume explains why the process writes. There,
+ * the server's code or entry must also mention the file or its folder, and it must not change while the server is idle.
+ *
+ * Caches and logs do not count, no link is followed, and a search reads a bounded number of directory entries.
  */
 import type { Dirent } from 'node:fs'
 import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/promises'
@@ -16,6 +18,7 @@ import { uptime } from 'node:os'
 import path from 'node:path'
 import { homeLinksRecord, isWithin, type SandboxSettings } from '../../../model/server/sandbox.ts'
 import { processTree, readProc } from '../../../std/os/process-tree.ts'
+import { mentionedNames } from './mentioned-names.ts'
 
 export type StraySubject = {
   readonly name: string
@@ -26,6 +29,10 @@ export type StraySubject = {
   readonly pids: readonly number[]
   /** Whether the server was running a tool at that wall time. */
   readonly wasInCall: (time: number) => boolean
+  /** See `CallEvidence`. */
+  readonly hasOtherWriter?: (file: string, changedAt: number) => boolean
+  /** The arguments and the values of the variables in its entry. */
+  readonly words?: readonly string[]
   /** Holds the volumes and the homes of sandboxes. */
   readonly dataDir: string
   /** The volume has data, so the files of earlier processes may have been superseded. */
@@ -55,6 +62,9 @@ export async function findStrayFiles(subject: StraySubject | HomeSubject): Promi
     const unstored = subject.volume === undefined ? [] : await readdir(subject.volume).catch(() => [])
     const hasVolumeData = subject.ignoresOldFiles || unstored.length > 0
     for (const pid of subject.pids.slice(0, processesMax)) await search.process(pid, hasVolumeData)
+    // A server's processes have the same code and places, so one stands for all.
+    const [first] = subject.pids
+    if (first !== undefined) await search.mentioned(first, subject, startedAt)
   } else {
     const homes = path.join(dataDir, 'sandboxes')
     const { home = subject.name } = subject
@@ -127,6 +137,37 @@ class Search {
     }
   }
 
+  /** The files that the entry names, and what the server mentions in its home and in its working directory. */
+  async mentioned(root: number, subject: StraySubject, since: number): Promise<void> {
+    const { words = [], hasOtherWriter, isPrivate } = subject
+    const evidence = { since, isShared: true, hasOtherWriter } as const
+    const paths = words.map((word) => word.replace(/^--?[\w-]+=/, ''))
+    for (const file of paths.filter((each) => path.isAbsolute(each)).slice(0, processesMax))
+      if (!isWithin(file, this.#dataDir) && !disposable.test(path.basename(file))) await this.#consider(file, evidence)
+    const names = [new Set(paths.map((each) => path.normalize(each).split('/')[0] ?? '')) as ReadonlySet<string>]
+    const places = new Map<string, 'cwd' | 'home'>()
+    for (const pid of processTree(root).slice(0, processesMax)) {
+      const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => null)
+      if (cwd === null) continue
+      if (!places.has(cwd)) places.set(cwd, 'cwd')
+      for (const folder of await homeFoldersOf(pid)) places.set(folder, 'home')
+      for (const script of await scriptsOf(pid, cwd)) names.push(await mentionedNames(script, String(root)))
+    }
+    for (const [place, kind] of places) {
+      const isOwn = (name: string): boolean =>
+        names.some((each) => each.has(name)) || (kind === 'home' && name.replace(/^\./, '') === subject.name)
+      for (const entry of isWithin(place, this.#dataDir) ? [] : await this.#entriesOf(place)) {
+        const top = path.join(place, entry.name)
+        // A folder that holds the data directory may hold those of other nodes too.
+        const isForeign = isWithin(this.#dataDir, top) || sharedFolders.test(entry.name) || tooling.test(entry.name)
+        if (!isOwn(entry.name) || isForeign || disposable.test(entry.name) || isCode(top)) continue
+        if (entry.isFile()) await this.#consider(top, { ...evidence, label: isPrivate ? `${place}/*` : undefined })
+        else if (entry.isDirectory())
+          await this.#walk(top, { ...evidence, depth: 6, label: isPrivate ? `${top}/*` : undefined, skips: isCode })
+      }
+    }
+  }
+
   /**
    * A sandbox's working directory is read-only, unless it lies below /tmp or /dev/shm. Those are the sandbox's own, so a
    * write there succeeds, and is lost with the process. Only /proc shows them to the node.
@@ -179,10 +220,11 @@ class Search {
     }
   }
 
-  async #consider(file: string, { since, label, isShared, inside }: Evidence): Promise<void> {
+  async #consider(file: string, { since, label, isShared, hasOtherWriter, inside }: Evidence): Promise<void> {
     const stats = this.found.size < foundMax ? await lstat(file).catch(() => null) : null
     if (stats?.isFile() !== true || stats.size === 0 || stats.mtimeMs <= since) return
     if (inside !== undefined && stats.dev !== inside.device) return
+    if (hasOtherWriter?.(file, stats.mtimeMs) === true) return
     const shown = file.slice(inside?.root.length).slice(0, pathLengthMax)
     if (isShared !== true || this.#wasInCall(stats.mtimeMs)) this.found.add(label ?? shown)
   }
@@ -205,6 +247,7 @@ type Evidence = {
   readonly since: number
   /** Others may have written the file. */
   readonly isShared?: true
+  readonly hasOtherWriter?: StraySubject['hasOtherWriter']
   /** Reported in place of a file's path. */
   readonly label?: string | undefined
   /** The root of a sandbox, and the only one of its file systems that counts. */
@@ -227,6 +270,29 @@ const code = /\.(?:[cm]?[jt]s|py|rb|sh|php|jar)$/
 /** What package managers keep in a home. */
 const tooling =
   /^\.(?:npm|node-gyp|yarn|bun|deno|cargo|rustup|m2|local\/(?:bin|lib|(?:share|state)\/(?:uv|pipx|pnpm)))$/
+
+/** In a home, these hold a folder for each program. */
+const programFolders = { XDG_DATA_HOME: '.local/share', XDG_STATE_HOME: '.local/state', XDG_CONFIG_HOME: '.config' }
+/** A mention of one of these says nothing about who writes there. */
+const sharedFolders = /^(?:\.local|\.config|\.git|uv|pipx|pnpm)$/
+
+/** The home of a process, and the folders in which programs keep their data. */
+async function homeFoldersOf(pid: number): Promise<string[]> {
+  const variables = readProc(`${pid}/environ`).split('\0')
+  const valueOf = (name: string): string | undefined =>
+    variables.find((each) => each.startsWith(`${name}=/`))?.slice(name.length + 1)
+  const home = valueOf('HOME')
+  if (home === undefined) return []
+  const folders = Object.entries(programFolders).map(([name, usual]) => valueOf(name) ?? path.join(home, usual))
+  return (await Promise.all([home, ...folders].map((folder) => realpath(folder).catch(() => [])))).flat()
+}
+
+/** The arguments of a process that are source files, or programs of an installed package. */
+async function scriptsOf(pid: number, cwd: string): Promise<string[]> {
+  const words = readProc(`${pid}/cmdline`).split('\0').slice(1, processesMax)
+  const scripts = words.filter((word) => isCode(word) || /(?:^|\/)\.?bin\/[^/]+$/.test(word))
+  return (await Promise.all(scripts.map((word) => realpath(path.resolve(cwd, word)).catch(() => [])))).flat()
+}
 
 function isCode(file: string): boolean {
   return code.test(file)

@@ -33,8 +33,15 @@ export type Layout = { readonly isInVolume?: boolean; readonly modules?: readonl
 export const ownLimits = { toEnter: { paths: 5000, share: 1 / 4 }, toStay: { paths: 40_000, share: 1 / 2 } } as const
 
 export function livesInVolume(own: OwnFiles, { bytesMax, isTold }: VolumeTerms, isThere: boolean): boolean {
+  return (isThere || !isTold) && obstacleOf(own, bytesMax, isThere) === null
+}
+
+/** What keeps a directory out of the volume. The size comes last, because a larger volume would cure it. */
+export function obstacleOf(own: OwnFiles, bytesMax: number, isThere: boolean): 'link' | 'paths' | 'bytes' | null {
   const { paths, share } = isThere ? ownLimits.toStay : ownLimits.toEnter
-  return (isThere || !isTold) && own.isMovable && own.paths.length <= paths && own.bytes <= bytesMax * share
+  if (!own.isMovable) return 'link'
+  if (own.paths.length > paths) return 'paths'
+  return own.bytes > bytesMax * share ? 'bytes' : null
 }
 
 /** A module's name, or undefined for the root. */
