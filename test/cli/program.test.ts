@@ -317,6 +317,21 @@ describe('views', () => {
       },
     )
 
+    it('status passes over a drained node, unless no other answers', async () => {
+      const other = new FakeNode()
+      const env = { QUORATE_URL: `${url},${await other.open()}` }
+      answer()
+      const members = [{ ...member, draining: 'drained' }]
+      node.answers.set('GET /v1/status', { body: { ...status, members, verdict: { state: 'unavailable' } } })
+      other.answers.set('GET /v1/status', { body: { ...status, node: 'n2', members, verdict: { state: 'healthy' } } })
+      other.answers.set('GET /v1/servers', { body: { servers: [] } })
+      const withOther = await run(['status', '--healthy'], { env })
+      await other.close()
+      const alone = await run(['status', '--healthy'], { env })
+      expect([withOther.code, alone.code]).toEqual([0, 4])
+      expect(alone.stdout).toContain('verdict\tunavailable')
+    })
+
     it("raft status has autopilot's plan", async () => {
       node.answers.set('GET /v1/raft', { body: { autopilot } })
       expect((await run(['raft', 'status'])).stdout).toContain('autopilot\tno promotion needed\n')

@@ -34,6 +34,11 @@ export class ApiClient {
     return [this.#options.urls].flat().length > 1
   }
 
+  /** Makes the next request start at another node, if there is one. */
+  passOver(): void {
+    this.#transport.passOver()
+  }
+
   /**
    * A new client, with the same scheme and credentials, for a HOST:PORT that a node has reported. The caller closes it.
    */

@@ -64,6 +64,11 @@ export class Transport {
       : undefined
   }
 
+  /** Makes the next request start at another node, if there is one. */
+  passOver(): void {
+    this.#urls = [...this.#urls.slice(1), ...this.#urls.slice(0, 1)]
+  }
+
   /** Passes the body of a successful response to `read`. */
   async send<T>(request: TransportRequest, read: (body: Body) => T | Promise<T>): Promise<T> {
     let failure: unknown

@@ -43,7 +43,24 @@ async function status({ terminal, client, options }: Invocation<StatusOptions>):
   return objectOf(view['verdict'])['state'] === 'healthy' ? exitCodes.done : exitCodes.unavailable
 }
 
+/**
+ * A drained node is Unavailable, but every other command passes on to the next node that the client knows. So the status
+ * does too. If no other node answers, the drained node's status stands.
+ */
 async function readStatus(client: ApiClient): Promise<Row> {
+  for (const asked = new Set<unknown>(); ; client.passOver()) {
+    const view = await readStatusOfNode(client)
+    if (!client.hasSeveralUrls || !isClosed(view) || asked.has(view['node'])) return view
+    asked.add(view['node'])
+  }
+}
+
+function isClosed(view: Row): boolean {
+  const { draining } = listOf(view, 'members').find(({ id }) => id === view['node']) ?? {}
+  return objectOf(view['verdict'])['state'] === 'unavailable' && (draining === 'draining' || draining === 'drained')
+}
+
+async function readStatusOfNode(client: ApiClient): Promise<Row> {
   const [body, servers] = await Promise.all([client.call(clusterStatus, {}), client.call(serverList, {})])
   return { ...objectOf(body), servers: listOf(servers, 'servers') }
 }
