@@ -7,6 +7,7 @@ import { handleUserVolumes } from '../../features/servers/volumes/users/handlers
 import { scratchPrefix, userVolumesState } from '../../features/servers/volumes/users/state.ts'
 import type { Execute } from '../../mcp/calls/stages.ts'
 import type { ProcessVolume, VolumeProvider } from '../../mcp/upstream/stdio/volume-link.ts'
+import type { ServerName } from '../../model/ids.ts'
 import { hasUserVolumes } from '../../model/server/volume.ts'
 import { assert } from '../../std/assert.ts'
 import type { Stage } from '../../std/stage.ts'
@@ -77,8 +78,17 @@ export function wireVolumes(
     },
     resize(server, bytesMax) {
       if (hasUserVolumes(upstreams.definition(server))) void userVolumes().then((each) => each.resize(server, bytesMax))
-      else volumes.resize(server, bytesMax)
+      else {
+        volumes.resize(server, bytesMax)
+        if (state.tables.volumes.get(server)?.problem?.isFull === true) wake(server)
+      }
     },
+  }
+  /** Only a checkpoint shows whether a full volume fits its new limit, and a sleeping server takes none. */
+  function wake(server: ServerName): void {
+    const replica = upstreams.get(server)
+    const instance = replica?.state.current
+    if (instance?.phase === 'sleeping') replica?.observe({ kind: 'needed', instance })
   }
   return { volumes: provider, stage }
 }

@@ -46,6 +46,23 @@ it.each([true, false])('is degraded while a shared volume refuses writes, with a
   }),
 )
 
+it('is healthy again once the limit of a full volume is raised, also if its server sleeps', () =>
+  simulate({ scripts, nodes: 1 }, async (cluster) => {
+    const entry = { command: 'notes', volume: { bytesMax: 100_000 }, placement: { idleMs: 10_000 } }
+    await cluster.admin('POST /servers', { name: 's', ...entry })
+    await cluster.serverWhen('s', ({ isServing }) => isServing)
+    await cluster.send(adminKey, 'POST /tools/s__save/call', { arguments: { bytes: 110_000 } })
+    await cluster.time.sleep(60_000)
+    for (const [bytesMax, state] of [
+      [105_000, 'degraded'],
+      [1_000_000, 'healthy'],
+    ]) {
+      await cluster.admin('PATCH /servers/s', { volume: { bytesMax } })
+      await cluster.time.sleep(60_000)
+      await expectEverywhere(cluster, { state })
+    }
+  }))
+
 it('only warns of an API that has not been called for a minute since it failed, and keeps the alert', () =>
   withApi({ nodes: 3 }, async ({ cluster, api, call }) => {
     api.serve = () => ({ status: 503 })
