@@ -182,7 +182,8 @@ export class Session {
         await copy.checkpoint(this.writer)
       })
       return null
-    } catch (error) {
+    } catch (failure) {
+      const error = await this.#gravestOf(failure)
       const isKept = !(error instanceof DirectoryLost) && !this.#isOverdrawn(error) && !isOutOfSpace(error)
       if (isKept) await sync()
       return { reason: reasonOf(error, this.#options), isKept }
@@ -222,7 +223,8 @@ export class Session {
         if (hasChanged) void this.#serially(() => this.#merge())
         this.#report(null)
         return true
-      } catch (error) {
+      } catch (failure) {
+        const error = await this.#gravestOf(failure)
         this.#failed(error, isOutOfSpace(error))
         throw error
       } finally {
@@ -285,6 +287,18 @@ export class Session {
     this.#report(null)
     if (wasCalled || state.tables.volumes.get(name)?.problem) return false
     return this.copy.watchIdle(() => this.#scheduleCheck(checkpointIntervalMs - idlePollMs))
+  }
+
+  /**
+   * A checkpoint can fail before it writes anything, as when an earlier commit is still refused. That must not hide a disk
+   * without space, because the changes would be kept.
+   */
+  async #gravestOf(failure: unknown): Promise<unknown> {
+    if (isOutOfSpace(failure) || failure instanceof Fenced) return failure
+    return this.copy.tryDisk().then(
+      () => failure,
+      (error: unknown) => (isOutOfSpace(error) ? error : failure),
+    )
   }
 
   #isOverdrawn(error: unknown): boolean {

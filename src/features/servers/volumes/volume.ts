@@ -8,7 +8,8 @@
  *   ended, from the directory that the call wrote to.
  * - A checkpoint is one instant at which no writing call was in the process.
  * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call, is far over its
- *   limit, may have suffered a power cut, or if another node or an import has taken the volume since.
+ *   limit, may have suffered a power cut or a disk without space, or if another node or an import has taken the volume
+ *   since.
  */
 import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'

@@ -15,7 +15,7 @@ import { Capture, knownOf } from './capture.ts'
 import { ChunkHashes } from './chunk-hashes.ts'
 import type { Note, Notes } from './copy-note.ts'
 import { exclusionOf } from './core/exclusions.ts'
-import { dataBytesOf, type Image, type Usage } from './core/image.ts'
+import { chunkBytes, dataBytesOf, type Image, type Usage } from './core/image.ts'
 import { isFile } from './directory.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource, type WrittenLayer } from './layers.ts'
 import type { Processes } from './server-processes.ts'
@@ -253,6 +253,14 @@ export class WorkingCopy {
     this.#storedBytes = usage?.bytes ?? this.#storedBytes
     if (known.size > 0) this.#survey.accept(known)
     this.#proposed = null
+  }
+
+  /** Writes one chunk to the disk and deletes it. Rejects as the write of a layer would. */
+  async tryDisk(): Promise<void> {
+    const { name, blobs } = this.#options
+    const prefix = layerPrefix(name, { id: this.#id, sequence: this.#sequence }, 0)
+    const { key } = await blobs.write(prefix, new Uint8Array(chunkBytes))
+    await blobs.files.remove(key)
   }
 
   async #commit(proposal: Proposal): Promise<void> {
