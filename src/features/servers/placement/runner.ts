@@ -76,12 +76,13 @@ export class Runner {
   /**
    * Whether a drain should wait, because a replica here may still be handed over or has sessions to finish. A lease is
    * awaited even after its process has exited: unless the node returns it, the successor must wait for it to run out.
+   * One that has run out is not awaited, because a node with a full disk may never learn that the server has moved.
    */
   get hasReplicasToMove(): boolean {
     return this.#options.upstreams.all().some(({ name, state }) => {
       const assignment = this.#assignment(name)
       const isMovable = assignment !== undefined && assignment.state !== 'stranded'
-      if (state.instances.size === 0) return isMovable && assignment.leaseMs > 0
+      if (state.instances.size === 0) return isMovable && this.leases.remainingMs(name, assignment.epoch) > 0
       if (isMovable) return true
       return this.#awaitsSessions && this.#isServedElsewhere(name) && state.hasSessions
     })
