@@ -273,6 +273,8 @@ export const levelOf = {
   placeholderWrites: 11,
   /** The package below an upload's `node_modules` that holds the command's script lives in the server's volume. */
   storedModules: 11,
+  /** Every member gossips its failed checks of itself, such as a full disk. */
+  selfChecks: 11,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -84,6 +84,47 @@ it('does not store a file that the server has cut short on a full disk', () =>
     expect((await call(cluster, host, 'kept__read'))?.list).toEqual([1])
   }))
 
+it.each([1, 3])('does not store a cut file if an earlier commit is still refused, with %i nodes', (nodes) =>
+  simulate({ nodes, scripts }, async (cluster) => {
+    const host = await addServer(cluster, 'kept', { volume: {} })
+    await call(cluster, host, 'kept__append', { note: 1 })
+    for (const machine of cluster.machines) machine.fillDisk(2 ** 20)
+    await cluster.time.sleep(2500)
+    expect(await call(cluster, host, 'kept__append', { note: 2 })).toBeUndefined()
+    const frees = cluster.machines.map((machine) => machine.fillDisk())
+    expect(await call(cluster, host, 'kept__append', { note: 3 })).toBeUndefined()
+    await cluster.time.sleep(30_000)
+    for (const free of frees) free()
+    await cluster.time.sleep(60_000)
+    await cluster.admin('POST /servers/kept/restart', {})
+    await cluster.time.sleep(30_000)
+    expect((await call(cluster, host, 'kept__read'))?.list).toContain(1)
+  }),
+)
+
+it('stops a node with a full disk without waiting for a lease that has run out', () =>
+  simulate({ scripts }, async (cluster) => {
+    const host = await addServer(cluster, 'kept', { volume: {} })
+    host.fillDisk()
+    await cluster.time.sleep(40_000)
+    const since = cluster.time.elapsed
+    await host.terminate()
+    expect(cluster.time.elapsed - since).toBeLessThan(5000)
+  }))
+
+it('knows the full disks of members that share no checks, as those of release 0.10.0', () =>
+  simulate({ config: { cluster: { featureLevelMax: 10 } } }, async (cluster) => {
+    const [asked] = othersThan(cluster, leaderOf(cluster))
+    const older = othersThan(cluster, asked)
+    for (const machine of older) machine.parts.selfChecks.add('disk', () => null)
+    const frees = older.map((machine) => machine.fillDisk())
+    await cluster.time.sleep(90_000)
+    for (const machine of cluster.machines) expect((await verdictOn(cluster, machine)).state).toBe('unavailable')
+    for (const free of frees) free()
+    await cluster.time.sleep(30_000)
+    expect(await verdictOn(cluster, asked)).toMatchObject({ state: 'healthy', problems: [] })
+  }))
+
 it.each([0, withinReserve])('replaces a server without a lease, and fails no call, with %i free bytes', (bytes) =>
   simulate({ scripts }, async (cluster) => {
     const host = await addServer(cluster, 'plain', { placement: { replicas: 1 }, affinity: 'none' })
