@@ -5,16 +5,19 @@ import type { Network } from '../network.ts'
 import type { Parts } from '../parts.ts'
 
 export async function checkOwnAddress(
-  { node, config, consensus, peers, selfChecks, disk, stops, log }: Parts<'consensus' | 'peers' | 'selfChecks'>,
+  parts: Parts<'consensus' | 'cluster' | 'peers' | 'selfChecks'>,
   { interfaces }: Pick<Network, 'interfaces'>,
   http: Pick<HttpListener, 'onRequest'>,
 ): Promise<void> {
+  const { node, config, consensus, cluster, peers, selfChecks, disk, stops, log } = parts
   const addresses = await OwnAddresses.open({
     node,
     config,
     interfaces,
     isNew: !consensus.hadState,
     isUnreached: () => peers.dialReports.closedPorts(node).includes('peer'),
+    sharesHttpAddress: () =>
+      cluster.state.members().some((member) => member.node !== node && member.addresses.http === peers.addresses.http),
     files: disk.files,
     log,
   })

@@ -27,6 +27,8 @@ export type OwnAddressesOptions = {
   readonly isNew: boolean
   /** Whether the other voters have all tried in vain to connect to this node. */
   readonly isUnreached: () => boolean
+  /** Whether another member advertises the same HTTP address. It may then be a floating one, which moves between them. */
+  readonly sharesHttpAddress?: () => boolean
   readonly files: Pick<Files, 'readFile' | 'writeFile'>
   readonly log: Log
 }
@@ -64,9 +66,10 @@ export class OwnAddresses {
   check(): Finding | null {
     const interfaces = this.#options.interfaces()
     if (interfaces === null) return null
-    const { isNew } = this.#options
+    const { isNew, sharesHttpAddress } = this.#options
     const present = addressesOf(interfaces)
-    const ips = new Set(this.#advertised.map(({ ip }) => ip))
+    const unshared = this.#advertised.filter(({ key }) => key !== 'advertise.http' || sharesHttpAddress?.() !== true)
+    const ips = new Set(unshared.map(({ ip }) => ip))
     const own = [...ips].filter((ip) => present.has(ip) || this.#recorded?.includes(ip) === true)
     if (own.length > 0 || this.#recorded !== null || isNew) this.#record(own)
     return this.finding(interfaces)

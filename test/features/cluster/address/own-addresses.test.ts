@@ -4,13 +4,14 @@ import { nodeAddresses } from '../../../../src/features/security/tls/node-addres
 import { silentLog } from '../../../../src/std/log/log.ts'
 
 /** A machine that keeps its record across the starts of its node. */
-function machine(host = '192.0.2.1', { voter = true, record = '' } = {}) {
+function machine(host = '192.0.2.1', { voter = true, record = '', http = '' } = {}) {
   const files = {
     readFile: async () => Buffer.from(record),
     writeFile: async (_: string, text: string) => void (record = text),
   }
   const config = { ...nodeAddresses(host, 6270), node: { dataDir: 'data', voter } }
-  return async (addresses: string[] | null, { isNew = false, isUnreached = false } = {}) => {
+  if (http !== '') config.advertise = { ...config.advertise, http }
+  return async (addresses: string[] | null, { isNew = false, isUnreached = false, isShared = false } = {}) => {
     const eth0 = addresses?.map((address) => ({ address, family: address.includes(':') ? 'IPv6' : 'IPv4' }))
     const interfaces = () => (eth0 === undefined ? null : { eth0 })
     const own = await OwnAddresses.open({
@@ -19,6 +20,7 @@ function machine(host = '192.0.2.1', { voter = true, record = '' } = {}) {
       interfaces,
       isNew,
       isUnreached: () => isUnreached,
+      sharesHttpAddress: () => isShared,
       files,
       log: silentLog,
     })
@@ -58,6 +60,14 @@ it('compares IPv6 addresses in any spelling, and only warns of a node that may n
 it('has nothing to check for a name or a loopback address, and survives a damaged record', async () => {
   for (const host of ['node.test', '127.0.0.2', '::1']) expect((await machine(host)([])).own).toBeNull()
   for (const record of ['["192.', '{}']) expect((await machine('192.0.2.1', { record })([])).finding).toBeNull()
+})
+
+it('does not report the loss of a floating address that other members advertise too', async () => {
+  const startWith = machine('192.0.2.1', { http: '192.0.2.100:6270' })
+  await startWith(['192.0.2.1', '192.0.2.100'])
+  expect((await startWith(['192.0.2.1'])).finding.message).toContain('192.0.2.100')
+  expect((await startWith(['192.0.2.1'], { isShared: true })).finding).toBeNull()
+  expect((await startWith(['192.0.2.9'], { isShared: true })).finding.message).toContain('advertises 192.0.2.1,')
 })
 
 it('forgets an address once a NAT has forwarded a request for it', async () => {
