@@ -19,6 +19,8 @@ export function connectHint(urls: readonly string[]): string {
     : 'check your network, ask your admin whether the cluster runs or has a new link, or choose another node with --url or QUORATE_URL'
 }
 
+export const lacksSavedCa = 'it lacks the CA of your saved login'
+
 const serviceHint = 'see whether the node runs with "systemctl status quorate", or choose another with --url'
 
 const movedHint = (self: string): string => `; if its address has changed, run "${self} login --url" with the new URL`
@@ -37,7 +39,7 @@ export function makeClient(terminal: Terminal, list?: string, signal = terminal.
   }
   const urls = withoutUnsaved(terminal, urlsOf(terminal, list))
   const ca = trustedCa(env, urls)
-  const trustHint = `it lacks the CA of your saved login; if the cluster has a new CA, run "${self} connect" with a new link, or "${self} login" with QUORATE_CA_FILE set`
+  const trustHint = `${lacksSavedCa}; if the cluster has a new CA, run "${self} connect" with a new link, or "${self} login" with QUORATE_CA_FILE set`
   const accessTo = (url: string): NodeAccess | undefined => {
     const saved = savedAccess(terminal, url, ca)
     if (saved === undefined) return undefined

@@ -7,12 +7,12 @@ import type { Command } from 'commander'
 import type { ApiClient } from '../api/client/client.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { needsTls } from '../model/cluster/port-mixups.ts'
-import { makeClient } from './client.ts'
+import { lacksSavedCa, makeClient } from './client.ts'
 import { defaultUrl } from './cluster-address.ts'
 import { printsJson, urlOption, type CommandContext, type NodeOptions } from './command.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { withExamples } from './help/examples.ts'
-import { withMachineLogin } from './machine-login.ts'
+import { hasMachineKey, withMachineLogin } from './machine-login.ts'
 import { printJson } from './printers/printers.ts'
 import { say, type Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
@@ -48,6 +48,7 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
       if (client !== undefined) await learnNewNodes(terminal, client)
       return exitCode ?? exitCodes.done
     } catch (error) {
+      if (client !== undefined && options.url === undefined) sayOfHiddenKey(terminal, error)
       throw withSignInAdvice(withMachineAdvice(error, terminal), client?.url, terminal.self)
     } finally {
       await client?.close()
@@ -56,6 +57,14 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
   return printsJson(command)
     .addOption(urlOption())
     .action(() => context.run(run))
+}
+
+/** `create` saves a login for root too. It stops working when somebody else replaces the CA or revokes the first key. */
+function sayOfHiddenKey(terminal: Terminal, error: unknown): void {
+  const { env, machineLogin, self } = terminal
+  if (machineLogin !== undefined || env['QUORATE_URL'] !== undefined || !(error instanceof OperatingError)) return
+  if ((error.code === 'unauthenticated' || error.message.includes(lacksSavedCa)) && hasMachineKey(terminal))
+    say(terminal, `root's saved login comes before this machine's admin key; to use that key: sudo ${self} logout`)
 }
 
 function withMachineAdvice(error: unknown, { machineLogin }: Terminal): unknown {

@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { runProgram } from '../../src/cli/program.ts'
+import type { MachineLogin } from '../../src/cli/printers/terminal.ts'
 import type { StartNode } from '../../src/cli/commands/setup/start.ts'
 
 /** `stream` holds the parts of an event stream, written one by one. The stream then ends, breaks or stays open. */
@@ -69,6 +70,7 @@ export type RunOptions = {
   env?: Record<string, string>
   stdin?: AsyncIterable<Uint8Array | string>
   isTTY?: boolean
+  machineLogin?: MachineLogin
   startNode?: StartNode
   interrupt?: AbortSignal
   /** A second interrupt. */
@@ -94,6 +96,7 @@ export async function runAgainst(
       stdin: options.stdin ?? (async function* () {})(),
       env: { QUORATE_URL: url, ...options.env },
       self: 'quorate',
+      machineLogin: options.machineLogin,
       unread: new AbortController().signal,
       interrupted: options.interrupt ?? new AbortController().signal,
       insisted: options.insist ?? new AbortController().signal,

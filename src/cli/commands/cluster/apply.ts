@@ -8,6 +8,7 @@ import { isGuessWarning } from '../../../model/secrets.ts'
 import type { Plan } from '../../apply/plan.ts'
 import type { CommandContext, NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
+import { warnOfMachineTriggers } from '../../machine-login.ts'
 import { invocationOf, verbsOf, type Invocation } from '../../node-command.ts'
 import { objectText, printApplyPlan } from '../../printers/apply-plan.ts'
 import { printJson } from '../../printers/printers.ts'
@@ -115,6 +116,7 @@ async function apply(
       },
     }).run()
     isApplied = true
+    warnOfMachineTriggers(terminal, appliedWithTriggers(plan))
     return { ...plan, warnings }
   } finally {
     const left = kept.map(({ kind, name, prunable }) => ({ kind, name, prunable }))
@@ -199,4 +201,16 @@ async function withDocuments(
     }
   }
   return completed
+}
+
+function appliedWithTriggers({ declared, steps }: Plan): string[] {
+  const written = steps.flatMap((step) =>
+    step.kind === 'workflow' && ['add', 'change'].includes(step.action) ? [step.name] : [],
+  )
+  return declared
+    .filter(
+      ({ kind, name, value }) =>
+        kind === 'workflow' && written.includes(name) && (value['schedule'] ?? value['webhook']),
+    )
+    .map(({ name }) => name)
 }

@@ -146,12 +146,15 @@ async function leave(
     report(body, text)
   } catch (error) {
     // The key of this machine ends with its member, so the others refuse it once the node has left.
-    const isKeyGone = error instanceof OperatingError && error.code === 'unauthenticated'
-    if (!isKeyGone || terminal.machineLogin === undefined || asked !== id) throw error
+    if (!hasMachineKeyEnded(terminal, error) || asked !== id) throw error
     report(body, `${id} has left and is shutting down; this machine's admin key has ended with it`)
   } finally {
     if (witness !== client) await witness.close()
   }
+}
+
+function hasMachineKeyEnded({ machineLogin }: Terminal, error: unknown): boolean {
+  return machineLogin !== undefined && error instanceof OperatingError && error.code === 'unauthenticated'
 }
 
 /** Undefined once the node has left. Gossip still lists it for a few seconds, without a requested drain. */
@@ -169,8 +172,15 @@ async function remove({ terminal, client, options, report }: Invocation<LeaveOpt
   await warnOfDeparture(terminal, client, { id })
   if (options.dryRun === true) return say(terminal, `${id} was not removed`)
   const body = await client.call(nodeRemove, { id, force: options.force })
-  await until(terminal, client, (members) => !members.some((each) => each.id === id))
-  const rest = await restOf(client)
+  let rest: string
+  try {
+    await until(terminal, client, (members) => !members.some((each) => each.id === id))
+    rest = await restOf(client)
+  } catch (error) {
+    // The removal has succeeded. If it was that of this machine's node, it has revoked the key.
+    if (!hasMachineKeyEnded(terminal, error)) throw error
+    return report(body, `removed ${id}; this machine's admin key has ended`)
+  }
   // In a cluster from `init`, a token alone would give a node without a certificate.
   const orInit = client.url.startsWith('https:')
     ? `; in a cluster from "init": ${terminal.self} init DIR --add-node HOST`

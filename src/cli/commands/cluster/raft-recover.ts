@@ -224,13 +224,14 @@ async function report(
       ['before', `${place.dataDir}/${aside}`],
     ])
   const { self } = terminal
-  const { joinSteps, saySteps } = await import('./restore-steps.ts')
+  const { adminSelf, joinSteps, saySteps } = await import('./restore-steps.ts')
   const { isService } = place
+  const admin = adminSelf(terminal, isService)
   say(terminal, `done: ${nodeId} is the only voter of cluster ${clusterId}`)
   saySteps(terminal, [
     ['start this node:', isService ? 'sudo systemctl start quorate' : `${self} start ${place.startArguments}`],
     ...joinSteps(terminal, { others, isService, joinsByLink: place.joinsByLink }),
-    ['check the cluster, and save a backup:', `${self} status`, `${self} snapshot save FILE`],
+    ['check the cluster, and save a backup:', `${admin} status`, `${admin} snapshot save FILE`],
     [`once you have verified the data, delete ${place.dataDir}/${aside}`],
   ])
   return exitCodes.done

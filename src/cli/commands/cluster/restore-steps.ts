@@ -9,6 +9,7 @@ import type { Replaced } from '../../../features/cluster/backup/replace.ts'
 import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts'
 import { caFingerprint } from '../../../features/security/invitations/certificates.ts'
 import { formatLink } from '../../../model/cluster/cluster-link.ts'
+import { selfWithMachineKey } from '../../machine-login.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 
 type Outcome = RestoreOptions &
@@ -36,6 +37,7 @@ export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
       'this backup is from a cluster without a CA of its own, such as one from "quorate init"; until you make one, as shown below, no machine can join with a link, and no certificate is renewed',
     )
   const needsCa = joinsByLink && (outcome.ca === null || outcome.discardSecrets === true)
+  const admin = adminSelf(terminal, isService)
   const others = facts.voters.length + facts.learners.length - 1
   const dataDir = givenDataDir === undefined ? '' : ` --data-dir ${shellWord(givenDataDir)}`
   const start = isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}${dataDir}`
@@ -45,11 +47,16 @@ export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
   saySteps(terminal, [
     ...(others > 0 ? [stop] : []),
     ['start this node:', start],
-    ...(needsCa ? [newCaStep(terminal, outcome)] : signInSteps(terminal, outcome)),
+    ...(needsCa ? [newCaStep(admin, outcome)] : signInSteps(terminal, outcome, admin)),
     ...joinSteps(terminal, { others, isService, joinsByLink }),
     ...(needsCa ? [] : colleagueSteps(outcome)),
-    ['check the cluster:', `${self} status`],
+    ['check the cluster:', `${admin} status`],
   ])
+}
+
+/** A machine that has joined has no login. Its own key needs no sign-in, even under another CA. */
+export function adminSelf(terminal: Terminal, isService: boolean): string {
+  return (isService ? selfWithMachineKey(terminal) : null) ?? terminal.self
 }
 
 export function saySteps(terminal: Terminal, steps: readonly Step[]): void {
@@ -77,20 +84,20 @@ function textOf(file: string): string | null {
   }
 }
 
-function newCaStep({ self }: Terminal, { ca }: Outcome): Step {
+function newCaStep(admin: string, { ca }: Outcome): Step {
   const why = ca === null ? 'the backup has none' : "the old one's key was discarded"
   return [
     `make a new CA, because ${why}; FILE receives a new cluster secret; send your colleagues the command that this prints:`,
-    `${self} secret rotate FILE --new-ca`,
+    `${admin} secret rotate FILE --new-ca`,
   ]
 }
 
 /** A saved login no longer trusts a node that has a certificate from another CA. */
-function signInSteps({ self }: Terminal, outcome: Outcome): Step[] {
+function signInSteps({ self }: Terminal, outcome: Outcome, admin: string): Step[] {
   if (!outcome.hasNewCertificate) return []
   return [
     [
-      'sign in again, because the node now has a certificate from the CA in the backup:',
+      `${admin === self ? '' : 'if you have a login on this machine, '}sign in again, because the node now has a certificate from the CA in the backup:`,
       `${self} key print | ${self} connect ${linkTo(outcome)} --force --no-clients --key-file -`,
     ],
   ]
@@ -130,19 +137,20 @@ type Rejoining = {
   readonly joinsByLink: boolean
 }
 
-export function joinSteps({ self }: Terminal, { others, isService, joinsByLink }: Rejoining): Step[] {
+export function joinSteps(terminal: Terminal, { others, isService, joinsByLink }: Rejoining): Step[] {
   if (others === 0) return []
+  const admin = adminSelf(terminal, isService)
   if (!joinsByLink)
     return [
       [
         'for each other machine in turn, move its data directory aside, start its node, and run here:',
-        `${self} raft add-learner ID --promote`,
+        `${admin} raft add-learner ID --promote`,
       ],
     ]
   return [
     [
-      'where an admin is signed in, get a link for the other machines:',
-      `${self} token create --uses ${others ?? 'NUMBER'}`,
+      `${admin === terminal.self ? 'where an admin is signed in, ' : ''}get a link for the other machines:`,
+      `${admin} token create --uses ${others ?? 'NUMBER'}`,
     ],
     isService
       ? ['run on each of them, with that link:', 'sudo quorate join LINK --replace --service']

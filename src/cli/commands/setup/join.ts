@@ -4,6 +4,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { CommandContext } from '../../command.ts'
 import type { ExitCode } from '../../exit-codes.ts'
 import { withExamples } from '../../help/examples.ts'
+import { selfWithMachineKey } from '../../machine-login.ts'
 import { say } from '../../printers/terminal.ts'
 import { readLink, type Link } from './join-request.ts'
 import { joinCluster } from './join-steps.ts'
@@ -69,7 +70,9 @@ async function join(
     if (otherVoters === null) return
     // A cluster that had three machines before this one has nothing to wait for.
     if (otherVoters < 3) say(terminal, redundancyText(otherVoters + Number(mayVote)))
-    say(terminal, `next: run "${terminal.self} status" where you are signed in, such as on the first machine`)
+    const sudo = request.place.isService ? selfWithMachineKey(terminal) : null
+    const where = sudo === null ? 'where you are signed in, such as on the first machine' : 'to check the cluster'
+    say(terminal, `next: run "${sudo ?? terminal.self} status" ${where}`)
   }
   return launch(context, startNode, { place: request.place, node, sayNext })
 }

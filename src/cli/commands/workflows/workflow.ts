@@ -7,6 +7,7 @@ import type { PlanView, RunSummary, WorkflowView } from '../../../features/workf
 import { OperatingError } from '../../../model/operating-error.ts'
 import { onward, printsJson, type CommandContext, type NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
+import { warnOfMachineTriggers } from '../../machine-login.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { allPages } from '../../pages.ts'
 import { printJson, printRows, timeText, type Column } from '../../printers/printers.ts'
@@ -145,6 +146,7 @@ async function apply(
   for (const warning of applied.warnings) warn(terminal, warning)
   const upcoming = applied.schedule?.upcoming ?? []
   if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
+  if (applied.schedule || applied.webhook) warnOfMachineTriggers(terminal, [name])
   if (applied.webhook?.hasSecret === false)
     say(terminal, `the webhook needs a secret; ${rotateAdvice(applied.name, applied.webhook.verify)}`)
   return applied
