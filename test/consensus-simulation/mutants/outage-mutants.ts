@@ -33,8 +33,8 @@ export const outageMutants: readonly Mutant[] = [
     name: 'removal-keeps-the-token',
     what: 'a removed node can join again with the token that admitted it',
     file: changes,
-    search: "cause === 'requested' || ",
-    replace: '',
+    search: "=> cause === 'requested' || ",
+    replace: '=> ',
     within: scenario('a node that an admin has removed stays out'),
   },
   {
