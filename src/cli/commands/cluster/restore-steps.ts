@@ -9,8 +9,10 @@ import type { Replaced } from '../../../features/cluster/backup/replace.ts'
 import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts'
 import { caFingerprint } from '../../../features/security/invitations/certificates.ts'
 import { formatLink } from '../../../model/cluster/cluster-link.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import { selfWithMachineKey } from '../../machine-login.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
+import { isSameCa, SavedLogins } from '../../saved-logins.ts'
 
 type Outcome = RestoreOptions &
   Replaced & {
@@ -44,11 +46,13 @@ export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
   const stop: Step = isService
     ? ['stop the node on each other machine, if it still runs:', 'sudo systemctl stop quorate']
     : ['stop the node on each other machine, if it still runs']
+  const signIn = needsCa ? [] : signInSteps(terminal, outcome, admin)
   saySteps(terminal, [
     ...(others > 0 ? [stop] : []),
     ['start this node:', start],
-    ...(needsCa ? [newCaStep(admin, outcome)] : signInSteps(terminal, outcome, admin)),
+    ...(needsCa ? [newCaStep(admin, outcome)] : signIn),
     ...joinSteps(terminal, { others, isService, joinsByLink }),
+    ...(signIn.length > 0 && others > 0 ? addressSteps(terminal) : []),
     ...(needsCa ? [] : colleagueSteps(outcome)),
     ['check the cluster:', `${admin} status`],
   ])
@@ -93,14 +97,32 @@ function newCaStep(admin: string, { ca }: Outcome): Step {
 }
 
 /** A saved login no longer trusts a node that has a certificate from another CA. */
-function signInSteps({ self }: Terminal, outcome: Outcome, admin: string): Step[] {
-  if (!outcome.hasNewCertificate) return []
+function signInSteps({ self, env }: Terminal, outcome: Outcome, admin: string): Step[] {
+  if (!outcome.hasNewCertificate && !loginLacksCa(env, outcome)) return []
   return [
     [
       `${admin === self ? '' : 'if you have a login on this machine, '}sign in again, because the node now has a certificate from the CA in the backup:`,
       `${self} key print | ${self} connect ${linkTo(outcome)} --force --no-clients --key-file -`,
     ],
   ]
+}
+
+/** An earlier restore, which may have been interrupted before it printed its steps, can have replaced the certificate. */
+function loginLacksCa(env: Terminal['env'], { ca, keys }: Outcome): boolean {
+  if (ca === null || !hasClusterCertificate(keys)) return false
+  try {
+    const caFile = SavedLogins.of(env)?.default?.caFile
+    return caFile !== undefined && !isSameCa(textOf(caFile), new X509Certificate(ca).toString())
+  } catch (error) {
+    // The restore is done, so a damaged file of logins must not hide its steps.
+    if (error instanceof OperatingError) return false
+    throw error
+  }
+}
+
+/** A login that was made while the cluster had one node knows no other. */
+function addressSteps({ self }: Terminal): Step[] {
+  return [['where you have signed in again, let the login learn their addresses:', `${self} connect --no-clients`]]
 }
 
 /** Their logins and their MCP clients have only the old addresses. */
