@@ -1,4 +1,4 @@
-/** The parts of `npm run release:check`. Together they take about two and a half hours on two cores. */
+/** The parts of `npm run release:check`. Together they take about three hours on two cores. */
 import type { Part } from '../scripts/lib/parts.ts'
 import { firstRelease, lastRelease } from '../scripts/lib/released-build.ts'
 import { featureSeedFiles } from './soak-parts.ts'
@@ -68,6 +68,7 @@ export const releaseParts: readonly Part[] = [
     command: [...vitest, 'test/e2e/cluster/release-upgrade.soak.test.ts'],
     env: { ...soak, UPGRADE_FROM: `${firstRelease.version},${lastRelease.version}` },
   },
+  { name: 'life-cycle', command: [...vitest, 'test/e2e/life-cycle'], env: soak },
   { name: 'partition', command: script('partition', '--all') },
   { name: 'kill-leader', command: script('kill-leader') },
 ]

@@ -38,8 +38,8 @@ export class CreatedCluster {
   }
 
   /** Runs a command that ends by itself. The machine `a` has the admin's login. */
-  run(args: readonly string[], machine = 'a', env = {}) {
-    return tryCli(args, this.#options(machine, env))
+  run(args: readonly string[], machine = 'a', env = {}, options = {}) {
+    return tryCli(args, { ...this.#options(machine, env), ...options })
   }
 
   /** Runs a command as in a terminal, where tables have headings. Resolves to both outputs, in their order. */
