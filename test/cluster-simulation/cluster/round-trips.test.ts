@@ -217,7 +217,8 @@ describe('10 MB', () => {
     ),
   )
 
-  it('of a snapshot take nine round trips to find and send, of a join that takes 25', () =>
+  // This includes the commit that records the joiner's data directory.
+  it('of a snapshot take ten round trips to find and send, of a join that takes 29', () =>
     acrossRegions(
       async ({ cluster, time, leader, write }) => {
         await Promise.all(Array.from({ length: 200 }, () => write(leader, 'v'.repeat(bytes / 200))))
@@ -229,8 +230,8 @@ describe('10 MB', () => {
         await cluster.waitFor('n4 to be ready', () => cluster.isReady(joiner))
         const last = (event) => cluster.lines.findLast((line) => line.node === joiner.id && line.event === event)
         expect(last('snapshot-received').fields.bytes).toBeGreaterThan(bytes)
-        expect((last('snapshot-received').at - last('raft-role').at) / 200).toBeLessThan(9)
-        expect((time.elapsed - last('joining').at) / 200).toBeLessThan(26)
+        expect((last('snapshot-received').at - last('raft-role').at) / 200).toBeLessThan(10)
+        expect((time.elapsed - last('joining').at) / 200).toBeLessThan(30)
       },
       { config: { consensus: { snapshotEntries: 100 } } },
     ))
