@@ -22,6 +22,8 @@ const [first, second, third] = [asAda(0), asAda(1), asAda(2)]
 const withOwnPath = (command: string): string =>
   `export PATH=/opt/node/bin:$PATH\n${command.replace('sudo', 'sudo env "PATH=$PATH"')}`
 const joinCommand = (): string => join.replace('LINK', () => link)
+const joinWith = (offer: string, flags = ''): string =>
+  `sudo quorate join ${/sudo quorate join (\S+) --service/.exec(offer)?.[1]}${flags} --service`
 const property = (index: number, name: string): Promise<string> =>
   hosts[index].sh(`systemctl show quorate --value --property ${name}`)
 const cachesOn = (index: number, prefix = '/usr/local'): Promise<string> =>
@@ -195,12 +197,46 @@ it('saves scheduled backups, and restores one with the steps that the restore pr
   console.log(said)
   expect(said).toMatch(/sudo systemctl start quorate.*quorate token create --uses 2.*join LINK --replace --service/s)
   const offer = await first('sudo systemctl start quorate\nquorate token create --uses 2')
-  const again = `sudo quorate join ${/sudo quorate join (\S+) --service/.exec(offer)?.[1]} --replace --service`
+  const again = joinWith(offer, ' --replace')
   expect(await second(again)).toContain('node n2 is ready')
   expect(await third(withOwnPath(again))).toContain('node n3 is ready')
   await expect.poll(verdict).toBe('healthy')
   expect(JSON.parse(await first('quorate kv get kept --json --url https://10.0.0.3:6270')).value).toBe(1)
   for (const { sh } of hosts) expect(await sh('ls -d /var/lib/quorate/before-*')).toContain('before-')
+})
+
+it('replaces the first machine from another one, without a login', async () => {
+  await hosts[0].sh('systemctl stop quorate; rm -r /etc/quorate /etc/quorate-admin /var/lib/quorate')
+  let offer = ''
+  await expect
+    .poll(async () => (offer = await second('sudo quorate token create --replace n1 || true')))
+    .toContain('quorate join')
+  expect(await first(joinWith(offer))).toContain('node n1 is ready')
+  await expect.poll(() => second('sudo quorate status --healthy >/dev/null; echo $?').catch(() => '')).toBe('0')
+})
+
+it("admits a key that root adds to a node's file, by the guide's steps", async () => {
+  const entry = '    - { name: rescue, sha256: \"$hash\", roles: [admin] }'
+  const said = await hosts[1].sh(`${guide('openssl rand -hex 32').replace(/printf.*/, 'hash=$($& | cut -c1-64)')}
+    sed -i "/^  apiKeys:/a\\\\${entry}" /etc/quorate/cluster.yaml
+    systemctl restart quorate
+    ${guide('QUORATE_CA_FILE=DATA').trim().replace('DATA', '/var/lib/quorate').replace('NAME', 'rescued')}`)
+  expect(said).toContain('https://')
+})
+
+it('recovers from a lost quorum on a machine without a login, with the steps that the recovery prints', async () => {
+  await first('quorate kv put kept 3')
+  await expect.poll(() => second('sudo quorate kv get kept')).toContain('3')
+  await Promise.all([first, second, third].map((shell) => shell('sudo systemctl stop quorate')))
+  const recover = 'sudo quorate raft recover --config /etc/quorate/cluster.yaml'
+  expect(await second(recover)).toContain('nothing was changed')
+  const said = await second(`echo quorate | ${recover} --force-new-cluster`)
+  expect(said).toMatch(/sudo systemctl start quorate.*sudo quorate token create.*join LINK --replace --service/s)
+  const offer = await second('sudo systemctl start quorate\nsudo quorate token create --uses 2')
+  expect(await first(joinWith(offer, ' --replace'))).toContain('node n1 is ready')
+  expect(await third(withOwnPath(joinWith(offer, ' --replace')))).toContain('node n3 is ready')
+  await expect.poll(verdict).toBe('healthy')
+  expect(JSON.parse(await first('quorate kv get kept --json')).value).toBe(3)
 })
 
 it('lets a node leave with its own key, which then ends', async () => {
