@@ -17,6 +17,8 @@ const minutes = Number(process.env['LIFE_CYCLE_MINUTES'] ?? bySuite(0, 30))
 const release = releases.find(({ version }) => version === process.env['LIFE_CYCLE_RELEASE'])
 const lifeMsMax = 1_200_000
 const actionCount = 6
+/** Its actions include a replacement, a retired machine, a new address, a lost disk, a rotation and a restore. */
+const ciSeed = 1_799_038_705
 
 /** Resolves to the number of acknowledged writes that the last check has found. */
 async function play(seed: number): Promise<number> {
@@ -52,7 +54,7 @@ async function play(seed: number): Promise<number> {
 
 const isFresh = minutes > 0 && replayedSeeds === undefined
 
-it.runIf(hasNamespaces && !isFresh).each(replayedSeeds ?? [1])(
+it.runIf(hasNamespaces && !isFresh).each(replayedSeeds ?? [ciSeed])(
   'a cluster keeps every acknowledged write through the actions of seed %i',
   async (seed) => expect(await play(seed)).toBeGreaterThan(0),
   lifeMsMax,
