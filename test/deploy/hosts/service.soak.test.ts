@@ -216,7 +216,7 @@ it('replaces the first machine from another one, without a login', async () => {
 })
 
 it("admits a key that root adds to a node's file, by the guide's steps", async () => {
-  const entry = '    - { name: rescue, sha256: \"$hash\", roles: [admin] }'
+  const entry = '    - { name: rescue, sha256: $hash, roles: [admin] }'
   const said = await hosts[1].sh(`${guide('openssl rand -hex 32').replace(/printf.*/, 'hash=$($& | cut -c1-64)')}
     sed -i "/^  apiKeys:/a\\\\${entry}" /etc/quorate/cluster.yaml
     systemctl restart quorate
