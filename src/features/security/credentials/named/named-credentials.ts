@@ -134,7 +134,7 @@ const identityKeys = ['forwardHeaders', 'identityHeaders']
 
 /** Whether the digest of a recipient covers this key of an entry. Stored approvals depend on the list. */
 export function isBoundKey(key: string): boolean {
-  return recipientKeys.includes(key) || identityKeys.includes(key) || ['package', 'tls', 'api'].includes(key)
+  return recipientKeys.includes(key) || identityKeys.includes(key) || ['package', 'tls', 'api', 'roots'].includes(key)
 }
 
 const registrationGraceMs = 60_000
