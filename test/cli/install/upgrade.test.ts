@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { turnExpiryMs } from '../../../src/cli/commands/install/turn.ts'
+import { describeSwitch } from '../../../src/cli/commands/install/upgrade.ts'
 import { isIndispensable, whyNotSpared, type Status } from '../../../src/cli/commands/install/upgrade-checks.ts'
 import { installKeys } from '../../../src/features/cluster/upgrades/install-keys.ts'
 import { useVirtualTime } from '../../virtual-time.ts'
@@ -239,4 +240,13 @@ describe('an interruption', () => {
     other.running = 'old'
     expect(await cluster.install(node, 'new', { interrupted: after(1000) })).toBe('done')
   })
+})
+
+it.each([
+  ['0.9.0', '0.10.0', 'upgraded'],
+  ['0.11.1', '0.11.0', 'downgraded'],
+])('reports a change from %s to %s as %s', (from, to, verb) => {
+  expect(describeSwitch({ node: 'n1', from: { version: from }, to: { version: to } })).toBe(
+    `${verb} n1 from ${from} to ${to}`,
+  )
 })

@@ -232,7 +232,12 @@ async function conclude(ports: Ports, change: Switch): Promise<void> {
   // After this, nothing goes back, so the level may rise.
   await machine.record(null)
   await releaseLevel(ports, change.node)
-  say(terminal, `upgraded ${change.node} from ${change.from.version} to ${change.to.version}`)
+  say(terminal, describeSwitch(change))
+}
+
+export function describeSwitch({ node, from, to }: Switch): string {
+  const isOlder = to.version.localeCompare(from.version, 'en', { numeric: true }) < 0
+  return `${isOlder ? 'downgraded' : 'upgraded'} ${node} from ${from.version} to ${to.version}`
 }
 
 /** Waits for a node that has been started. Null once it runs the version, and it and the `servers` are ready. */
