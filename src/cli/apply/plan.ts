@@ -135,7 +135,7 @@ export async function makePlan(
   const forecast = await forecastRun(client, survey, declared)
   if (forecast === null && pruned.length > 0)
     findings.warn(
-      'the plan cannot say what the removals strand; that needs an upgraded node, and the right to change.preview',
+      'the plan cannot say which data the removals leave behind; that needs an upgraded node, and the right to change.preview',
     )
   for (const { text } of [...(forecast?.consequences ?? []), ...(forecast?.broken ?? [])]) findings.warn(text)
   const liftedRules = await liftedRulesOf(client, forecast, survey, declared)
