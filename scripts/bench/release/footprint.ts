@@ -7,13 +7,12 @@ import { waitFor } from '../../../test/wait.ts'
 import { scriptCommand } from '../../lib/child-script.ts'
 import { startLocalCluster, type LocalCluster } from '../../lib/local-cluster.ts'
 import { timeRegistration } from '../lib/many-servers.ts'
-import { residentBytes } from '../../lib/processes.ts'
 import { api } from '../../lib/workflow-api.ts'
 import { timed } from '../lib/workflow-bed.ts'
 import type { Benchmark } from './comparison.ts'
 import { drive } from './loads.ts'
 import { callers } from './rates.ts'
-import { startCluster, startRawServer } from './systems.ts'
+import { residentMiB, startCluster, startRawServer } from './systems.ts'
 import { cpuUsOf } from './threads.ts'
 
 const idleMs = 30_000
@@ -151,8 +150,4 @@ export const status: Benchmark = {
 
 function cpuMsOf(cluster: LocalCluster): number {
   return cpuUsOf(cluster.nodes.map(({ pid }) => pid)) / 1000
-}
-
-function residentMiB({ nodes }: LocalCluster): number {
-  return nodes.reduce((sum, { pid }) => sum + (residentBytes(pid) ?? Number.NaN), 0) / nodes.length / 2 ** 20
 }

@@ -7,7 +7,7 @@ import { encodeRequests, openConnection } from '../lib/kv-wire.ts'
 import { counting, times, WorkflowBed } from '../lib/workflow-bed.ts'
 import type { Benchmark, Figure, Settings } from './comparison.ts'
 import type { Client, Load } from './loads.ts'
-import { startCluster, startRawServer } from './systems.ts'
+import { residentMiB, startCluster, startRawServer } from './systems.ts'
 
 const rounds = 15
 
@@ -43,6 +43,41 @@ export const writes: Benchmark = {
       lone: () => lone().then(() => 1),
     }
   },
+}
+
+/** The rate and the memory of new nodes, which both grow under load. One build at a time starts, and writes for 65 s. */
+export const sustained: Benchmark = {
+  figures: [
+    { key: 'first.rate', label: 'Synced writes a second in the first 5 s' },
+    { key: 'first.mib', label: '  RSS of a node then, MiB' },
+    { key: 'later.rate', label: 'Synced writes a second after a minute of load' },
+    { key: 'later.mib', label: '  RSS of a node then, MiB' },
+  ],
+  rounds: 1,
+  prepare: (cli, settings) =>
+    Promise.resolve({
+      async sample() {
+        const cluster = await startCluster(cli, settings)
+        const byNode = await Promise.all(cluster.nodes.map((node, at) => writers(node, at === 0 ? 22 : 21, settings)))
+        const rateOver = (seconds: number): Promise<number> => rateOf(byNode.flat(), seconds * 1000 * settings.scale)
+        const first = { 'first.rate': await rateOver(5), 'first.mib': residentMiB(cluster) }
+        await rateOver(55)
+        const later = { 'later.rate': await rateOver(5), 'later.mib': residentMiB(cluster) }
+        await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')))
+        return { ...first, ...later }
+      },
+    }),
+}
+
+async function rateOf(clients: readonly Client[], ms: number): Promise<number> {
+  const started = performance.now()
+  let count = 0
+  await Promise.all(
+    clients.map(async (client) => {
+      for (; performance.now() - started < ms; count += 1) await client()
+    }),
+  )
+  return (count * 1000) / (performance.now() - started)
 }
 
 /** Clients that write 256 bytes to each of 1,000 keys in turn. */

@@ -10,6 +10,7 @@ import {
   type LocalClusterOptions,
   type LocalNode,
 } from '../../lib/local-cluster.ts'
+import { residentBytes } from '../../lib/processes.ts'
 import { RawStdio, type StdioCommand } from '../../lib/raw-stdio.ts'
 import { api } from '../../lib/workflow-api.ts'
 import type { Settings } from './comparison.ts'
@@ -92,4 +93,9 @@ export function nameProfiles({ profiles }: Settings, name: string, pid: number):
     if (kind === 'CPU' && Number(owner) === pid)
       renameSync(path.join(profiles, file), path.join(profiles, `${name}.${pid}.${thread}.cpuprofile`))
   }
+}
+
+/** The mean over the nodes. */
+export function residentMiB({ nodes }: LocalCluster): number {
+  return nodes.reduce((sum, { pid }) => sum + (residentBytes(pid) ?? Number.NaN), 0) / nodes.length / 2 ** 20
 }
