@@ -5,7 +5,6 @@
  */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
-import { parseEnvFile } from '../../config/env-file.ts'
 import { configBytesMax, unreadableConfig } from '../../config/files.ts'
 import { readNodeKeys, type FileText, type NodeKeys } from '../../config/needed-keys.ts'
 import type { Environment } from '../../config/variables.ts'
@@ -13,6 +12,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { decodeText } from '../../std/text/decode-text.ts'
 import { usualFile } from '../config-file.ts'
 import { shellWord } from '../printers/terminal.ts'
+import { variablesIn } from './environment-file.ts'
 import { returnToOwner } from './hand-over.ts'
 import { readInput } from './input.ts'
 import { nearestOwnerOf, ownerOf, resolveLinks, type Owner } from './owner.ts'
@@ -79,12 +79,6 @@ export async function environmentFor(configFile: string | null, env: Environment
   const credentials = '/run/credentials/quorate.service'
   const ofUnit = existsSync(credentials) ? { CREDENTIALS_DIRECTORY: credentials } : {}
   return { ...ofUnit, ...(await variablesIn(path.join(servicePlace.dir, 'environment'))), ...env }
-}
-
-/** None if the file cannot be read. */
-export async function variablesIn(environmentFile: string): Promise<Environment> {
-  const bytes = await readInput(environmentFile, configBytesMax).catch(() => null)
-  return bytes === null ? {} : parseEnvFile(decodeText(bytes)).variables
 }
 
 /** The user other than root who decides what the file says. */

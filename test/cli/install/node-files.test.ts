@@ -5,7 +5,13 @@ import path from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
 import { settingsThatWouldWin, withKeyEntry, type Declared } from '../../../src/cli/commands/install/key-entry.ts'
-import { assignmentsIn, switchableText, switchedUnit, unitFile } from '../../../src/cli/commands/install/systemd.ts'
+import {
+  assignmentsIn,
+  filesMatching,
+  switchableText,
+  switchedUnit,
+  unitFile,
+} from '../../../src/cli/commands/install/systemd.ts'
 import { archiveUnitText, isUneditedUnit, unitText } from '../../../src/cli/commands/setup/service-unit.ts'
 
 it.each([
@@ -14,6 +20,14 @@ it.each([
   [`LANG=C\nA=$'it\\'s B=1'`, { LANG: 'C', A: "it's B=1" }],
 ])('reads the variables that systemctl prints as %j', (text, variables) => {
   expect(assignmentsIn(text)).toEqual(variables)
+})
+
+it('expands the wildcards in the name of an environment file, and nothing else', async () => {
+  const plain = '/a b/$(echo c); d'
+  expect(await filesMatching(['examples/deploy/*/quorate.servic?', plain])).toEqual([
+    'examples/deploy/systemd/quorate.service',
+    plain,
+  ])
 })
 
 describe('the unit', () => {

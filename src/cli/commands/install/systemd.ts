@@ -52,10 +52,20 @@ export function installationOfUnit({ program }: Unit): Installation {
 export async function unitEnvironment(): Promise<{ variables: Record<string, string>; files: string[] }> {
   const shown = await systemctl('show', name, '--property=Environment,EnvironmentFiles')
   const own = /^Environment=(.*)$/m.exec(shown)?.[1] ?? ''
+  const patterns = Array.from(
+    shown.matchAll(/^EnvironmentFiles=(.*) \(ignore_errors=\w+\)$/gm),
+    ([, file = '']) => file,
+  )
   return {
     variables: { ...assignmentsIn(await systemctl('show-environment')), ...assignmentsIn(own) },
-    files: Array.from(shown.matchAll(/^EnvironmentFiles=(.*) \(ignore_errors=\w+\)$/gm), ([, file = '']) => file),
+    files: await filesMatching(patterns),
   }
+}
+
+/** Expands wildcards, as systemd does. With an empty `IFS`, the shell does nothing else to an unquoted variable. */
+export async function filesMatching(patterns: readonly string[]): Promise<string[]> {
+  const script = 'IFS=; for pattern do printf "%s\\n" $pattern; done'
+  return (await outputOf('sh', ['-c', script, 'sh', ...patterns])).split('\n').filter(Boolean)
 }
 
 /** systemctl prints an assignment with special characters as `"NAME=a b"` or as `NAME=$'a b'`. */

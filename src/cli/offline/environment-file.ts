@@ -1,0 +1,38 @@
+/** Reads the file of a unit's `EnvironmentFile=` by the rules of systemd.exec(5), which differ from those of dotenv. */
+import { configBytesMax } from '../../config/files.ts'
+import type { Environment } from '../../config/variables.ts'
+import { readInput } from './input.ts'
+
+/** A value is any number of quoted parts, and then plain text to the end of the line. Quotes in that text are kept. */
+const quotedPart = /[ \t]*(?:'([^']*)'?|"((?:[^"\\]|\\[^])*)"?)/gy
+const statements = new RegExp(
+  String.raw`[ \t]*(?:[#;].*|(?<name>[^=\n]*)=(?<quoted>(?:${quotedPart.source})*)[ \t]*(?<plain>(?:[^\\\n]|\\[^])*)|.*)\n?`,
+  'g',
+)
+
+/** None if the file cannot be read. */
+export async function variablesIn(environmentFile: string): Promise<Environment> {
+  const bytes = await readInput(environmentFile, configBytesMax).catch(() => null)
+  return bytes === null ? {} : parseEnvironmentFile(bytes.toString())
+}
+
+/** As systemd does, it skips a line that is not an assignment to a valid name. */
+export function parseEnvironmentFile(text: string): Environment {
+  const entries = Array.from(text.replaceAll('\r\n', '\n').matchAll(statements), ({ groups }) => {
+    const { name = '', quoted = '', plain = '' } = groups ?? {}
+    return [name.trim(), unquoted(quoted) + unescaped(plain)] as const
+  })
+  return Object.fromEntries(entries.filter(([name]) => /^[A-Za-z_]\w*$/.test(name)))
+}
+
+function unquoted(parts: string): string {
+  return parts.replaceAll(
+    quotedPart,
+    (_, single: string | undefined, double: string) => single ?? double.replaceAll(/\\(?:\n|(["\\`$]))/g, '$1'),
+  )
+}
+
+/** White space at the end is dropped, unless it is escaped. */
+function unescaped(plain: string): string {
+  return plain.replaceAll(/\\(?:\n|([^]))|[ \t]+$/g, '$1')
+}

@@ -1,0 +1,19 @@
+import { expect, it } from 'vitest'
+import { parseEnvironmentFile } from '../../src/cli/offline/environment-file.ts'
+
+it.each([
+  ['; a comment\n# B=1\nA=1\n', '1'],
+  ['no assignment\nexport B=2\nA=1', '1'],
+  ['A=abc#def # more\n', 'abc#def # more'],
+  ['  A = two  words  \r\n', 'two  words'],
+  ['A=one\\\ntwo\n', 'onetwo'],
+  ['A=a\\\\b\\nc\\ \n', 'a\\bnc '],
+  ['A=it\'s "so"\n', 'it\'s "so"'],
+  ["A='a\\n\nB=$b'\n", 'a\\n\nB=$b'],
+  ['A="a\\"\\$\\n\\\nb"\n', 'a"$\\nb'],
+  ['A="a" \'b\' c\n', 'abc'],
+  ['A=`b`\n', '`b`'],
+  ['A=1\nA=\n', ''],
+])('reads %j as systemd does', (text, value) => {
+  expect(parseEnvironmentFile(text)).toEqual({ A: value })
+})
