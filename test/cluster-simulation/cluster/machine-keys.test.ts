@@ -1,5 +1,5 @@
 /** The admin key that a machine with the service has in its node's file. */
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { machineKeyName } from '../../../src/model/identity/machine-key.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 
@@ -45,6 +45,19 @@ it.each([['POST /nodes/n3/replace'], ['DELETE /nodes/n3']])('%s revokes it, and 
     expect(await statusOf('n3')).toBe(401)
   }),
 )
+
+it('a removal that fails after it has revoked the key says so', () =>
+  play(async (cluster, statusOf) => {
+    const machine = cluster.machine('n1')
+    // Raft refuses to promote a stranger, as it would refuse the removal once too few voters are alive.
+    for (const { parts } of cluster.machines) {
+      const change = parts.cluster.change.bind(parts.cluster)
+      vi.spyOn(parts.cluster, 'change').mockImplementation((_, ms) => change({ kind: 'promote', node: 'n9' }, ms))
+    }
+    const { text } = await cluster.send(adminKey, 'DELETE /nodes/n3?force=true', undefined, { machine })
+    expect(text).toMatch(/; already revoked for n3: .*admin key/)
+    expect(await statusOf('n3')).toBe(401)
+  }))
 
 it('a key ends when its node has left', () =>
   play(async (cluster, statusOf) => {

@@ -8,10 +8,11 @@ export async function revokeMachineKey(
   state: ModuleHandle<typeof accessState>,
   node: string,
   timeoutMs: number,
-): Promise<void> {
+): Promise<boolean> {
   const { declarations, revoked } = state.tables
   const hashes = (declarations.get(node)?.declaration.keys ?? [])
     .filter(({ name, hash }) => name === machineKeyName(node) && !revoked.has(hash))
     .map(({ hash }) => hash)
   if (hashes.length > 0) await state.propose('revokeSecrets', hashes, { timeoutMs })
+  return hashes.length > 0
 }

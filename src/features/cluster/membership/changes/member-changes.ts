@@ -30,7 +30,8 @@ export type MemberChangesOptions = {
   readonly voting: Pick<Voting, 'mayVote' | 'hasHeardFrom'>
   /** Pods are admitted by their names, so revoking a token would keep none of them out. */
   readonly isStatefulSet: boolean
-  readonly revokeMachineKey: (node: NodeId, timeoutMs: number) => Promise<void>
+  /** Returns whether the node had such a key. */
+  readonly revokeMachineKey: (node: NodeId, timeoutMs: number) => Promise<boolean>
   readonly clock: Clock
 }
 
@@ -60,8 +61,18 @@ export class MemberChanges {
     if (kind === 'promote') await this.#awaitGossip(node, Math.min(gossipWaitMs, timeoutMs / 2))
     return (await copies).change({ kind, node }, { timeoutMs, force }, async (leftMs) => {
       if (kind === 'promote') this.#checkPromotion(node)
-      if (change.kind === 'remove') await this.#prepareRemoval(node, change.cause, leftMs)
-      await this.#propose({ kind, node }, leftMs)
+      const revoked = change.kind === 'remove' ? await this.#prepareRemoval(node, change.cause, leftMs) : []
+      await this.#propose({ kind, node }, leftMs).catch((error: unknown) => {
+        if (revoked.length === 0 || !(error instanceof OperatingError)) throw error
+        const { code, message, retry, retryAfterMs, details, cause } = error
+        const options = {
+          retry,
+          cause,
+          ...(retryAfterMs !== undefined && { retryAfterMs }),
+          ...(details && { details }),
+        }
+        throw new OperatingError(code, `${message}; already revoked for ${node}: ${revoked.join(' and ')}`, options)
+      })
     })
   }
 
@@ -128,11 +139,13 @@ export class MemberChanges {
    * An admin's removal revokes all tokens that the node has used. A replacement revokes only its one-use tokens. In the
    * other cases no token is revoked: the node may come back, and machines that come and go often share one token. With
    * `isStatefulSet`, no token is ever revoked.
+   *
+   * Returns what it has revoked, in words, because that stays so if the removal fails.
    */
-  async #prepareRemoval(node: NodeId, cause: RemovalCause, timeoutMs: number): Promise<void> {
+  async #prepareRemoval(node: NodeId, cause: RemovalCause, timeoutMs: number): Promise<string[]> {
     const { cluster, outages, isStatefulSet } = this.#options
     const configuration = cluster.position?.configuration
-    if (configuration === undefined || !isMember(configuration, node)) return
+    if (configuration === undefined || !isMember(configuration, node)) return []
     const used = cluster.state
       .tokens()
       .filter(
@@ -141,12 +154,16 @@ export class MemberChanges {
     const revoked = isStatefulSet
       ? []
       : used.filter(({ usesMax }) => cause === 'requested' || (cause === 'replaced' && usesMax === 1))
-    await Promise.all([
-      ...revoked.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)),
+    const [hadKey] = await Promise.all([
       (cause === 'requested' || cause === 'replaced') &&
         this.#options.revokeMachineKey(node, timeoutMs).catch(unlessDiskFull),
+      ...revoked.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)),
       outages.isEnabled && outages.propose('removing', { node, cause }, { timeoutMs }).catch(unlessDiskFull),
     ])
+    return [
+      ...(revoked.length > 0 ? ['the join tokens that it has used'] : []),
+      ...(hadKey === true ? ['its machine\'s admin key ("sudo quorate status" there says how to get a new one)'] : []),
+    ]
   }
 }
 
