@@ -8,9 +8,16 @@ import { readXml, type Element } from '../../../../expressions/functions/xml.ts'
 import { unknown, type Decoding } from './decoding.ts'
 import { bracketed, looseName, type FieldUse, type Path } from './field-use.ts'
 import { decodeEntries, type Entry } from './form-fields.ts'
+import { isProseElement } from './markup.ts'
 
 /** An element, an attribute, a row or a cell. `name` is a `looseName`. `text` is null unless it is the whole value. */
-type Part = { readonly name: string; readonly text: string | null; readonly members: readonly Part[] }
+type Part = {
+  readonly name: string
+  readonly text: string | null
+  readonly members: readonly Part[]
+  /** Its text is for people to read, so it does not give another part its name. */
+  readonly isProse?: boolean
+}
 
 /** Parsing is linear, and the size of a call limits it. */
 const unlimited = (): CostBudget => new CostBudget(Infinity)
@@ -52,7 +59,8 @@ function partOf({ name, attributes, text, children }: Element): Part {
   const ofAttributes = entries.filter(([key]) => !/^xmlns\b/.test(key)).map(([key, value]) => leaf(local(key), value))
   // The value of `<amount value="5"/>` depends on the API.
   const isValue = children.length === 0 && (ofAttributes.length === 0 || text?.trim() !== '')
-  return { ...leaf(local(name), isValue ? text : null), members: [...ofAttributes, ...children.map(partOf)] }
+  const members = [...ofAttributes, ...children.map(partOf)]
+  return { ...leaf(local(name), isValue ? text : null), members, isProse: isProseElement(local(name)) }
 }
 
 const local = (name: string): string => name.slice(name.indexOf(':') + 1)
@@ -99,7 +107,7 @@ export function* decodeRecords({ outer, others, header }: Records, use: FieldUse
   const found = new Set<string>()
   for (const [at, record] of [...outer, ...others].entries()) {
     // As in `<field name="amount">`, the field's value may be anywhere.
-    if (record.members.some(({ text }) => text && text.length < 1024 && use.isNameOfField(text)))
+    if (record.members.some(({ text, isProse }) => !isProse && text && text.length < 1024 && use.isNameOfField(text)))
       return yield unknown('it has the name of such a field as a value')
     const entries: Entry[] = []
     for (const { loose, name } of paths)
