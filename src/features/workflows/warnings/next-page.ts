@@ -4,6 +4,7 @@
  * APIs that refuse a filter beside a cursor.
  *
  * A value in `pages.next` that is one expression is not checked. That is how a workflow says that the loss is meant.
+ * Neither is an empty map, or a map that is sent to another path, such as `/list/continue`.
  */
 import { outlineOfValue } from '../../../expressions/outline.ts'
 import { isWholeExpression, splitTemplate } from '../../../expressions/template-syntax.ts'
@@ -21,8 +22,10 @@ export function* checkNextPage({ path, call }: Use, context: ShapeContext): Gene
   const next = call.pages?.next
   const first = membersOf(call.arguments, context)
   if (!isObject(next) || first === null) return
+  const hasOtherPath = next['path'] !== undefined && next['path'] !== first['path']
   for (const [key, later] of Object.entries(next)) {
     if (!Object.hasOwn(first, key)) continue
+    if (isObject(later) && (hasOtherPath || Object.keys(later).length === 0)) continue
     const message = isObject(later) ? lossInMap(key, first[key], later, context) : lossInUrl(key, first[key], later)
     if (message !== null) yield { path: [...path, 'pages', 'next', key], message }
   }
