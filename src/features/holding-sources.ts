@@ -101,6 +101,7 @@ export const impersonalTables: readonly string[] = [
   'leader-moves.moves',
   'leader-moves.choices',
   'token-uses.machines',
+  'used-secrets.ids',
   'processes.servers',
   'audit.chains',
   'audit.closed',

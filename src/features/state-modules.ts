@@ -4,6 +4,7 @@ import { enrolmentState } from './cluster/enrolment/state.ts'
 import { leaderMovesState } from './cluster/membership/state/leader-moves.ts'
 import { outagesState } from './cluster/membership/state/outages.ts'
 import { tokenUsesState } from './cluster/membership/state/token-uses.ts'
+import { usedSecretsState } from './cluster/secret-rotation/state.ts'
 import { placementState } from './servers/placement/state.ts'
 import { affinityState, processesState } from './servers/bindings/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
@@ -68,6 +69,7 @@ export const stateModules: readonly StateModule[] = [
   outagesState,
   leaderMovesState,
   tokenUsesState,
+  usedSecretsState,
   enrolmentState,
   settingsState,
 ]

@@ -34,6 +34,6 @@ it('replaces the CA at the end of a rotation that it has resumed', async () => {
 })
 
 it('keeps the CA if a node has left with the new secret', async () => {
-  const stderr = expect.stringContaining('n3 received the secret')
+  const stderr = expect.stringContaining('n3 may have received the secret')
   expect(await resume({ formerHolders: ['n3'] })).toMatchObject({ code: 1, hasNewCa: false, stderr })
 })

@@ -279,6 +279,8 @@ export const levelOf = {
   storedModules: 11,
   /** Every member gossips its failed checks of itself, such as a full disk. */
   selfChecks: 11,
+  /** The cluster records the fingerprints of its earlier secrets. */
+  usedSecrets: 11,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

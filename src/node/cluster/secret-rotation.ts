@@ -6,6 +6,7 @@ import { outagesState } from '../../features/cluster/membership/state/outages.ts
 import { OutdatedSecret } from '../../features/cluster/secret-rotation/outdated-secret.ts'
 import { secretRotate, secretStatus } from '../../features/cluster/secret-rotation/operations.ts'
 import { SecretRotation } from '../../features/cluster/secret-rotation/rotation.ts'
+import { usedSecretsState } from '../../features/cluster/secret-rotation/state.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { ClusterSecret } from '../../net/identity/secret.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
@@ -21,6 +22,8 @@ export function startSecretRotation(
   const rotation = new SecretRotation({
     node,
     keyring: cluster.module(keyringState),
+    used: cluster.module(usedSecretsState),
+    removals: outages.tables.removals,
     sealer,
     secrets,
     rpc: peers.rpc,

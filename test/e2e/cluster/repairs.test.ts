@@ -159,6 +159,9 @@ it('a login still works if the command that replaces the CA ends before it has h
   const ca = readFileSync(/switching to the CA in (.*)/.exec(out.stderr)[1], 'utf8')
   await until('the new certificate', () => issuerAt('c') !== before && presents(url, ca))
 
+  // The repeat finishes the command, although the cluster has the secret by now. One more repeat is refused.
+  expect(await cluster.run(rotate, 'c')).toMatchObject({ code: 0, stderr: expect.stringContaining('quorate connect') })
+  expect(await cluster.run(rotate, 'c')).toMatchObject({ code: 1 })
   expect(await cluster.run(['secret', 'rotate', 'again', '--new-ca'], 'c')).toMatchObject({ code: 0 })
   const { caFile } = SavedLogins.of({ HOME: outside('c') }).find(url)
   expect(readFileSync(caFile, 'utf8').match(/BEGIN CERTIFICATE/g)).toHaveLength(1)

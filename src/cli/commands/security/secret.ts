@@ -1,6 +1,7 @@
 /** `quorate secret`: rotate the cluster secret. */
 import { randomBytes } from 'node:crypto'
 import { existsSync, writeFileSync } from 'node:fs'
+import { rm, writeFile } from 'node:fs/promises'
 import type { Command } from 'commander'
 import type { View } from '../../../operations/operation.ts'
 import { idOf } from '../../../features/cluster/secret-rotation/held-secrets.ts'
@@ -19,6 +20,8 @@ import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 
 type Status = View<typeof secretView>
 type RotateOptions = NodeOptions & { readonly force?: boolean; readonly newCa?: boolean; readonly waitMs: string }
+
+const unfinishedText = '"quorate secret rotate --new-ca" has not finished. Run it again with the same file.\n'
 
 export function addSecret(program: Command, context: CommandContext): void {
   const verb = verbsOf(program.command('secret').description('rotate the cluster secret'), context)
@@ -50,9 +53,15 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
   const secret = await readOrGenerate(terminal, file)
   if (Buffer.byteLength(secret) >= secretBytesMin && before.earlierSecretIds?.includes(idOf(secret)) === true)
     objectToOldSecret(`the cluster has used the secret in ${file} before, so former members may have it`)
+  // The cluster finishes a rotation by itself, but only this command replaces the CA. So a file records that it has not.
+  const unfinished = `${file}.unfinished`
+  const isResumed = setup?.canPrepare === true && existsSync(unfinished)
+  // Without that file, a repeat is refused, and its error has the way out.
+  if (setup !== null && Buffer.byteLength(secret) >= secretBytesMin && idOf(secret) !== before.secretId)
+    await writeFile(unfinished, unfinishedText, { flag: 'wx', flush: true }).catch(() => undefined)
   let status = await client.call(secretRotate, { secret, force })
   const target = status.nextSecretId ?? status.secretId
-  const isRepeat = status.nextSecretId === null
+  const isRepeat = status.nextSecretId === null && !isResumed
   if (isRepeat) objectToOldSecret(`the cluster already uses the secret in ${file}, so nothing has changed`)
   for (let shown = ''; !isFinished(status);) {
     const waiting = `waiting for ${namesIn(status, 'pending') || 'the nodes to retire the old secret'}`
@@ -62,11 +71,10 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
         options,
         `secret rotate ${shellWord(file)} --force${setup === null ? '' : ' --new-ca'}`,
       )
-      // The cluster finishes the rotation by itself, but only this command replaces the CA.
       const wayOut =
         setup === null
           ? 'start or remove unreachable nodes'
-          : 'the CA is not replaced yet: start or remove unreachable nodes and repeat this command, with a new file if the rotation has finished by then'
+          : 'the CA is not replaced yet: start or remove unreachable nodes and repeat this command'
       throw new OperatingError(
         'change-under-way',
         `the rotation is still ${waiting}, and the old secret stays valid until it finishes; ${wayOut}, or run: ${forced}`,
@@ -78,10 +86,14 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
   }
   if (status.secretId !== target) throw new OperatingError('conflict', 'another rotation has replaced this one')
   if (!isRepeat && status.formerHolders !== undefined)
-    objectToOldSecret(`${status.formerHolders.join(', ')} received the secret in ${file}, and then left the cluster`)
+    objectToOldSecret(
+      `${status.formerHolders.join(', ')} may have received the secret in ${file} before a removal or a replacement`,
+    )
   report(status, () => print(terminal, status))
   say(terminal, `next: back up ${file}, and copy it to cluster.secretFile on each node that has one`)
-  if (setup !== null) await replaceCa(terminal, client, setup)
+  if (setup === null) return
+  await replaceCa(terminal, client, setup)
+  await rm(unfinished, { force: true }).catch(() => undefined)
 }
 
 function isFinished({ nextSecretId, nodes }: Status): boolean {

@@ -10,11 +10,11 @@ export const secretView = z.object({
   secretId: z.string().describe('A fingerprint of the secret in use'),
   nextSecretId: z.string().nullable().describe('Set while a rotation is in progress'),
   rotatedAt: z.int().nullable(),
-  earlierSecretIds: z.array(z.string()).optional().describe('The retired secrets that the answering node remembers'),
+  earlierSecretIds: z.array(z.string()).optional().describe('The fingerprints of retired secrets'),
   formerHolders: z
     .array(z.string())
     .optional()
-    .describe('Nodes that received the newest secret and are no longer members'),
+    .describe('Nodes that were removed or replaced, and may have the newest secret'),
   canReplaceCa: z.boolean().optional().describe('Whether "secret.replace-ca" works in this cluster'),
   nodes: z.array(
     z.object({

@@ -3,13 +3,16 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { ClusterSecret, secretList } from '../../../net/identity/secret.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { keyringState, Rotation } from '../../../state/machine/keyring.ts'
+import type { ReadonlyTable } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { View } from '../../../operations/operation.ts'
+import type { Removal } from '../membership/state/outages.ts'
 import { canRetire, memberIds, type Members } from './core/completion.ts'
 import { idOf, type HeldSecrets } from './held-secrets.ts'
 import type { secretView } from './operations.ts'
+import type { usedSecretsState } from './state.ts'
 
 /**
  * Rotates the cluster secret in two phases. Every node stores the new secret and acknowledges it; then the leader
@@ -28,6 +31,7 @@ export class SecretRotation {
     this.#options = options
     this.#loop = new ReconcileLoop(() => this.#reconcile(), options)
     options.keyring.watch(() => this.trigger())
+    options.used.watch(() => this.trigger())
     options.rpc.handle(fetchSecret, (id, { from }) =>
       memberIds(options.members()).includes(from) ? (this.#find(id) ?? null) : null,
     )
@@ -51,16 +55,20 @@ export class SecretRotation {
   }
 
   status(): View<typeof secretView> {
-    const { keyring, secrets, members, isReachable } = this.#options
+    const { keyring, used, secrets, members, isReachable } = this.#options
     const rotation = this.#rotation
     const unfinished = rotation?.completedAt === null ? rotation : undefined
-    const ids: readonly string[] = memberIds(members())
-    const formerHolders = keyring.tables.progress.keys().filter((node) => !ids.includes(node))
+    const secretId = unfinished?.from ?? rotation?.to ?? idOf(secrets.texts.secret)
+    const nextSecretId = unfinished?.to ?? null
+    const earlierSecretIds = [...new Set([...used.tables.ids.keys(), ...this.#knownIds])].filter(
+      (id) => id !== secretId && id !== nextSecretId,
+    )
+    const formerHolders = this.#formerHolders()
     return {
-      ...(secrets.earlierIds.length > 0 && { earlierSecretIds: secrets.earlierIds }),
+      ...(earlierSecretIds.length > 0 && { earlierSecretIds }),
       ...(formerHolders.length > 0 && { formerHolders }),
-      secretId: unfinished?.from ?? rotation?.to ?? idOf(secrets.texts.secret),
-      nextSecretId: unfinished?.to ?? null,
+      secretId,
+      nextSecretId,
       rotatedAt: rotation?.completedAt ?? null,
       nodes: memberIds(members()).map((id) => ({
         id,
@@ -73,7 +81,8 @@ export class SecretRotation {
   /** Call it when leadership, membership or reachability may have changed. */
   trigger(): void {
     const rotation = this.#rotation
-    if (rotation !== undefined && (this.#isBehind(rotation) || this.#canComplete(rotation))) this.#loop.trigger()
+    const hasStep = rotation !== undefined && (this.#isBehind(rotation) || this.#canComplete(rotation))
+    if (hasStep || this.#unrecordedIds.length > 0) this.#loop.trigger()
   }
 
   stop(): void {
@@ -82,6 +91,30 @@ export class SecretRotation {
 
   get #rotation(): Rotation | undefined {
     return this.#options.keyring.tables.rotation.get('latest')
+  }
+
+  #formerHolders(): string[] {
+    const { keyring, members, removals } = this.#options
+    const { progress } = keyring.tables
+    const ids: readonly string[] = memberIds(members())
+    const completedAt = this.#rotation?.completedAt ?? Infinity
+    // A replaced node keeps its id, and one that has joined but never started has acknowledged nothing.
+    const removedSince = removals.entries().flatMap(([node, { at, downSince }]) => {
+      const hasMissedIt = !progress.has(node) && (downSince ?? Infinity) <= completedAt
+      return at > completedAt && !hasMissedIt ? node : []
+    })
+    return [...new Set([...progress.keys().filter((node) => !ids.includes(node)), ...removedSince])]
+  }
+
+  /** The secrets that this node knows to be retired, or about to be. */
+  get #knownIds(): string[] {
+    const from = this.#rotation?.from
+    return [...this.#options.secrets.earlierIds, ...(from === undefined ? [] : [from])]
+  }
+
+  get #unrecordedIds(): string[] {
+    const { used } = this.#options
+    return used.isEnabled ? this.#knownIds.filter((id) => !used.tables.ids.has(id)) : []
   }
 
   #isBehind({ to, completedAt }: Rotation): boolean {
@@ -100,9 +133,10 @@ export class SecretRotation {
   }
 
   async #reconcile(): Promise<void> {
-    const { keyring } = this.#options
+    const { keyring, used } = this.#options
     // A node that is replaying its log must not act on an earlier rotation.
     await keyring.barrier()
+    if (this.#unrecordedIds.length > 0) await used.propose('add', this.#unrecordedIds)
     const rotation = this.#rotation
     if (rotation === undefined) return
     if (this.#isBehind(rotation)) await this.#adopt(rotation)
@@ -136,6 +170,8 @@ export class SecretRotation {
 export type SecretRotationOptions = LoopPorts & {
   readonly node: NodeId
   readonly keyring: ModuleHandle<typeof keyringState>
+  readonly used: ModuleHandle<typeof usedSecretsState>
+  readonly removals: ReadonlyTable<Removal>
   readonly sealer: Sealer
   readonly secrets: HeldSecrets
   readonly rpc: Rpc

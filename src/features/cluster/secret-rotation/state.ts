@@ -1,0 +1,18 @@
+/**
+ * The fingerprints of the cluster's earlier secrets. A former member may still have one, so a rotation must not return to
+ * it. A node's own file names only the secrets that this node has held.
+ */
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { defineModule, table } from '../../../state/machine/module.ts'
+
+export const usedSecretsState = defineModule({
+  name: 'used-secrets',
+  level: levelOf.usedSecrets,
+  tables: { ids: table<true>() },
+  commands: {
+    add({ tables }, ids: readonly string[]): null {
+      for (const id of ids) tables.ids.set(id, true)
+      return null
+    },
+  },
+})
