@@ -1,6 +1,6 @@
 /**
  * Records in the data directory that the node has left its cluster, or was removed. Its log cannot show that,
- * because the leader stops sending entries to a node that it removes. `uninstall` reads the record.
+ * because the leader stops sending entries to a node that it removes. `install` and `uninstall` read the record.
  */
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

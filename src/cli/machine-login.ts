@@ -21,6 +21,24 @@ export function selfWithMachineKey(terminal: Terminal): string | null {
 }
 
 /**
+ * The start of a command that needs admin rights. A machine that has joined has no saved login, so a service's machine
+ * uses its own admin key, which works even after the CA has changed.
+ */
+export function adminSelf(terminal: Terminal, isService: boolean): string {
+  return (isService ? selfWithMachineKey(terminal) : null) ?? terminal.self
+}
+
+/** How the operator calls this program for a command that needs no key, or that runs on another machine. */
+export function selfWithoutKey({ self }: Terminal): string {
+  return self.replace(/^sudo /, '')
+}
+
+/** How the operator calls this program to reach the same files as this command. */
+export function selfWithSameFiles({ self, env }: Terminal): string {
+  return env['SUDO_UID'] === undefined ? self : `sudo ${self}`
+}
+
+/**
  * A schedule or webhook runs with the rights of whoever applied its workflow. This warns if that was the machine's key,
  * which ends when this node is removed.
  */
@@ -32,15 +50,27 @@ export function warnOfMachineTriggers(terminal: Terminal, workflows: readonly st
   )
 }
 
-/** Returns the terminal with the machine's login, if the command has no other credential and goes to this node. */
+/** A run keeps the rights of whoever started it, also while it waits. */
+export function warnOfMachineRun(terminal: Terminal): void {
+  if (terminal.machineLogin === undefined) return
+  warn(
+    terminal,
+    "this run uses this machine's admin key, so it cannot finish if this node is removed or lost first; start long runs with a login or a key of your own",
+  )
+}
+
+/**
+ * Returns the terminal with the machine's login, if the command goes to this node and has no other credential that can
+ * work. The commands that it suggests then begin with `sudo`, because they need that key too.
+ */
 export async function withMachineLogin(terminal: Terminal, givenUrl: string | undefined): Promise<Terminal> {
   if (!hasMachineKey(terminal)) return terminal
   const { env } = terminal
   const url = givenUrl ?? env['QUORATE_URL']
   const logins = SavedLogins.of(env)
-  if (url === undefined && logins?.default !== undefined) return terminal
-  if (logins?.find(url ?? defaultUrl) !== undefined) return terminal
-  const { readMachineLogin } = await import('./offline/service-address.ts')
+  const saved = url === undefined ? (logins?.default ?? logins?.find(defaultUrl)) : logins?.find(url)
+  const { isLockedOut, readMachineLogin } = await import('./offline/service-address.ts')
+  if (saved !== undefined && !(await isLockedOut(saved))) return terminal
   const machineLogin = await readMachineLogin(env, url)
-  return machineLogin === undefined ? terminal : { ...terminal, machineLogin }
+  return machineLogin === undefined ? terminal : { ...terminal, machineLogin, self: `sudo ${terminal.self}` }
 }

@@ -45,7 +45,7 @@ export function talksToNode(command: Command, context: CommandContext, handler: 
     const invocation = invocationOf(terminal, options, () => (client ??= makeClient(terminal, options.url)))
     try {
       const exitCode = await handler(invocation as Invocation<never>, ...(command.processedArgs as never[]))
-      if (client !== undefined) await learnNewNodes(terminal, client)
+      if (client !== undefined && terminal.machineLogin === undefined) await learnNewNodes(terminal, client)
       return exitCode ?? exitCodes.done
     } catch (error) {
       if (client !== undefined && options.url === undefined) sayOfHiddenKey(terminal, error)

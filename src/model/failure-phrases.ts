@@ -19,3 +19,8 @@ export function isGuardFailure({ code, message }: Failure): boolean {
 export const maskedValueAdvice = "if that value is no secret, list it in the server's api.public and start a new run"
 
 export const maskedSecretAdvice = 'if it is a secret, move it into a credential'
+
+/** A retry runs with the rights of whoever started the run, so it would be denied again. */
+export function isStarterGone({ code, message }: Failure): boolean {
+  return code !== 'tool-error' && /started this run (?:is no longer valid|has been removed)/.test(message)
+}

@@ -50,10 +50,10 @@ export class Reads {
     const timer = this.#options.clock.after(timeoutMs, () => {
       read.isOver = true
       this.#waiting.delete(read)
-      this.#confirmed.delete(read)
-      read.settled.reject(
-        new OperatingError('no-quorum', `read: no majority confirmed it within ${timeoutMs} ms`, retrySoon),
-      )
+      const message = this.#confirmed.delete(read)
+        ? `read: the cluster has a quorum, but this node did not catch up with it within ${timeoutMs} ms; use another node, or run "quorate status" to find the cause, such as a full disk`
+        : `read: no majority confirmed it within ${timeoutMs} ms`
+      read.settled.reject(new OperatingError('no-quorum', message, retrySoon))
     })
     this.#waiting.add(read)
     this.#sendRequest()

@@ -21,6 +21,8 @@ let env = { HOME: '' }
 beforeEach(async () => {
   node = new FakeNode()
   url = await node.open()
+  node.answers.set('GET /v1/settings', { body: { departures: [] } })
+  node.answers.set('POST /v1/changes/preview', refuse(404, 'not-found'))
   env = { HOME: mkdtempSync(path.join(tmpdir(), 'quorate-root-')) }
   vi.spyOn(process, 'geteuid').mockReturnValue(0)
 })
@@ -49,7 +51,6 @@ it('gives the steps after a restore with sudo, unless root has a login', async (
 })
 
 it("reports the removal of this machine's node, which has revoked the key", async () => {
-  node.answers.set('GET /v1/settings', { body: { departures: [] } })
   node.answers.set('DELETE /v1/nodes/n2', { body: { id: 'n2' } })
   node.answers.set('GET /v1/members', refuse(401, 'unauthenticated'))
   expect(await withKey('node', 'remove', 'n2', '--force')).toMatchObject({
@@ -74,3 +75,26 @@ it('warns that a schedule ends with the machine', async () => {
   expect((await withKey(...args)).stderr).toContain('denied once this node is removed or replaced')
   expect(await runAgainst(url, args)).toMatchObject({ code: 0, stderr: '' })
 })
+
+it('warns that a run ends with the machine', async () => {
+  node.answers.set('POST /v1/workflows/gate/runs', { body: { id: 'r1', status: 'running' } })
+  const args = ['workflow', 'run', 'gate', '--detach']
+  expect((await withKey(...args)).stderr).toContain('cannot finish if this node is removed or lost')
+  expect(await runAgainst(url, args)).toMatchObject({ code: 0, stderr: '' })
+})
+
+it.each([['node remove n2 --dry-run'], ['node replace n2'], ['token create --replace n2']])(
+  "%s names the work of that machine's key",
+  async (command) => {
+    const runs = ['n2', 'n3'].map((id) => ({ id: `of-${id}`, startedBy: `key:quorate:root@${id}` }))
+    node.answers.set('GET /v1/members', { body: { members: [] } })
+    node.answers.set('POST /v1/changes/preview', { body: { consequences: [{ text: 'the schedule of tick fails' }] } })
+    for (const route of ['POST /v1/nodes/n2/replace', 'POST /v1/tokens'])
+      node.answers.set(route, refuse(409, 'conflict'))
+    node.answers.set('GET /v1/runs', { body: { runs } })
+    const { stderr } = await runAgainst(url, command.split(' '))
+    expect(stderr).toContain('the admin key of n2 ends with that node; the schedule of tick fails')
+    expect(stderr).toContain('of-n2')
+    expect(stderr).not.toContain('of-n3')
+  },
+)

@@ -14,6 +14,7 @@ afterAll(() => Promise.all([node.close(), other.close()]))
 beforeEach(() => {
   node.answers.set('GET /v1/servers', { body: { servers: [] } })
   node.answers.set('GET /v1/settings', { body: { departures: [] } })
+  node.answers.set('POST /v1/changes/preview', refuse(404, 'not-found'))
 })
 afterEach(() => {
   for (const each of [node, other]) {
@@ -26,7 +27,9 @@ const members = (...list: object[]): { body: unknown } => ({ body: { members: li
 const n1 = { id: 'n1', status: 'alive', draining: 'no', addresses: { http: 'h:1' } }
 const n2 = { id: 'n2', status: 'alive', draining: 'draining', addresses: { http: 'h:2' } }
 const asked = (of: FakeNode): string[] =>
-  of.seen.filter(({ method }) => method !== 'GET').map(({ method, url: path }) => `${method} ${path}`)
+  of.seen
+    .filter(({ method, url: path }) => method !== 'GET' && path !== '/v1/changes/preview')
+    .map(({ method, url: path }) => `${method} ${path}`)
 
 describe('node drain', () => {
   it('waits until the node is drained, and says how to cancel', async () => {

@@ -16,3 +16,11 @@ it('a run that an unknown outcome has paused only needs the step resolved', asyn
     'run resolve r s --outcome succeeded|failed|retry',
   ])
 })
+
+it('advises no retry if whoever started the run is gone', async () => {
+  const after = (message) =>
+    nextCommands(null, { id: 'r', status: 'failed', steps: {}, error: { code: 'denied', message } })
+  expect(await after('key:ann may not use tools/call add')).toEqual(['run retry r'])
+  expect(await after('the key that started this run is no longer valid: key:ann was revoked')).toEqual([])
+  expect(await after('the person who started this run has been removed')).toEqual([])
+})

@@ -160,6 +160,15 @@ describe('a linearizable read', () => {
     expect(clock.timers).toBe(0)
   })
 
+  it('does not blame the quorum if only this node is behind', async () => {
+    const clock = new HandClock()
+    const { reads } = makeReads(clock)
+    const read = reads.read(500)
+    reads.readable(1, 7)
+    clock.pass(500)
+    await expect(read).rejects.toThrow('this node did not catch up with it within 500 ms; use another node')
+  })
+
   it('is refused when too many are pending, and all fail when the node stops', async () => {
     const clock = new HandClock()
     const { reads } = makeReads(clock)

@@ -4,12 +4,13 @@ import { readFile } from 'node:fs/promises'
 import { hasClusterCertificate } from '../../config/cluster-certificate.ts'
 import { configBytesMax } from '../../config/files.ts'
 import { readNodeKeys, type NodeKeys } from '../../config/needed-keys.ts'
-import { rootOf } from '../../features/security/invitations/certificates.ts'
+import { certificatesIn, rootOf } from '../../features/security/invitations/certificates.ts'
 import { formatAddress, isWildcardHost, parseAddress } from '../../model/addresses.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { trustedCa } from '../cluster-address.ts'
 import { machineKeyFile } from '../machine-login.ts'
 import type { MachineLogin, Terminal } from '../printers/terminal.ts'
+import type { SavedLogin } from '../saved-logins.ts'
 import { readInput } from './input.ts'
 import { environmentFor, readNodeFile, serviceFile, servicePlace } from './stopped-node.ts'
 
@@ -40,6 +41,24 @@ export async function readMachineLogin(
       { cause },
     )
   }
+}
+
+/**
+ * Whether a saved login cannot work: it knows only this machine's node, and does not trust that node's CA. A restore
+ * does that to the login from `create`. A login that knows other nodes may still work there, even in another cluster.
+ */
+export async function isLockedOut({ urls, caFile }: SavedLogin): Promise<boolean> {
+  if (caFile === undefined) return false
+  // The command itself reports a file that is missing or damaged.
+  const trusted = await readFile(caFile, 'utf8')
+    .then(certificatesIn)
+    .catch(() => [])
+  if (trusted.length === 0) return false
+  for (const url of urls) {
+    const [root] = certificatesIn((await readMachineLogin({}, url))?.ca ?? '')
+    if (root === undefined || trusted.some(({ publicKey }) => root.verify(publicKey))) return false
+  }
+  return true
 }
 
 /** The best comes first. Only a certificate from the cluster's CA is valid on loopback. */

@@ -16,9 +16,10 @@ export function printDrainPlan(terminal: Terminal, node: string, { moves, unavai
   ])
 }
 
-/** The plan as messages, before a drain. */
+/** The plan as messages, before a drain. The reason of a move is either a destination or a sentence. */
 export function announceDrainPlan(terminal: Terminal, { moves, unavailable, losesData }: DrainPlan): void {
-  for (const { server, reason } of moves) say(terminal, oneLine(`server ${server} moves ${reason}`))
+  for (const { server, reason } of moves)
+    say(terminal, oneLine(`server ${server} moves${reason.startsWith('to ') ? '' : ':'} ${reason}`))
   for (const { server, reason } of unavailable)
     warn(terminal, oneLine(`server ${server} becomes unavailable: ${reason}`))
   for (const { server, reason } of losesData) warn(terminal, oneLine(`server ${server} loses data: ${reason}`))

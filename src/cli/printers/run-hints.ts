@@ -3,7 +3,7 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { runShow } from '../../features/workflows/api/operations.ts'
 import type { RunView, TaskView } from '../../features/workflows/api/schemas.ts'
 import { shellWord } from './terminal.ts'
-import { maskedValueAdvice } from '../../model/failure-phrases.ts'
+import { isStarterGone, maskedValueAdvice } from '../../model/failure-phrases.ts'
 import { traitsOf } from '../../features/workflows/base/step-kinds.ts'
 
 const commandsMax = 10
@@ -58,15 +58,20 @@ function ownCommands(run: RunView): string[] {
   if (!['failed', 'compensated', 'compensation-failed'].includes(run.status)) return []
   // Only a new run reads the value again, as the error says.
   if (run.status !== 'compensation-failed' && run.error?.message.includes(maskedValueAdvice)) return []
-  return [`run retry ${run.id}${hasBadExpression(run) ? ' --latest' : ''}`]
+  const errors = errorsToRetry(run)
+  if (errors.some(isStarterGone)) return []
+  return [`run retry ${run.id}${errors.some(isBadExpression) ? ' --latest' : ''}`]
+}
+
+type RunError = { readonly code: string; readonly message: string }
+
+function errorsToRetry({ status, error, steps }: RunView): RunError[] {
+  const compensations = Object.values(steps).flatMap((step) => (step.items ?? [step]).map((task) => task.compensation))
+  const errors = status === 'compensation-failed' ? compensations.map((task) => task?.error) : [error]
+  return errors.flatMap((each) => each ?? [])
 }
 
 /** The same definition would fail in the same way. A parent sees only the message of its child's error. */
-function hasBadExpression({ status, error, steps }: RunView): boolean {
-  const compensations = Object.values(steps).flatMap((step) => (step.items ?? [step]).map((task) => task.compensation))
-  const errors = status === 'compensation-failed' ? compensations.map((task) => task?.error) : [error]
-  return errors.some(
-    (each) =>
-      each?.code === 'bad-value' || (each?.code.startsWith('child-') && each.message.includes('cannot evaluate')),
-  )
+function isBadExpression({ code, message }: RunError): boolean {
+  return code === 'bad-value' || (code.startsWith('child-') && message.includes('cannot evaluate'))
 }

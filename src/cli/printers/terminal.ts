@@ -24,7 +24,7 @@ export type Terminal = {
   onHangup?(listener: () => void): void
   /** Tells the process that its command talks to a node. */
   onClient?(): void
-  /** Set if root runs a command on a machine with the service, and has no other login. */
+  /** Set if root runs a command on a machine with the service, and has no other login that can work. */
   readonly machineLogin?: MachineLogin
 }
 

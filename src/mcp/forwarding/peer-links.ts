@@ -121,7 +121,7 @@ export type PeerLinksEvents = {
 /** The advice logged with each kind of refusal. */
 const advice: Partial<Record<ErrorCode, string>> = {
   'wrong-secret':
-    'give every node the same cluster.secret; if a node was down during "quorate secret rotate", copy the new secret file to it, and name that file in its cluster.secretFile, or pass --secret-file FILE at every start',
+    'give every node the same cluster.secret; if a node was down during "quorate secret rotate", copy the new secret file to it, make the node\'s user its owner, and name that file in its cluster.secretFile, or pass --secret-file FILE at every start',
   'wrong-cluster': 'check cluster.name and cluster.join; a data directory belongs to one cluster only',
   'incompatible-version': 'first upgrade every node to an intermediate release, one at a time',
   'duplicate-node': 'stop one of the two processes, or give it another node.id and an empty node.dataDir',

@@ -35,8 +35,8 @@ export function wireStepModel(
   return async (request, { context: stored, timeoutMs, cancelled }) => {
     const { askForTurn } = await import('../../features/clients/query/step-turn.ts')
     const context = { ...stored, principal: stored.principal && access.policies.current.refresh(stored.principal) }
-    const ended = runBoundsOf(parts).endOf(context)
-    if (ended !== null) throw new OperatingError('denied', `the ${ended} that started this run is no longer valid`)
+    const ended = runBoundsOf(parts).refusalOfStep(context)
+    if (ended !== null) throw ended
     if (!access.mayInvoke(context, queryRun)) throw denial(context, `use a model step, which needs ${queryRun.name}`)
     const { value, guard } = parts.settings.local.get('llm')
     return askForTurn(request, {

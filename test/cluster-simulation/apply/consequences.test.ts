@@ -64,6 +64,22 @@ describe('references', () => {
       expect(await statusOf(cluster, keeper)).toEqual(counted)
     }))
 
+  it('names the ended key as the cause if a run of a stored workflow is denied', () =>
+    inOffice(one, async ({ cluster, add, hire }) => {
+      await add('s', plain)
+      const steps = { gate: { approval: { message: 'go?' } }, read: { tool: 's__read', dependsOn: ['gate'] } }
+      await cluster.admin('PUT /workflows/report', { name: 'report', steps })
+      const { id } = await cluster.must(await hire('ci', { roles: ['operator'] }), 'POST /workflows/report/runs', {})
+      const show = () => cluster.admin(`GET /runs/${id}`)
+      await cluster.waitFor('the approval', async () => (await show()).status === 'waiting')
+      await cluster.admin('DELETE /keys/ci')
+      await cluster.admin(`POST /runs/${id}/approve`, {})
+      await cluster.waitFor('the failure', async () => (await show()).status === 'failed')
+      expect((await show()).error.message).toContain(
+        'no longer valid: key:ci was revoked, or has expired; start a new run',
+      )
+    }))
+
   it('warns of a schedule whose key was revoked, until it is taken over', () =>
     inOffice(one, async ({ cluster, hire }) => {
       const files = [{ mcpServers: { s: plain } }, using('s__read', { schedule: '0 3 * * *' })]

@@ -82,8 +82,6 @@ it('restores a backup on a new machine after the loss of all machines', async ()
   await on(5, joinCommandIn(await on(4, 'quorate token create')))
   await on(4, 'quorate connect --no-clients')
   await untilHealthy(5)
-  // Root has a login from `create` too, and the error says how to get past it.
-  await expect(keptOn(4)).rejects.toThrow('to use that key: sudo quorate logout')
-  await on(4, 'sudo quorate logout')
+  // Root's login from `create` lacks the restored CA, so `sudo quorate` uses the machine's key.
   expect([await keptOn(4), await keptOn(5)]).toEqual([2, 2])
 })

@@ -16,6 +16,7 @@ import { talksToNode, type Invocation } from '../../node-command.ts'
 import { printJson, printRows } from '../../printers/printers.ts'
 import { printSettingChanges } from '../../printers/setting-changes.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { warnOfMachineWork } from './machine-work.ts'
 
 type AdoptOptions = NodeOptions & { readonly node?: string; readonly discard?: boolean; readonly dryRun?: boolean }
 type Setting = Result<typeof settingsShow.output>['settings'][number]
@@ -94,14 +95,15 @@ async function onlyIn(client: ApiClient, id: string): Promise<readonly string[]>
 }
 
 /**
- * Warns about the settings that only the departing node's file has. With `isReplaced`, the node will return under its
- * id, so the cluster keeps its `auth` and `policies`.
+ * Warns about the work of the departing node's admin key, and the settings that only its file has. With `isReplaced`, the
+ * node will return under its id, so the cluster keeps its `auth` and `policies`.
  */
 export async function warnOfDeparture(
   terminal: Terminal,
   client: ApiClient,
   { id, isReplaced = false }: { readonly id: string; readonly isReplaced?: boolean },
 ): Promise<void> {
+  await warnOfMachineWork(terminal, client, id)
   const settings = await onlyIn(client, id)
   const stays = (key: string): boolean => isReplaced && /^(?:policies|auth\.(?!apiKeys\.))/.test(key)
   const staying = settings.filter(stays)

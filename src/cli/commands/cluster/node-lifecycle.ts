@@ -17,6 +17,7 @@ import type { View } from '../../../operations/operation.ts'
 import type { MemberView } from '../../../features/cluster/membership/schemas.ts'
 import { fieldText, objectOf } from '../../client.ts'
 import { onward, type NodeOptions } from '../../command.ts'
+import { selfWithoutKey } from '../../machine-login.ts'
 import type { Invocation, Verb } from '../../node-command.ts'
 import { oneLine, say, type Terminal } from '../../printers/terminal.ts'
 import { announceDrainPlan, printDrainPlan } from '../../printers/drain-plan.ts'
@@ -184,7 +185,7 @@ async function remove({ terminal, client, options, report }: Invocation<LeaveOpt
   }
   // In a cluster from `init`, a token alone would give a node without a certificate.
   const orInit = client.url.startsWith('https:')
-    ? `; in a cluster from "init": ${terminal.self} init DIR --add-node HOST`
+    ? `; in a cluster from "init": ${selfWithoutKey(terminal)} init DIR --add-node HOST`
     : ''
   report(body, `removed ${id}; ${rest}; next, to replace it: ${onward(terminal, options, 'token create')}${orInit}`)
 }

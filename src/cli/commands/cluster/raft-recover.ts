@@ -18,6 +18,7 @@ import { oneLine, say, shellWord, unlessInterrupted, type Terminal } from '../..
 import { trustedCa } from '../../cluster-address.ts'
 import { asOwner, type Owner } from '../../offline/owner.ts'
 import { openStoppedNode } from '../../offline/stopped-node.ts'
+import { adminSelf, selfWithSameFiles } from '../../machine-login.ts'
 
 type RecoverOptions = {
   readonly config?: string
@@ -133,7 +134,7 @@ function advise({ terminal }: CommandContext, place: Place, facts: SurvivorFacts
   )
   say(terminal, `writes acknowledged without ${nodeId} will be lost; this node cannot tell whether there are any`)
   if (lastIndex > committed) say(terminal, unknownEntries(facts))
-  say(terminal, `next: ${terminal.self} raft recover ${place.startArguments} --force-new-cluster`)
+  say(terminal, `next: ${selfWithSameFiles(terminal)} raft recover ${place.startArguments} --force-new-cluster`)
   return exitCodes.done
 }
 
@@ -224,7 +225,7 @@ async function report(
       ['before', `${place.dataDir}/${aside}`],
     ])
   const { self } = terminal
-  const { adminSelf, joinSteps, saySteps } = await import('./restore-advice.ts')
+  const { joinSteps, saySteps } = await import('./restore-advice.ts')
   const { isService } = place
   const admin = adminSelf(terminal, isService)
   say(terminal, `done: ${nodeId} is the only voter of cluster ${clusterId}`)

@@ -13,7 +13,7 @@ import type { RestoreOptions } from '../../../features/cluster/backup/restore.ts
 import { caFingerprint } from '../../../features/security/invitations/certificates.ts'
 import { formatLink } from '../../../model/cluster/cluster-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { selfWithMachineKey } from '../../machine-login.ts'
+import { adminSelf } from '../../machine-login.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { isSameCa, SavedLogins } from '../../saved-logins.ts'
 
@@ -59,14 +59,6 @@ export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
     ...(needsCa ? [] : colleagueSteps(outcome)),
     ['check the cluster:', `${admin} status`],
   ])
-}
-
-/**
- * The start of a command that needs admin rights. A machine that has joined has no saved login, so a service's machine
- * uses its own admin key, which works even after the CA has changed.
- */
-export function adminSelf(terminal: Terminal, isService: boolean): string {
-  return (isService ? selfWithMachineKey(terminal) : null) ?? terminal.self
 }
 
 export function saySteps(terminal: Terminal, steps: readonly Step[]): void {

@@ -4,6 +4,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import { printJson, printPairs } from '../../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { warnIfIncomplete } from './incomplete-snapshot.ts'
+import { selfWithSameFiles } from '../../machine-login.ts'
 
 export function reportRestored(
   terminal: Terminal,
@@ -58,7 +59,7 @@ export function sayOfVoters(
     say(terminal, 'next, run once on each other voter, with the same file:')
     const same = `--voters ${voters.join(',')} --cluster-id ${clusterId}${discardSecrets ? ' --discard-secrets' : ''}`
     for (const id of others)
-      say(terminal, `  ${terminal.self} snapshot restore ${shellWord(file)} ${placeOf(id)} ${same}`)
+      say(terminal, `  ${selfWithSameFiles(terminal)} snapshot restore ${shellWord(file)} ${placeOf(id)} ${same}`)
   }
   if (others.length > 0) {
     say(

@@ -21,6 +21,7 @@ import { openStoppedNode, type StoppedNode } from '../../offline/stopped-node.ts
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { warnIfOldClusterRuns } from './former-members.ts'
 import { reportRestored, sayOfVoters } from './restore-report.ts'
+import { selfWithSameFiles } from '../../machine-login.ts'
 
 type Options = Readonly<
   Partial<Record<'config' | 'dataDir' | 'nodeId' | 'voters' | 'clusterId' | 'secretFile', string>> &
@@ -86,7 +87,7 @@ async function fill(terminal: Terminal, request: RestoreOptions, node: StoppedNo
   if (facts.sealedSecrets && discardSecrets !== true && givenSecret === null)
     say(
       terminal,
-      `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(backup.path)} --secret-file FILE`,
+      `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${selfWithSameFiles(terminal)} snapshot inspect ${shellWord(backup.path)} --secret-file FILE`,
     )
   say(terminal, 'a backup holds no audit log: keep the folder "audit" of each old data directory')
   sayOfVoters(terminal, request, restored, (id) => `--data-dir DIR --node-id ${id}`)

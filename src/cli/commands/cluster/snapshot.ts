@@ -34,8 +34,8 @@ async function save({ terminal, client, options }: Invocation<SaveOptions>, file
   const { writeSnapshotFile } = await import('../../../features/cluster/backup/snapshot-file.ts')
   const parts = client.download(snapshotSave, { consistency }, { waitMs: encodeMsMax, silenceMs })
   const saved = await writeSnapshotFile({ file, parts, replace: options.force === true }).catch((error: unknown) => {
-    const isLeaderless = error instanceof OperatingError && withoutQuorum.has(error.code) && options.stale !== true
-    if (isLeaderless) say(terminal, "no quorum: --stale saves this node's state, which may lack the newest writes")
+    const isUnconfirmed = error instanceof OperatingError && withoutQuorum.has(error.code) && options.stale !== true
+    if (isUnconfirmed) say(terminal, "--stale saves this node's own state, which may lack the newest writes")
     throw error
   })
   const { facts, keptAs } = saved

@@ -20,7 +20,8 @@ import type { Command } from 'commander'
 import type { CommandContext } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { withExamples } from '../../help/examples.ts'
-import { serviceFile } from '../../offline/stopped-node.ts'
+import { hasLeft } from '../../left-record.ts'
+import { serviceFile, servicePlace } from '../../offline/stopped-node.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { badUsage } from '../setup/setup-options.ts'
 import { installationAt, installationOf, ownArchive, type Archive, type Installation } from './layout.ts'
@@ -106,10 +107,14 @@ function sayInstalled(
   const isInPath = terminal.env['PATH']?.split(':').includes(path.dirname(link)) === true
   const self = isInPath ? 'quorate' : shellWord(link)
   if (process.geteuid?.() !== 0) return say(terminal, `next: "${self} dev" runs a local cluster`)
-  say(
-    terminal,
-    existsSync(serviceFile)
-      ? `next: "sudo ${self} start --service" starts the node that ${serviceFile} describes`
-      : `next: "sudo ${self} create --service" starts a cluster, and "sudo ${self} join LINK --service" joins one`,
-  )
+  say(terminal, `next: ${firstStepOfService(self)}`)
+}
+
+/** `uninstall` keeps the node's files, also those of a node that has left its cluster. */
+export function firstStepOfService(self: string): string {
+  if (!existsSync(serviceFile))
+    return `"sudo ${self} create --service" starts a cluster, and "sudo ${self} join LINK --service" joins one`
+  return hasLeft(servicePlace.dataDir)
+    ? `the node that ${serviceFile} describes has left its cluster; "sudo ${self} join LINK --replace --service" joins one again`
+    : `"sudo ${self} start --service" starts the node that ${serviceFile} describes`
 }

@@ -128,5 +128,9 @@ function print(terminal: Terminal, status: Status): void {
   if (nextSecretId !== null) return say(terminal, `rotating from secret ${secretId} to ${nextSecretId}`)
   say(terminal, `the cluster uses secret ${secretId}`)
   const missed = namesIn(status, 'pending')
-  if (missed !== '') say(terminal, `next: start ${missed} with the new secret file, named in cluster.secretFile`)
+  if (missed !== '')
+    say(
+      terminal,
+      `next: start ${missed} with the new secret file, named in cluster.secretFile; the node's user must own the copy, so for the service use: sudo install -o quorate -m 600 FILE /etc/quorate/`,
+    )
 }

@@ -12,6 +12,8 @@ import { printJson, printRows, timeText, type Column } from '../../printers/prin
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
 import { joinAdvice } from './join-advice.ts'
 import { parseDuration } from '../../../std/text/duration.ts'
+import { selfWithoutKey } from '../../machine-login.ts'
+import { warnOfMachineWork } from '../cluster/machine-work.ts'
 
 type Row = Readonly<Record<string, unknown>>
 type CreateOptions = NodeOptions & {
@@ -43,6 +45,7 @@ async function create({ terminal, client, options }: Invocation<CreateOptions>):
     replace,
   }
   const { members } = await client.call(nodeList, {})
+  if (replace !== undefined) await warnOfMachineWork(terminal, client, replace)
   const make = async (): Promise<Made> => madeOf(client, await client.call(tokenCreate, input))
   const made = out === undefined ? await make() : await intoFile(out, make)
   print(terminal, made, options)
@@ -53,9 +56,9 @@ async function create({ terminal, client, options }: Invocation<CreateOptions>):
   if (client.url.startsWith('https:'))
     say(
       terminal,
-      `a token brings no certificate and no settings, so a node with only a token serves no clients and runs no servers; to add an equal node, run this where the directory from "init" is: ${terminal.self} init DIR --add-node HOST`,
+      `a token brings no certificate and no settings, so a node with only a token serves no clients and runs no servers; to add an equal node, run this where the directory from "init" is: ${selfWithoutKey(terminal)} init DIR --add-node HOST`,
     )
-  const [lead, ...rest] = await joinAdvice(terminal.self, members, out ?? 'join.token')
+  const [lead, ...rest] = await joinAdvice(selfWithoutKey(terminal), members, out ?? 'join.token')
   const kept = out === undefined ? 'it is not shown again: keep it in a file' : `it is in ${out}, a file`
   say(terminal, `${kept} that only its owner can read; ${lead}`)
   for (const line of rest) say(terminal, line)
@@ -67,7 +70,8 @@ function sayLink(terminal: Terminal, link: string, replaced: string | undefined)
     terminal,
     'without sudo and --service, the node runs in the foreground; the link gives the whole cluster, so keep it secret',
   )
-  if (replaced !== undefined) say(terminal, `keep the old ${replaced} off, and disable its service`)
+  if (replaced !== undefined)
+    say(terminal, `keep the old ${replaced} off; if it starts, run there: sudo systemctl disable --now quorate`)
 }
 
 type Made = { readonly token: string; readonly answer: Row }

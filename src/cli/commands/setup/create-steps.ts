@@ -36,6 +36,7 @@ import { inheritedSecret, refuseContradictions } from './node-environment.ts'
 import { pendingFileOf, writePrivateFile, type Place } from './place.ts'
 import { checkServicePort } from './service.ts'
 import { badUsage } from './setup-options.ts'
+import { adminSelf } from '../../machine-login.ts'
 
 export type CreateRequest = {
   readonly place: Place
@@ -121,7 +122,7 @@ export async function createCluster(context: CommandContext, request: CreateRequ
 function refuseExistingFile(terminal: Terminal, place: Place): void {
   if (!existsSync(place.configFile)) return
   throw badUsage(
-    `${place.configFile} exists, so this machine already has a node; start it with "${startCommand(terminal, place)}", and get a link for more machines with "${terminal.self} token create"; for a separate cluster, choose another directory`,
+    `${place.configFile} exists, so this machine already has a node; start it with "${startCommand(terminal, place)}", and get a link for more machines with "${adminSelf(terminal, place.isService)} token create"; for a separate cluster, choose another directory`,
   )
 }
 

@@ -18,6 +18,7 @@ import { counted } from '../../../std/text/plural.ts'
 import { usualDir, type Place } from './place.ts'
 import { checkStillRunning, startService, startServiceCommand } from './service.ts'
 import { runNode, type StartNode } from './start.ts'
+import { adminSelf } from '../../machine-login.ts'
 
 export type NewNode = {
   readonly id: string
@@ -120,7 +121,10 @@ async function announce(
   onNoAnswer?: () => Promise<void>,
 ): Promise<boolean> {
   if (node.hasOwnCertificate === true) {
-    say(terminal, `node ${node.id} has started; "${terminal.self} status" shows when it is ready`)
+    say(
+      terminal,
+      `node ${node.id} has started; "${adminSelf(terminal, place.isService)} status" shows when it is ready`,
+    )
     return true
   }
   const quietUntil = performance.now() + patienceMs

@@ -13,6 +13,7 @@ import { awaitService } from './new-node.ts'
 import { placeOfService } from './place.ts'
 import { checkService, serviceEnvironment, startService } from './service.ts'
 import { badUsage } from './setup-options.ts'
+import { adminSelf } from '../../machine-login.ts'
 
 export async function startAsService(terminal: Terminal): Promise<ExitCode> {
   const { self } = terminal
@@ -20,7 +21,7 @@ export async function startAsService(terminal: Terminal): Promise<ExitCode> {
   checkService()
   if (!existsSync(place.configFile))
     throw badUsage(
-      `${place.configFile} does not exist; make this machine a node with "${self} create --service" or "${self} join LINK --service"`,
+      `${place.configFile} does not exist; make this machine a node with "sudo ${self} create --service" or "sudo ${self} join LINK --service"`,
     )
   await startService(terminal)
   if (terminal.interrupted.aborted) return exitCodes.failed
@@ -34,8 +35,9 @@ export async function startAsService(terminal: Terminal): Promise<ExitCode> {
   await asOwner(ownerOf(place.dir), () => addOriginRecord(config, place.configFile))
   const listen = parseAddress(config.listen.http)
   const address = parseAddress(config.advertise.http ?? config.listen.http)
+  const admin = adminSelf(terminal, true)
   const sayNext = (): void =>
-    say(terminal, `next: "${self} status" shows the cluster, and "${self} token create" adds a machine`)
+    say(terminal, `next: "${admin} status" shows the cluster, and "${admin} token create" adds a machine`)
   if (hasClusterCertificate(config) && listen && address)
     return awaitService(terminal, {
       place,
@@ -43,6 +45,6 @@ export async function startAsService(terminal: Terminal): Promise<ExitCode> {
       sayNext,
     })
   // The first node of a cluster from `init` cannot be ready before the others have started.
-  say(terminal, `the node has started; "${self} status" shows when it is ready`)
+  say(terminal, `the node has started; "${admin} status" shows when it is ready`)
   return exitCodes.done
 }

@@ -16,6 +16,7 @@ import { say, type Terminal } from '../../printers/terminal.ts'
 import { fullRunId } from './run-id.ts'
 import { watchRun } from './run-watch.ts'
 import { readInputs, storedInputSchema, typedInputs, type GivenInputs, type InputOptions } from './workflow-inputs.ts'
+import { warnOfMachineRun } from '../../machine-login.ts'
 
 export type StartingOptions = NodeOptions &
   InputOptions & { readonly detach?: boolean; readonly idempotencyKey?: string }
@@ -42,6 +43,7 @@ export async function followStarted(
       'not-found',
       `this key started run ${started.id}, which ended as ${started.status}; retention has deleted its outputs`,
     )
+  if (started.finishedAt === undefined) warnOfMachineRun(terminal)
   if (options.detach !== true) return watchRun(terminal, client, started.id, options)
   if (options.json === true) printJson(terminal, started)
   else terminal.stdout.write(`${started.id}\n`)

@@ -13,9 +13,10 @@
 import type { Call } from '../../../mcp/calls/call.ts'
 import { scopeOfPath } from '../../../mcp/gateway/shared/scope.ts'
 import { credentialKey, credentialKeyOf } from '../../../model/identity/caller.ts'
+import { isMachineKey } from '../../../model/identity/machine-key.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
+import { keyNameOf, type Principal, type RequestContext } from '../../../model/identity/principal.ts'
 import { isInRealm } from '../../../model/identity/realm.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -94,10 +95,25 @@ export class RunBounds {
   }
 
   /** Following or cancelling a server's task starts nothing new. */
-  readonly refuseEndedSteps = ({ context, method }: Call): OperatingError | null => {
-    const ended = context?.workflow === undefined || method.startsWith('tasks/') ? null : this.endOf(context)
+  readonly refuseEndedSteps = ({ context, method }: Call): OperatingError | null =>
+    context?.workflow === undefined || method.startsWith('tasks/') ? null : this.refusalOfStep(context)
+
+  /** Null unless whoever started the run is gone. `isStarterGone` recognizes these messages. */
+  refusalOfStep(context: RequestContext): OperatingError | null {
+    const ended = this.endOf(context)
     if (ended === 'person') return new OperatingError('denied', 'the person who started this run has been removed')
-    return ended === null ? null : new OperatingError('denied', `the ${ended} that started this run is no longer valid`)
+    if (ended !== null) return new OperatingError('denied', `the ${ended} that started this run is no longer valid`)
+    // The run of a stored workflow is not cancelled, because a new key of the same name would let it continue.
+    const { principal } = context
+    const policy = this.#ports.policies.current
+    if (!principal || !policy.hasEnded(principal) || !policy.grantsOf(principal).isEmpty) return null
+    const cause = isMachineKey(keyNameOf(principal.id))
+      ? 'has ended with its node, or was revoked'
+      : 'was revoked, or has expired'
+    return new OperatingError(
+      'denied',
+      `the key that started this run is no longer valid: ${principal.id} ${cause}; start a new run, and if a schedule or webhook started this one, apply the workflow again`,
+    )
   }
 
   #hasGrantEnded({ grant: id, principal, isOneOff }: RequestContext): boolean {

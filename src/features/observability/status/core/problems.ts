@@ -53,7 +53,7 @@ function describeReturn({ id, isAwaited, isDrained, hasMissedRotation }: MemberF
     return `It has not started since the cluster admitted it. ${facts.hasJoinLinks ? join : `${start}.`}`
   }
   const secret = hasMissedRotation
-    ? 'It has missed a rotation of the secret, so copy the new secret file to it, and name that file in its cluster.secretFile. '
+    ? "It has missed a rotation of the secret, so copy the new secret file to it, make the node's user its owner, and name that file in its cluster.secretFile. "
     : ''
   if (isDrained) return `${secret}It was drained. ${start}, and then run "quorate node drain ${id} --cancel".`
   if (facts.featureLevel.current >= levelOf.demotion) return `${secret}${start}, and it rejoins by itself.`
