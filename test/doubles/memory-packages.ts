@@ -44,6 +44,8 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
     hasProgram: () => true,
     unseenFiles: async () => ({ hidden: [], setAside: [] }),
     unstoredFiles: async () => [],
+    unstoredCode: () => null,
+    leftCopies: async () => [],
     filesLostBy: async () => [],
     limitThatStores: async () => null,
     runtimeOf: async () => ({ kind: kindOf(), program: '/usr/bin/node' }),
@@ -139,7 +141,7 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
         }
       }),
     lastWrite: () => null,
-    unstoredCode: () => null,
+    lastStart: () => null,
     unstored: () => [],
     scratch: () => `${root}/.tmp`,
     confirm() {},

@@ -30,6 +30,14 @@ export const volumeMutants: readonly Mutant[] = [
     within: writtenFiles('although the version names the volume'),
   },
   {
+    name: 'rollback-forgets-the-copy-outside',
+    what: 'a rollback does not return to the data that a server wrote after an earlier release took it out of its volume',
+    file: `${packages}/copy-layout.ts`,
+    search: '.filter((id) => stamp.outside?.includes(id) ?? true)',
+    replace: '.filter(() => false)',
+    within: writtenFiles('returns to that data after an update'),
+  },
+  {
     name: 'replaced-file-never-returns',
     what: "a failed update leaves the server's file set aside",
     file: `${packages}/stored-code.ts`,

@@ -120,3 +120,20 @@ it.each([
   await quorate('server', 'restart', name)
   expect(await read(name, `'${file}'`)).toBe('mine')
 })
+
+it('names the files that an update leaves behind, if the server was disabled after its limit was raised', async () => {
+  const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
+  await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB')
+  await write('paused', `'notes.db'`)
+  await setLimit('paused', '2MiB')
+  await quorate('server', 'disable', 'paused')
+  expect((await setLimit('paused', '4MiB', '--dry-run')).stderr).not.toContain('does not use')
+  const { stderr } = await update('paused', { ...files, 'model.bin': 'x'.repeat(900_000) })
+  expect(stderr).toContain('does not use the files')
+  await quorate('server', 'enable', 'paused')
+  expect(await read('paused', `'notes.db'`)).toBe(false)
+  expect(await warningsOf('paused')).toContain('no longer sees files that it saved outside its volume (notes.db)')
+  expect((await quorate('server', 'rollback', 'paused')).stderr).not.toContain('no longer sees')
+  expect(await read('paused', `'notes.db'`)).toBe('mine')
+  expect(await warningsOf('paused')).not.toContain('no longer sees')
+})

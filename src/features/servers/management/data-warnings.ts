@@ -42,14 +42,16 @@ export async function dataWarnings(
   server: ServerName,
   nodes: readonly NodeId[],
 ): Promise<string[]> {
-  const { policy, update } = parts.registry.entries.get(server) ?? {}
+  const { policy, update, rollout } = parts.registry.entries.get(server) ?? {}
   const hasUsers = policy?.isolation === 'principal'
   const asked = nodes.slice(0, hasUsers ? userNodesAskedMax : nodesAskedMax)
   // The answer to an update comes before the node has the new limit. The end of the update reports what still holds.
   const isLimitChanging = update !== undefined && update.previous.policy.volume?.bytesMax !== policy?.volume?.bytesMax
+  // During a rollout, the node may answer for the version that is about to end.
+  const settled = rollout?.status === 'running' ? undefined : policy
   const [answers, unseen, unstored] = await Promise.all([
     Promise.all(asked.map((node) => dataWarning(parts, server, node))),
-    Promise.all(asked.map(async (node) => (policy ? unseenFileWarnings(parts.rpc, policy, node) : []))),
+    Promise.all(asked.map(async (node) => (settled ? unseenFileWarnings(parts.rpc, settled, node) : []))),
     policy?.package && policy.volume && nodes[0] && !isLimitChanging
       ? parts.rpc.request(nodes[0], readUnstoredCode, { server }, { timeoutMs: answerMs }).catch(asNull)
       : null,

@@ -1,7 +1,7 @@
 /**
- * After an update, a server may no longer see files that it wrote earlier, although they are still in its volume. To
- * its users, that looks like lost data. This file asks the server's node for such files, and writes warnings that say
- * how to get them back.
+ * After an update, a server may no longer see files that it wrote earlier, although they are still in its volume or on
+ * its node. To its users, that looks like lost data. This file asks the server's node for such files, and writes
+ * warnings that say how to get them back.
  */
 import type { NodeId } from '../../../model/ids.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
@@ -25,14 +25,21 @@ export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: N
   if (!policy.package || !policy.volume) return []
   const server = policy.name
   const found = await rpc.request(node, readUnseenFiles, { server }, { timeoutMs: showTimeoutMs }).catch(asNull)
-  const { hidden = [], setAside = [] } = found ?? {}
+  const { hidden = [], setAside = [], renamed = [], left = [] } = found ?? {}
+  const returnable = setAside.filter((file) => !renamed.includes(file))
   const user = hasUserVolumes(policy) ? ' --user USER' : ''
   const byHand = `"quorate server volume export ${server} FILE${user}" saves them`
   return [
-    setAside.length > 0 &&
-      `${unseenFilesPrefix} (${setAside.join(', ')}), because a version has replaced them with its own files; they return with a rollback to the version that wrote them, and ${byHand}`,
+    ...left.map(
+      ({ directory, files }) =>
+        `it no longer sees files that it saved outside its volume (${files.join(', ')}); they are on ${node} in ${directory}/code; copy what you need from there; to end this warning, delete them once no rollback needs them`,
+    ),
+    renamed.length > 0 &&
+      `${unseenFilesPrefix} (${renamed.join(', ')}), because a version has replaced them with its own files; a rollback does not bring them back; to use them, unpack "quorate server volume export ${server} FILE${user}", remove ".replaced-ID" from their names, and run "tar -c . | quorate server volume import ${server}${user}"`,
+    returnable.length > 0 &&
+      `${unseenFilesPrefix} (${returnable.join(', ')}), because a version has replaced them with its own files; they return with a rollback to the version that wrote them, and ${byHand}`,
     hidden.length > 0 &&
-      `${unseenFilesPrefix} (${hidden.join(', ')}), because this version does not run from the directory that has them; ${whyHidden}; they return with a rollback to the version that wrote them, and ${byHand}`,
+      `${unseenFilesPrefix} (${hidden.join(', ')}), because this version does not run from the directory that has them; ${whyHidden}, and if it has not saved files outside the volume before; they return with a rollback to the version that wrote them, and ${byHand}`,
   ].filter((warning) => warning !== false)
 }
 

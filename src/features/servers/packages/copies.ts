@@ -27,14 +27,13 @@ import { pause } from '../../../std/pause.ts'
 import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { readProc } from '../../../std/os/process-tree.ts'
 import { unpackArchive } from './archive.ts'
-import { obstacleOf, type Layout, type Part } from './core/layout.ts'
+import { partsOf, type Layout, type Part } from './core/layout.ts'
 import { DiskSpace } from './disk-space.ts'
-import { locate, moduleFilesOf } from './modules.ts'
+import { locate } from './modules.ts'
 import type { Placement } from './origin.ts'
 import { changedFiles, linkInLayer, ownFilesOf, placesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 import { copyFile, makeParents } from './safe-paths.ts'
-import type { UnstoredCode } from './views.ts'
 
 export type Archive = StoredBlob & { readonly own: string | null }
 
@@ -144,21 +143,6 @@ export class Copies {
     return files.length === 0 ? null : { directory, changedAt: Math.max(...files.map(timeOf)) }
   }
 
-  /** The own directory of a copy that cannot enter a volume of this size. That of the script comes first. */
-  unstoredCode(copy: string, bytesMax: number): UnstoredCode | null {
-    const { own, isInVolume, script, modules = [] } = notesOf(copy)
-    const isScriptOutside = script !== undefined && !modules.some(({ module }) => module === script)
-    const outside = [
-      isScriptOutside ? moduleFilesOf(modulesRootOf(copy), script, madeAtOf(copy)) : null,
-      isInVolume ? null : own,
-    ]
-    for (const files of outside) {
-      const obstacle = files && obstacleOf(files, bytesMax, false)
-      if (files && obstacle) return { module: files.module, bytes: files.bytes, obstacle }
-    }
-    return null
-  }
-
   /**
    * The server's copies that keep this own directory out of the volume, and whose processes could see the same secrets.
    * The one that was started last comes first.
@@ -181,20 +165,27 @@ export class Copies {
    * anything.
    */
   async setAside(copy: string, volume: string, part?: Part): Promise<boolean> {
-    const { own } = notesOf(copy)
-    if (own === null) return false
-    if (part === undefined) {
-      const files = writtenFiles(copy, own, carriedMax)
-      await setAside(path.join(copy, 'code', own.directory), files, volume)
-      return files.length > 0
-    }
-    const root = modulesRootOf(copy)
-    const from = path.join(root, locate(root, `node_modules/${part}`)?.directory ?? `node_modules/${part}`)
-    const files: string[] = []
-    for await (const file of changedFiles(from, madeAtOf(copy)))
-      if (!file.startsWith('node_modules/') && files.push(file) >= carriedMax) break
+    const { from, files } = await writtenIn(copy, part, carriedMax)
     await setAside(from, files, volume, part)
+    fs.writeFileSync(`${copy}/carried.json`, JSON.stringify([...carriedOf(copy), part ?? '']))
     return files.length > 0
+  }
+
+  /** What a process has written in these own directories of a copy, and no volume has received. Paths are below `code`. */
+  async leftFiles(copy: string, parts: readonly Part[], countMax: number): Promise<string[]> {
+    const found: string[] = []
+    for (const part of new Set(parts)) {
+      if (partsOf(notesOf(copy)).includes(part) || carriedOf(copy).includes(part ?? '')) continue
+      const { from, files } = await writtenIn(copy, part, countMax)
+      found.push(...files.map((file) => path.relative(`${copy}/code`, path.join(from, file))))
+    }
+    return found.slice(0, countMax)
+  }
+
+  /** The last start of a process in a copy. Null if there was none, or if a release up to 0.10.0 made it. */
+  lastStart(copy: string): { readonly at: number; readonly bytesMax: number | undefined } | null {
+    const text = textOf(`${copy}/started`)
+    return text === null ? null : { at: startedAtOf(copy), bytesMax: Number(text) || undefined }
   }
 
   /**
@@ -205,7 +196,7 @@ export class Copies {
     const named = (suffix: string): string => directory.replace(/(@[^/]*)?$/, (account) => `-${suffix}${account}`)
     // A node keeps ten launches of a server, so the retired copies of its users should count as one.
     const retired = fs.existsSync(named('retired')) ? named(randomUUID().slice(0, 8)) : named('retired')
-    this.markStart(directory)
+    this.#stampStart(directory, this.lastStart(directory)?.bytesMax)
     fs.renameSync(directory, retired)
     return retired
   }
@@ -306,9 +297,14 @@ export class Copies {
   }
 
   /** Notes that a process starts in the copy. After a rollback, the newest copy is not the one with the latest data. */
-  markStart(directory: string): void {
+  markStart(directory: string, bytesMax: number | undefined): void {
+    fs.rmSync(`${directory}/carried.json`, { force: true })
+    this.#stampStart(directory, bytesMax)
+  }
+
+  #stampStart(directory: string, bytesMax: number | undefined): void {
     const now = new Date(this.#ports.clock.now())
-    fs.writeFileSync(`${directory}/started`, '')
+    fs.writeFileSync(`${directory}/started`, String(bytesMax ?? ''))
     fs.utimesSync(`${directory}/started`, now, now)
     this.touch(directory)
   }
@@ -402,6 +398,34 @@ export function notesOf(directory: string): CopyNotes {
 /** The own directories that live in the volume, with the root first. */
 export function linkedIn({ own, isInVolume, modules = [] }: CopyNotes): OwnFiles[] {
   return [...(isInVolume && own !== null ? [own] : []), ...modules]
+}
+
+/** The copy that has the package's files. A layer has only what its process has changed. */
+export function unpackedOf(copy: string): string {
+  return notesOf(copy).isLayer ? copy.replace(/@[^/]*$/, `@${baseAccount}`) : copy
+}
+
+/** Where a copy has an own directory that is not in a volume, and what a process has written there. */
+async function writtenIn(copy: string, part: Part, countMax: number): Promise<{ from: string; files: string[] }> {
+  const { own } = notesOf(copy)
+  if (own === null) return { from: copy, files: [] }
+  if (part === undefined)
+    return { from: path.join(copy, 'code', own.directory), files: writtenFiles(copy, own, countMax) }
+  const root = modulesRootOf(copy)
+  const { directory = `node_modules/${part}` } = locate(modulesRootOf(unpackedOf(copy)), `node_modules/${part}`) ?? {}
+  const files: string[] = []
+  for await (const file of changedFiles(path.join(root, directory), madeAtOf(copy)))
+    if (!file.startsWith('node_modules/') && files.push(file) >= countMax) break
+  return { from: path.join(root, directory), files }
+}
+
+/** The own directories whose files a volume has received since the copy's last start. The root is the empty name. */
+function carriedOf(copy: string): string[] {
+  try {
+    return JSON.parse(textOf(`${copy}/carried.json`) ?? '') as string[]
+  } catch {
+    return []
+  }
 }
 
 /** The directory that has the `node_modules` of the whole package. */

@@ -5,13 +5,13 @@
  */
 import fs from 'node:fs'
 import path from 'node:path'
-import { madeAtOf, modulesRootOf, notesOf } from './copies.ts'
-import { livesInVolume, partsOf, type Layout, type Part, type Terms } from './core/layout.ts'
+import { madeAtOf, modulesRootOf, notesOf, unpackedOf } from './copies.ts'
+import { livesInVolume, obstacleOf, partsOf, type Layout, type Part, type Terms } from './core/layout.ts'
 import { moduleFilesOf, scriptModuleOf } from './modules.ts'
-import { isDisposable, modulesIn, placeInVolume } from './own-files.ts'
+import { isDisposable, modulesIn, placeInVolume, type OwnFiles } from './own-files.ts'
 import { filesBelow, kindOf } from './safe-paths.ts'
-import { dataIn, readStamp, setAsideIn } from './stored-code.ts'
-import { namedFilesMax } from './views.ts'
+import { dataIn, readStamp, returnableIn, setAsideIn, writeStamp } from './stored-code.ts'
+import { namedFilesMax, type UnstoredCode } from './views.ts'
 
 /** `script` is the module that holds the command's script. */
 export type CopyLayout = Required<Layout> & { readonly script?: string | undefined }
@@ -32,6 +32,28 @@ export function layoutOf(copy: string, terms: Terms, held: readonly Part[]): Cop
   return { isInVolume, modules, script }
 }
 
+/** The root of a copy or layer, and the module that holds the command's script, as they were unpacked. */
+export function ownDirectoriesOf(copy: string, { command }: Terms): Record<'root' | 'module', OwnFiles | null> {
+  const unpacked = unpackedOf(copy)
+  const { own: root, script: noted } = notesOf(unpacked)
+  if (root === null || command === null) return { root, module: null }
+  const script = noted ?? scriptModuleOf(modulesRootOf(unpacked), command, root)
+  const linked = notesOf(unpacked).modules?.find(({ module }) => module === script)
+  if (script === undefined || linked !== undefined) return { root, module: linked ?? null }
+  return { root, module: moduleFilesOf(modulesRootOf(unpacked), script, madeAtOf(unpacked)) }
+}
+
+/** The own directory of a copy or layer that cannot enter the volume. That of the script comes first. */
+export function unstoredCode(copy: string, terms: Terms): UnstoredCode | null {
+  const { root, module } = ownDirectoriesOf(copy, terms)
+  for (const files of [module, root]) {
+    if (files === null || partsOf(notesOf(copy)).includes(files.module)) continue
+    const obstacle = obstacleOf(files, terms.bytesMax, false)
+    if (obstacle !== null) return { module: files.module, bytes: files.bytes, obstacle }
+  }
+  return null
+}
+
 /** The own directories that are in a volume. */
 export function partsIn(volume: string): Part[] {
   if (kindOf(volume) === null) return []
@@ -40,12 +62,31 @@ export function partsIn(volume: string): Part[] {
 }
 
 /**
- * Up to 0.10.0, an update could take a server's root out of its volume. The data that such a server has written since
- * is in its copy, and is newer than the volume's.
+ * Up to 0.10.0, an update could take a server's root out of its volume. The data that it has written since is in its
+ * copy, so that copy stays outside the volume, also when a rollback or a failed update returns to it. The stamp of the
+ * root lists such copies. That of an earlier release has no list, so any written copy may be one.
  */
-export function wasLeftByEarlierRelease(volume: string): boolean {
-  return readStamp(path.dirname(placeInVolume(fs.realpathSync(volume))))?.setAside === undefined
+export function staysOutside(volume: string, copy: string): boolean {
+  return readStamp(homeOfRoot(volume))?.outside?.includes(idOf(copy)) ?? true
 }
+
+/**
+ * Updates that list before a process runs from the volume. `written` has this node's copies with data. Those of other
+ * nodes leave the list, because a server that returns there must keep what it has stored in the volume meanwhile.
+ */
+export async function listCopiesOutside(volume: string, written: () => string[]): Promise<void> {
+  const stamp = readStamp(homeOfRoot(volume))
+  if (stamp === null || stamp.outside?.length === 0) return
+  const outside = written()
+    .map(idOf)
+    .filter((id) => stamp.outside?.includes(id) ?? true)
+  if (outside.length !== stamp.outside?.length) await writeStamp(homeOfRoot(volume), { ...stamp, outside })
+}
+
+const homeOfRoot = (volume: string): string => path.dirname(placeInVolume(fs.realpathSync(volume)))
+
+/** Another node may have a copy of the same name. */
+const idOf = (copy: string): string => `${path.basename(copy)} ${Math.floor(madeAtOf(copy))}`
 
 /** The server's files in the volume that a process with this layout does not find, as paths in the volume. */
 export function hiddenFiles(volume: string, layout: Layout): Promise<string[]> {
@@ -56,6 +97,13 @@ export function hiddenFiles(volume: string, layout: Layout): Promise<string[]> {
 /** The server's files that a version has replaced with its own, as paths in the volume. */
 export function setAsideFiles(volume: string): Promise<string[]> {
   return search(volume, partsIn(volume), (main) => setAsideIn(main, namedFilesMax))
+}
+
+/** Those of them that a rollback brings back. */
+export function returnableFiles(volume: string): string[] {
+  return partsIn(volume).flatMap((part) =>
+    returnableIn(placeInVolume(fs.realpathSync(volume), part)).map((file) => `${placeInVolume('', part)}/${file}`),
+  )
 }
 
 /** What the server has written in a `node_modules` of its own making. That name is never stored, and each start clears it. */

@@ -21,8 +21,8 @@ import { withPackageDirectory } from '../../../model/server/package.ts'
 import { hasUserVolumes, volumeVariable } from '../../../model/server/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { baseAccount, isBase, linkedIn, notesOf, writeNotes, type Archive } from './copies.ts'
-import { layoutOf, partsIn, wasLeftByEarlierRelease, type CopyLayout } from './copy-layout.ts'
+import { baseAccount, isBase, linkedIn, notesOf, writeNotes, type Archive, type Copy } from './copies.ts'
+import { layoutOf, listCopiesOutside, partsIn, staysOutside, type CopyLayout } from './copy-layout.ts'
 import { layoutKey, termsOf, type Part } from './core/layout.ts'
 import { placeCopy } from './origin.ts'
 import {
@@ -80,6 +80,14 @@ export function launchOf(
   return sha256Hex(
     JSON.stringify([...parts, volume?.bytesMax, ...(hasUserVolumes({ volume: volume ?? null }) ? ['users'] : [])]),
   ).slice(0, 16)
+}
+
+/** Whether the copy was made for this definition, or for one that differs only in `volume.bytesMax`. */
+export function differsOnlyInLimit(copies: Copies, copy: Copy, server: ConfiguredServer, runnable: Runnable): boolean {
+  const { volume } = server
+  if (!volume) return false
+  const bytesMax = copies.lastStart(copy.directory)?.bytesMax ?? volume.bytesMax
+  return copy.launch.startsWith(launchOf({ ...server, volume: { ...volume, bytesMax } }, runnable))
 }
 
 /**
@@ -152,14 +160,12 @@ export async function prepareLaunch(
     if (retired !== undefined) await copies.inheritDependencies(retired, directory)
     return { copy: under ?? directory, copyAccount: base ?? account, layer: under && directory }
   }
-  /** A server that an earlier release took out of its volume keeps the data that it has written since. */
+  const hasWritten = (copy: string): boolean => copies.writtenFiles(copy, 1).length > 0
   const heldFor = (account: Account, place: string): Part[] => {
     const held = hasVolume(account) ? partsIn(place) : []
-    const staysOutside =
-      held.includes(undefined) &&
-      copies.writtenFiles(directoryOf(account), 1).length > 0 &&
-      wasLeftByEarlierRelease(place)
-    return staysOutside ? held.filter((part) => part !== undefined) : held
+    const copy = directoryOf(account)
+    const isOutside = held.includes(undefined) && hasWritten(copy) && staysOutside(place, copy)
+    return isOutside ? held.filter((part) => part !== undefined) : held
   }
   /** Gives the volume this version's code, and the data that an own directory had before it first moved there. */
   const fillVolume = async (
@@ -174,10 +180,18 @@ export async function prepareLaunch(
     const digest = isRewritten ? sha256Hex(archive.key + copy) : archive.key.slice(-64)
     for (const own of linkedIn(notes)) {
       const { module } = own
+      const unstored = (): Copy[] => copies.unstored(given, module).filter((each) => each.account === account)
       // The root of a user's new volume is seeded by `volumes/per-user/earlier-files.ts`.
-      const isDue = isNewIn(place, module) && (!isOfUsers || module !== undefined)
-      const earlier = isDue ? copies.unstored(given, module).find((each) => each.account === account) : undefined
+      const sources = isNewIn(place, module) && (!isOfUsers || module !== undefined) ? unstored() : []
+      // After a rollback, the version's own files come before those of the version that ran last.
+      const earlier = sources.find((each) => differsOnlyInLimit(copies, each, given, runnable)) ?? sources[0]
       if (earlier !== undefined) await copies.setAside(earlier.directory, place, module)
+      if (module === undefined)
+        await listCopiesOutside(place, () =>
+          unstored()
+            .map(({ directory }) => directory)
+            .filter(hasWritten),
+        )
       const conflicts = await putInVolume({ copy, isInVolume }, own, place, digest, isRepair)
       for (const conflict of conflicts.slice(0, 20)) log.warn('package-file-conflict', { server, ...conflict })
       await takeEarlierFiles(place, module)
@@ -224,7 +238,7 @@ export async function prepareLaunch(
       const held = heldFor(account, place)
       const arrangement = await arrange(account, held)
       const { copy, copyAccount, layer } = arrangement
-      copies.markStart(layer ?? copy)
+      copies.markStart(layer ?? copy, volume?.bytesMax)
       const isRepair = await repairIfDue(copy, finishAs(copy, copyAccount, held), outcome)
       await fillVolume(arrangement, account, place, isRepair)
       const { isInVolume, shownAt, notice, warnings } = notesOf(copy)

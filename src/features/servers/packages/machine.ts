@@ -20,7 +20,8 @@ import type { Machine } from './agent.ts'
 import { isBase, type Copy } from './copies.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
-import { launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
+import { termsOf } from './core/layout.ts'
+import { differsOnlyInLimit, launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
 import type { PackageDisk } from './package-disk.ts'
@@ -28,6 +29,7 @@ import {
   filesOfUsers,
   namedFilesMax,
   type KeepingLimits,
+  type LeftCopy,
   type UnseenFiles,
   type UnstoredCode,
   type UpdateQuery,
@@ -77,11 +79,7 @@ export class LocalMachine implements Machine, PackageProvider {
       copies: this.#copies,
       prepare: (server, runnable) => ports.disk.prepareLaunch(server, runnable, { ...ports, copies: this.#copies }),
       keepingLimits: (copy) => this.#keepingLimits(copy),
-      runnableOf: (server) =>
-        this.#runnable(server.package?.upload ?? server.packageId ?? '', server).then(
-          ({ runnable }) => runnable,
-          () => null,
-        ),
+      runnableOf: (server) => this.#runnableOf(server),
     })
     this.#expiryTimer = ports.clock.after(expiryEveryMs, () => void this.#expire())
   }
@@ -175,15 +173,19 @@ export class LocalMachine implements Machine, PackageProvider {
 
   async unseenFiles(name: ServerName): Promise<UnseenFiles> {
     const { server, copies } = this.#serving(name)
-    const [hidden, setAside] = [new Set<string>(), new Set<string>()]
+    const [hidden, setAside, renamed] = [new Set<string>(), new Set<string>(), new Set<string>()]
+    const left: LeftCopy[] = []
     if (!server?.volume) return { hidden: [], setAside: [] }
     for (const { directory: copy, account } of copies) {
       const volume = this.#ports.volumeOf(server, account)
       const found = await this.#ports.disk.unseenFiles({ copy, volume })
       for (const file of found.hidden) hidden.add(account === undefined ? file : filesOfUsers)
       for (const file of found.setAside) setAside.add(account === undefined ? file : filesOfUsers)
+      for (const file of found.renamed ?? []) renamed.add(account === undefined ? file : filesOfUsers)
+      // volumes/per-user/left-files.ts reports the copies of users.
+      if (account === undefined) left.push(...(await this.#ports.disk.leftCopies(this.#copies, copy)))
     }
-    return { hidden: [...hidden], setAside: [...setAside] }
+    return { hidden: [...hidden], setAside: [...setAside], renamed: [...renamed], left }
   }
 
   async filesLostBy({ server: name, hasPackage, upload, terms }: UpdateQuery): Promise<string[]> {
@@ -230,24 +232,57 @@ export class LocalMachine implements Machine, PackageProvider {
     const server = current?.launched.server
     if (!server?.volume || refersToVolume(server.link)) return null
     const launch = this.#launches.get(server)
-    const copy = this.#copies.all().find((each) => each.server === name && each.launch === launch)
-    const outside = copy && this.#copies.unstoredCode(copy.directory, server.volume.bytesMax)
+    // Until a user has called, there is only the copy that lists the tools.
+    const copy =
+      this.#serving(name).copies[0] ?? this.#copies.all().find((each) => each.server === name && each.launch === launch)
+    const { disk, featureLevel } = this.#ports
+    const terms = termsOf(server, featureLevel())
+    const outside = copy && disk.unstoredCode(copy.directory, terms)
     if (!copy || !outside) return null
     // The limit may have changed since the start.
     const { bytesMax } = current?.spec.server.volume ?? server.volume
-    return this.#copies.unstoredCode(copy.directory, bytesMax) ?? { ...outside, obstacle: 'restart' }
+    return disk.unstoredCode(copy.directory, { ...terms, bytesMax }) ?? { ...outside, obstacle: 'restart' }
   }
 
   async #keepingLimits(copy: Copy): Promise<KeepingLimits | undefined> {
-    const server = this.#ports.replicas.get(copy.server as ServerName)?.state.current?.launched.server
-    if (!server?.volume || this.#launches.get(server) !== copy.launch) return undefined
-    const hasVolume = hasUserVolumes(server) === (copy.account !== undefined)
-    const used = { copy: copy.directory, volume: this.#ports.volumeOf(server, copy.account) }
-    const mayEnter = hasVolume && !refersToVolume(server.link)
+    const { disk, volumeOf, featureLevel } = this.#ports
+    const server = await this.#lastUserOf(copy)
+    if (!server?.volume) return undefined
+    const isOfUsers = hasUserVolumes(server)
+    const used = { copy: copy.directory, volume: volumeOf(server, copy.account) }
+    const mayEnter = isOfUsers === (copy.account !== undefined) && !refersToVolume(server.link)
+    const terms = termsOf(server, featureLevel())
     return {
       startedWith: server.volume.bytesMax,
-      storedFrom: mayEnter ? await this.#ports.disk.limitThatStores(this.#copies, used, hasUserVolumes(server)) : null,
+      storedFrom: mayEnter ? await disk.limitThatStores(this.#copies, used, terms, isOfUsers) : null,
     }
+  }
+
+  /** The definition that runs in the copy, or that ran there last before the server was disabled. */
+  async #lastUserOf(copy: Copy): Promise<ConfiguredServer | undefined> {
+    const entry = this.#ports.registry.entries.get(copy.server)
+    if (!entry?.disabled) {
+      const running = this.#ports.replicas.get(copy.server as ServerName)?.state.current?.launched.server
+      return running && this.#launches.get(running) === copy.launch ? running : undefined
+    }
+    const resolved = entry.resolve()
+    const start = this.#copies.lastStart(copy.directory)
+    if (!('server' in resolved) || !resolved.server.volume || start?.bytesMax === undefined) return undefined
+    const { server } = resolved
+    const runnable = await this.#runnableOf(server)
+    const isLater = ({ server: name, account, directory }: Copy): boolean =>
+      name === copy.server && account === copy.account && (this.#copies.lastStart(directory)?.at ?? 0) > start.at
+    if (runnable === null || this.#copies.all().some(isLater)) return undefined
+    if (!differsOnlyInLimit(this.#copies, copy, server, runnable)) return undefined
+    return { ...server, volume: { ...resolved.server.volume, bytesMax: start.bytesMax } }
+  }
+
+  /** Null unless this node could start the definition now. */
+  #runnableOf(server: ConfiguredServer): Promise<Runnable | null> {
+    return this.#runnable(server.package?.upload ?? server.packageId ?? '', server).then(
+      ({ runnable }) => runnable,
+      () => null,
+    )
   }
 
   /** Copies what a principal has written beside the code into its new volume. Returns whether there was anything. */

@@ -13,7 +13,7 @@ import { packageDirectory } from '../volumes/core/exclusions.ts'
 import type { Part } from './core/layout.ts'
 import type { PackageTree } from './core/tree.ts'
 import { copyFile, entriesOf, filesBelow, isReal, kindOf, makeParents } from './safe-paths.ts'
-import { adoptFiles, readStamp, replaceCode, writeStamp, type Conflict } from './stored-code.ts'
+import { adoptFiles, readStamp, replaceCode, type Conflict } from './stored-code.ts'
 
 export type OwnFiles = {
   /** In the package. Empty for the root of an upload. */
@@ -161,9 +161,7 @@ export async function putInVolume(
   const main = placeInVolume(fs.realpathSync(volume), own.module)
   const home = path.dirname(main)
   await makeParents(fs.realpathSync(volume), `${placeInVolume('', own.module)}/`)
-  const stamp = readStamp(home)
-  const isCurrent = stamp?.digest === digest && !isRepair
-  if (isCurrent && stamp.setAside === undefined) await writeStamp(home, { ...stamp, setAside: [] })
+  const isCurrent = readStamp(home)?.digest === digest && !isRepair
   const conflicts = isCurrent ? [] : await replaceCode({ from: source, paths: own.paths, digest }, main)
   for (const [link, target] of [
     [`${home}/node_modules`, siblings],

@@ -1,11 +1,11 @@
 /** What packages need of the machine: its installers, its runtimes, and the directories of unpacked copies. */
 import { findOnPath } from '../../../process/sandbox/support.ts'
 import { Copies, type CopyPorts } from './copies.ts'
-import { unstoredFiles } from './copy-layout.ts'
+import { unstoredCode, unstoredFiles } from './copy-layout.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import { prepareLaunch } from './launch.ts'
 import { runtimeOf } from './runtime.ts'
-import { filesLostBy, limitThatStores, unseenFiles } from './stored-files.ts'
+import { filesLostBy, leftCopies, limitThatStores, unseenFiles } from './stored-files.ts'
 import type { Outcome } from '../registry/state/packages.ts'
 
 export type PackageDisk = {
@@ -16,6 +16,8 @@ export type PackageDisk = {
   readonly prepareLaunch: typeof prepareLaunch
   readonly unseenFiles: typeof unseenFiles
   readonly unstoredFiles: typeof unstoredFiles
+  readonly unstoredCode: typeof unstoredCode
+  readonly leftCopies: typeof leftCopies
   readonly filesLostBy: typeof filesLostBy
   readonly limitThatStores: typeof limitThatStores
 }
@@ -28,6 +30,8 @@ export const realPackageDisk: PackageDisk = {
   prepareLaunch,
   unseenFiles,
   unstoredFiles,
+  unstoredCode,
+  leftCopies,
   filesLostBy,
   limitThatStores,
 }

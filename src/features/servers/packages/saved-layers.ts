@@ -45,7 +45,7 @@ export class SavedLayers {
     return runnable !== null && launchOf(server, runnable) === launch
   }
 
-  /** Undefined unless a server with a volume runs in the copy now. */
+  /** Undefined unless a server with a volume runs in the copy, or did so until it was disabled. */
   keepingLimits(copy: Copy): Promise<KeepingLimits | undefined> {
     return this.#ports.keepingLimits(copy)
   }

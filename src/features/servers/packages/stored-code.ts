@@ -19,12 +19,13 @@ import { copyFile, filesBelow, isReal, kindOf, makeDirectory, makeParents } from
 
 /**
  * `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced.
- * Releases up to 0.10.0 write no `setAside`.
+ * `outside` is explained in copy-layout.ts. Releases up to 0.10.0 write neither that nor `setAside`.
  */
 export type Stamp = {
   readonly digest: string | null
   readonly shipped: ReadonlyMap<string, readonly string[]>
   readonly setAside?: readonly SetAside[] | undefined
+  readonly outside?: readonly string[] | undefined
 }
 
 /** `over` has the fingerprints of what was shipped at that place when the server wrote it. Empty if nothing was. */
@@ -133,7 +134,7 @@ class Replacement {
         if (kindOf(this.#at(entry)) === 'directory') await this.#putAside(entry)
         await copyFile(path.join(from, entry), this.#main, entry)
       }
-    await writeStamp(path.dirname(this.#main), { digest, shipped: next, setAside: this.#setAside })
+    await this.#save(digest, next)
   }
 
   async adopt(from: string, files: readonly string[]): Promise<void> {
@@ -171,8 +172,9 @@ class Replacement {
     }
   }
 
-  #save(digest: string | null = null): Promise<void> {
-    return writeStamp(path.dirname(this.#main), { digest, shipped: this.#shipped, setAside: this.#setAside })
+  #save(digest: string | null = null, shipped = this.#shipped): Promise<void> {
+    const outside = this.#stamp === null ? [] : this.#stamp.outside
+    return writeStamp(path.dirname(this.#main), { digest, shipped, setAside: this.#setAside, outside })
   }
 
   async #present(file: string): Promise<string | null> {
@@ -218,6 +220,12 @@ export async function setAsideIn(main: string, countMax: number): Promise<string
   return [...found]
 }
 
+/** The files that `bringBack` can return to their places. Of those written over the same file, that is the last. */
+export function returnableIn(main: string): string[] {
+  const records = readStamp(path.dirname(main))?.setAside ?? []
+  return [...new Map(records.map(({ file, over, savedAs }) => [[file, ...over].join('\0'), savedAs])).values()]
+}
+
 const readBuffer = Buffer.allocUnsafe(2 ** 18)
 
 /** Null if nothing is there. */
@@ -238,9 +246,9 @@ async function fingerprintOf(place: string): Promise<string | null> {
   return `file ${hash.digest('hex')}`
 }
 
-export async function writeStamp(home: string, { digest, shipped, setAside }: Stamp): Promise<void> {
+export async function writeStamp(home: string, stamp: Stamp): Promise<void> {
   await removeNoFollow(Buffer.from(`${home}/code.new`))
-  fs.writeFileSync(`${home}/code.new`, JSON.stringify({ digest, shipped: [...shipped], setAside }), { flag: 'wx' })
+  fs.writeFileSync(`${home}/code.new`, JSON.stringify({ ...stamp, shipped: [...stamp.shipped] }), { flag: 'wx' })
   if (kindOf(`${home}/code.json`) === 'directory') await removeNoFollow(Buffer.from(`${home}/code.json`))
   fs.renameSync(`${home}/code.new`, `${home}/code.json`)
 }
@@ -256,13 +264,15 @@ export function readStamp(home: string): Stamp | null {
     if (!isReal(home)) return null
     descriptor = fs.openSync(`${home}/code.json`, noFollowReadFlags)
     if (fs.fstatSync(descriptor).size > stampBytesMax) return null
-    const { digest, shipped, setAside } = JSON.parse(fs.readFileSync(descriptor, 'utf8')) as Omit<Stamp, 'shipped'> & {
+    const text = fs.readFileSync(descriptor, 'utf8')
+    const { digest, shipped, setAside, outside } = JSON.parse(text) as Omit<Stamp, 'shipped'> & {
       shipped: [string, string[]][]
     }
     return {
       digest,
       shipped: new Map(shipped.filter(([file, all]) => isPath(file) && Array.isArray(all))),
       setAside: setAside?.filter(({ file, savedAs, over }) => isPath(file) && isPath(savedAs) && Array.isArray(over)),
+      outside: outside?.filter(isPath),
     }
   } catch {
     return null

@@ -1,20 +1,50 @@
 /**
- * Finds the files that are in a server's volume but out of the server's sight, now or after a proposed update. It runs
- * on the server's node. management/unseen-files.ts turns the result into warnings.
+ * Finds the files that a server with a volume has written but does not see, now or after a proposed update. It runs on
+ * the server's node. management/unseen-files.ts turns the result into warnings.
  */
-import { madeAtOf, modulesRootOf, notesOf, type Archive, type Copies } from './copies.ts'
-import { hiddenFiles, layoutOf, partsIn, setAsideFiles } from './copy-layout.ts'
+import { notesOf, type Archive, type Copies } from './copies.ts'
+import { hiddenFiles, layoutOf, ownDirectoriesOf, partsIn, returnableFiles, setAsideFiles } from './copy-layout.ts'
 import { obstacleOf, ownLimits, partsOf, type Layout, type Terms } from './core/layout.ts'
-import { moduleFilesOf } from './modules.ts'
 import { isNewIn, type OwnFiles } from './own-files.ts'
 import { kindOf } from './safe-paths.ts'
-import { filesOfUsers, type UnseenFiles } from './views.ts'
+import { filesOfUsers, namedFilesMax, type LeftCopy, type UnseenFiles } from './views.ts'
 
 /** A copy or a layer in which processes run, and their volume. */
 export type Used = { readonly copy: string; readonly volume: string }
 
 export async function unseenFiles({ copy, volume }: Used): Promise<UnseenFiles> {
-  return { hidden: await hiddenFiles(volume, notesOf(copy)), setAside: await setAsideFiles(volume) }
+  const [setAside, returnable] = [await setAsideFiles(volume), returnableFiles(volume)]
+  const renamed = setAside.filter((file) => !returnable.includes(file))
+  return { hidden: await hiddenFiles(volume, notesOf(copy)), setAside, ...(renamed.length > 0 && { renamed }) }
+}
+
+const leftCopiesMax = 3
+
+/**
+ * The other copies of the same server and account that have files which no volume has received, the latest first. A
+ * copy that only a release up to 0.10.0 has started is left out, because nothing shows whether a volume has its files.
+ */
+export async function leftCopies(
+  copies: Pick<Copies, 'all' | 'lastStart' | 'leftFiles'>,
+  copy: string,
+): Promise<LeftCopy[]> {
+  const startOf = (each: string): number => copies.lastStart(each)?.at ?? 0
+  const started = siblingsOf(copies, copy).filter((each) => startOf(each) > 0)
+  const found: LeftCopy[] = []
+  for (const each of started.toSorted((a, b) => startOf(b) - startOf(a))) {
+    const parts = [undefined, notesOf(each).script, ...partsOf(notesOf(copy))]
+    const files = await copies.leftFiles(each, parts, namedFilesMax)
+    if (files.length > 0 && found.push({ directory: each, files }) >= leftCopiesMax) break
+  }
+  return found
+}
+
+function siblingsOf(copies: Pick<Copies, 'all'>, copy: string): string[] {
+  const all = copies.all()
+  const { server, account } = all.find(({ directory }) => directory === copy) ?? {}
+  return all.flatMap((each) =>
+    each.server === server && each.account === account && each.directory !== copy ? each.directory : [],
+  )
 }
 
 /**
@@ -23,21 +53,25 @@ export async function unseenFiles({ copy, volume }: Used): Promise<UnseenFiles> 
  * directories, those of a directory that was in the volume before, and those of the root if the volume is a user's.
  */
 export async function limitThatStores(
-  copies: Pick<Copies, 'strayFiles' | 'writtenFiles'>,
+  copies: Pick<Copies, 'all' | 'strayFiles' | 'writtenFiles'>,
   { copy, volume }: Used,
+  terms: Terms,
   isOfUser: boolean,
 ): Promise<number | null> {
-  const { own, script } = notesOf(copy)
+  const { root: own, module } = ownDirectoriesOf(copy, terms)
   const inRoot = new Set(copies.writtenFiles(copy, Infinity))
-  const module = script === undefined ? null : moduleFilesOf(modulesRootOf(copy), script, madeAtOf(copy))
   const isInModule = (file: string): boolean =>
     file.startsWith(`${module?.directory}/`) && !file.startsWith(`${module?.directory}/node_modules/`)
   const ownerOf = (file: string): OwnFiles | null => (inRoot.has(file) ? own : isInModule(file) ? module : null)
   let bytes = 0
   for (const owner of new Set((await copies.strayFiles(copy, Infinity)).map(ownerOf))) {
     if (owner === null || obstacleOf(owner, Infinity, false) !== null || (owner === own && isOfUser)) return null
-    // A user's volume is on this node only while it is in use.
-    if (kindOf(volume) === null || !isNewIn(volume, owner.module)) return null
+    // A volume is on this node only while it is in use. Otherwise, the server's other copies show what it has held.
+    const wasThere =
+      kindOf(volume) === null
+        ? siblingsOf(copies, copy).some((each) => partsOf(notesOf(each)).includes(owner.module))
+        : !isNewIn(volume, owner.module)
+    if (wasThere) return null
     bytes = Math.max(bytes, owner.bytes)
   }
   return bytes / ownLimits.toEnter.share

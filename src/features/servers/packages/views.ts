@@ -27,9 +27,18 @@ export const filesOfUsers = 'files of its principals'
 
 /**
  * Files of a server in its volume that it does not see, as paths in the volume. `hidden`: its code no longer lives
- * around them. `setAside`: a version has brought another file of that name.
+ * around them. `setAside`: a version has brought another file of that name. `renamed`: those of `setAside` that no
+ * rollback brings back. `left` has the files that are not in the volume, but in earlier copies on the node.
  */
-export type UnseenFiles = { readonly hidden: readonly string[]; readonly setAside: readonly string[] }
+export type UnseenFiles = {
+  readonly hidden: readonly string[]
+  readonly setAside: readonly string[]
+  readonly renamed?: readonly string[]
+  readonly left?: readonly LeftCopy[]
+}
+
+/** `files` are below `code` in the copy's directory. */
+export type LeftCopy = { readonly directory: string; readonly files: readonly string[] }
 
 export const readUnseenFiles: RpcMethod<{ server: ServerName }, UnseenFiles> = { name: 'packages.unseen-files' }
 

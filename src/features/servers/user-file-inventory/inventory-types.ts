@@ -13,7 +13,7 @@ export type StoredFiles = {
   readonly user: { readonly key: string; readonly principal: string | null } | null
   /** Null if it has not been measured. */
   readonly bytes: number | null
-  /** Set for a layer in which a server with a volume runs now. */
+  /** Set for a layer in which a server with a volume runs, or ran until it was disabled. */
   readonly limits?: KeepingLimits | undefined
 }
 

@@ -77,7 +77,7 @@ export class LocalFiles {
     return Boolean(server.sandbox) && !server.volume?.home && saved.trustDomain === server.trustDomain
   }
 
-  /** Undefined unless callers' processes of a server with a volume use this layer now. */
+  /** Undefined unless callers' processes of a server with a volume use this layer, or did so until it was disabled. */
   async keepingLimits(saved: SavedDirectory): Promise<KeepingLimits | undefined> {
     const { server, account } = saved
     const definition = this.definitionOf(server)

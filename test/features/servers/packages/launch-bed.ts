@@ -5,10 +5,15 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import { Copies } from '../../../../src/features/servers/packages/copies.ts'
-import { unstoredFiles } from '../../../../src/features/servers/packages/copy-layout.ts'
-import { termsOf } from '../../../../src/features/servers/packages/core/layout.ts'
+import { unstoredCode, unstoredFiles } from '../../../../src/features/servers/packages/copy-layout.ts'
+import { termsOf, type Terms } from '../../../../src/features/servers/packages/core/layout.ts'
 import { prepareLaunch } from '../../../../src/features/servers/packages/launch.ts'
-import { filesLostBy, limitThatStores, unseenFiles } from '../../../../src/features/servers/packages/stored-files.ts'
+import {
+  filesLostBy,
+  leftCopies,
+  limitThatStores,
+  unseenFiles,
+} from '../../../../src/features/servers/packages/stored-files.ts'
 import { exclusionOf } from '../../../../src/features/servers/volumes/core/exclusions.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
@@ -32,6 +37,7 @@ export class LaunchBed {
   root: string
   #copies: Copies
   #copy: string
+  #terms: Terms
   #isExcluded = exclusionOf()
   readonly #archives = new Map<string, Buffer>()
 
@@ -46,13 +52,26 @@ export class LaunchBed {
     const link = { ...server.link, env: { ...server.link.env, QUORATE_VOLUME: this.volume } }
     const located = await launch.locate({ server, link }, { hasFailed: false })
     this.#isExcluded = exclusionOf(launch.server.volume.exclude)
+    this.#terms = termsOf(server, this.featureLevel)
     this.#copy = path.dirname(located.package.directory)
     this.root = version.installed ? located.package.directory : located.cwd
   }
 
-  move(): void {
+  /** Returns a function that moves the server back. */
+  move(): () => void {
+    const [copies, volume] = [this.#copies, this.volume]
+    this.#takeVolume(() => this.#newNode())
+    return () =>
+      this.#takeVolume(() => {
+        fs.rmSync(volume, { recursive: true })
+        this.#copies = copies
+        this.volume = volume
+      })
+  }
+
+  #takeVolume(changeNode: () => void): void {
     const [from, isExcluded] = [this.volume, this.#isExcluded]
-    this.#newNode()
+    changeNode()
     const filter = (file: string) => !isExcluded(path.relative(from, file))
     fs.cpSync(from, this.volume, { recursive: true, verbatimSymlinks: true, filter })
   }
@@ -86,7 +105,34 @@ export class LaunchBed {
 
   /** The smallest limit with which the next start takes the written files into the volume. */
   limitThatStores({ isOfUser = false } = {}): Promise<number | null> {
-    return limitThatStores(this.#copies, { copy: this.#copy, volume: this.volume }, isOfUser)
+    return limitThatStores(this.#copies, { copy: this.#copy, volume: this.volume }, this.#terms, isOfUser)
+  }
+
+  /** The texts of the files that `server show` names in earlier copies. */
+  async leftTexts(): Promise<string[]> {
+    return (await leftCopies(this.#copies, this.#copy)).flatMap(({ directory, files }) =>
+      files.map((file) => fs.readFileSync(`${directory}/code/${file}`, 'utf8')),
+    )
+  }
+
+  /** Makes the running copy a base, and goes on in a user's layer over it. */
+  addLayer(): void {
+    const [base, layer] = [`${this.#copy}@base`, `${this.#copy}@ada`]
+    fs.renameSync(this.#copy, base)
+    this.#copies.addLayer(layer, base)
+    this.root = `${layer}/code/.own`
+    this.#copy = layer
+  }
+
+  unstoredCode() {
+    return unstoredCode(this.#copy, this.#terms)
+  }
+
+  /** Leaves in the stamp of the root only what releases up to 0.10.0 wrote. */
+  downgradeStamp(): void {
+    const file = `${this.volume}/.package/code.json`
+    const { digest, shipped } = JSON.parse(fs.readFileSync(file, 'utf8'))
+    fs.writeFileSync(file, JSON.stringify({ digest, shipped }))
   }
 
   #newNode(): void {

@@ -185,19 +185,59 @@ describe('an update of a server whose data is beside its code', () => {
     expect((await bed.warnings()).hidden).toEqual(['.package/main/notes.db'])
   })
 
-  it('leaves a server the data that it has written since an earlier release took it out of the volume', async () => {
-    const bed = await bedWithData()
-    const [place, aside] = [`${bed.volume}/.package`, `${bed.volume}/aside`]
-    const next = { ...script, env: told }
-    fs.renameSync(place, aside)
-    await bed.start(next)
-    bed.write('notes.db', 'newer')
-    fs.renameSync(aside, place)
-    const { setAside: _, ...earlierStamp } = JSON.parse(fs.readFileSync(`${place}/code.json`, 'utf8'))
-    fs.writeFileSync(`${place}/code.json`, JSON.stringify(earlierStamp))
-    await bed.start(next)
-    expect(bed.read('notes.db')).toBe('newer')
-    expect(await bed.warnings()).toMatchObject({ stray: ['notes.db'], hidden: ['.package/main/notes.db'] })
+  it('promises no rollback for a file that an earlier release has renamed', async () => {
+    const bed = new LaunchBed()
+    await bed.start(withFiles(script, { 'notes.db': 'seed 1' }))
+    bed.write('notes.db', 'mine')
+    await bed.start(withFiles(script, { 'notes.db': 'seed 2' }))
+    expect((await bed.warnings()).renamed).toBeUndefined()
+    bed.downgradeStamp()
+    expect((await bed.warnings()).renamed).toEqual([expect.stringContaining('notes.db.replaced-')])
+  })
+
+  describe('that an earlier release took out of the volume', () => {
+    const outside = { ...script, env: told }
+
+    async function bedWithNewerData() {
+      const bed = await bedWithData()
+      const [place, aside] = [`${bed.volume}/.package`, `${bed.volume}/aside`]
+      fs.renameSync(place, aside)
+      await bed.start(outside)
+      bed.write('notes.db', 'newer')
+      fs.renameSync(aside, place)
+      bed.downgradeStamp()
+      await bed.start(outside)
+      return bed
+    }
+
+    it('keeps the data that it has written since', async () => {
+      const bed = await bedWithNewerData()
+      expect(bed.read('notes.db')).toBe('newer')
+      expect(await bed.warnings()).toMatchObject({ stray: ['notes.db'], hidden: ['.package/main/notes.db'] })
+    })
+
+    it.each([
+      ['environment', { ...outside, env: { ...told, MODE: 'fast' } }],
+      ['code', withFiles(outside, { 'main.js': 'other code' })],
+    ])('returns to that data after an update of its %s is undone', async (_, next) => {
+      const bed = await bedWithNewerData()
+      for (let round = 0; round < 2; round += 1) {
+        await bed.start(next)
+        expect([bed.read('notes.db'), await bed.leftTexts()]).toEqual(['mine', ['newer']])
+        await bed.start(outside)
+        expect([bed.read('notes.db'), await bed.leftTexts()]).toEqual(['newer', []])
+      }
+    })
+
+    it('keeps what it has stored on another node when it moves back, and names the data that it left', async () => {
+      const bed = await bedWithNewerData()
+      const moveBack = bed.move()
+      await bed.start(outside)
+      bed.write('notes.db', 'newest')
+      moveBack()
+      await bed.start(outside)
+      expect([bed.read('notes.db'), await bed.leftTexts()]).toEqual(['newest', ['newer']])
+    })
   })
 })
 
@@ -226,6 +266,41 @@ describe('a higher limit for a server whose code is too large for its volume', (
       await bed.start(version)
       expect(bed.read(file)).toBe(text)
     }
+  })
+
+  it.each([
+    ['an upload', large, 'notes.db'],
+    ['a module', withFiles(published, inModule), `${memory}/notes.db`],
+  ])('keeps the files of %s if a larger version runs first and is rolled back', async (_, version, file) => {
+    const bed = new LaunchBed()
+    await bed.start(version)
+    bed.write(file, 'mine')
+    bed.bytesMax = await bed.limitThatStores()
+    await bed.start(withFiles(version, { [path.join(path.dirname(file), 'more')]: bundle }))
+    expect([bed.read(file), await bed.leftTexts()]).toEqual([null, ['mine']])
+    await bed.start(version)
+    expect([bed.read(file), await bed.leftTexts()]).toEqual(['mine', []])
+  })
+
+  it('is advised for a module that was unpacked below feature level 11', async () => {
+    const bed = new LaunchBed()
+    for (const level of [10, 11]) {
+      bed.featureLevel = level
+      await bed.start(withFiles(published, inModule))
+    }
+    expect(bed.unstoredCode()).toMatchObject({ module: '@scope/memory', obstacle: 'bytes' })
+  })
+
+  it("is advised and predicted for a module in a user's layer, also while the user's volume is not in use", async () => {
+    const bed = new LaunchBed()
+    await bed.start(withFiles(published, inModule))
+    const unstored = bed.unstoredCode()
+    bed.addLayer()
+    bed.write(`${memory}/notes.db`, 'mine')
+    expect(bed.unstoredCode()).toEqual(unstored)
+    expect(await bed.limitThatStores({ isOfUser: true })).toBe(4 * unstored.bytes)
+    fs.rmSync(bed.volume, { recursive: true })
+    expect(await bed.limitThatStores({ isOfUser: true })).toBe(4 * unstored.bytes)
   })
 
   it("promises nothing for the root if the volume is a user's", async () => {
