@@ -88,9 +88,9 @@ function outsideVolume({ module, bytes, obstacle }: UnstoredCode, isOfUsers: boo
 /** An import replaces the whole volume, so the advice starts from an export. */
 function leftBehind(server: string, node: string, [first, ...more]: readonly LeftFiles[]): string | null {
   if (first === undefined) return null
-  const { owner, directory, isHome } = first
+  const { owner, directory, isHome, place = '.package/main' } = first
   const also = more.length === 0 ? '' : `; the same holds for ${more.map((each) => each.directory).join(', ')}`
-  return `a user has files on ${node} that are not in their volume, in ${directory}; to keep them, unpack "quorate server volume export ${server} --user ${owner}", add them${isHome ? '' : ' under .package/main'}, run "tar -c . | quorate server volume import ${server} --user ${owner}", and delete the originals${also}`
+  return `a user has files on ${node} that are not in their volume, in ${directory}; to keep them, unpack "quorate server volume export ${server} --user ${owner}", add them${isHome ? '' : ` under ${place}`}, run "tar -c . | quorate server volume import ${server} --user ${owner}", and delete the originals${also}`
 }
 
 /**

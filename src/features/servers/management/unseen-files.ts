@@ -18,7 +18,7 @@ const showTimeoutMs = 2000
 const forecastTimeoutMs = 5000
 
 const whyHidden =
-  'it runs from the volume only if its own code takes at most half of volume.bytesMax and 40,000 entries, and no link leads from node_modules into it'
+  'possible causes are own code of over half of volume.bytesMax or 40,000 entries, a link from node_modules into it, and an update under a release up to 0.10.0'
 
 /** For `server show`. A node of an earlier release does not answer. */
 export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: NodeId): Promise<string[]> {
@@ -39,7 +39,7 @@ export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: N
     returnable.length > 0 &&
       `${unseenFilesPrefix} (${returnable.join(', ')}), because a version has replaced them with its own files; they return with a rollback to the version that wrote them, and ${byHand}`,
     hidden.length > 0 &&
-      `${unseenFilesPrefix} (${hidden.join(', ')}), because this version does not run from the directory that has them; ${whyHidden}, and if it has not saved files outside the volume before; they return with a rollback to the version that wrote them, and ${byHand}`,
+      `${unseenFilesPrefix} (${hidden.join(', ')}), because this version does not run from the directory that has them; ${whyHidden}; they return with a rollback to the version that wrote them, and ${byHand}`,
   ].filter((warning) => warning !== false)
 }
 

@@ -46,6 +46,8 @@ export type Copy = {
   readonly account: string | undefined
 }
 
+type ServerIdentity = { readonly name: string; readonly trustDomain?: string | undefined }
+
 export type CopyNotes = Placement &
   Layout & {
     readonly own: OwnFiles | null
@@ -134,30 +136,32 @@ export class Copies {
     return own === null || isInVolume ? [] : writtenFiles(directory, own, countMax)
   }
 
-  /** Where a process has written beside its code, and the wall time of its last write. */
-  lastWrite(copy: string): { readonly directory: string; readonly changedAt: number } | null {
-    const files = this.writtenFiles(copy, 100)
-    const directory = path.join(copy, 'code', notesOf(copy).own?.directory ?? '')
+  /** Where a process has written in an own directory that no volume holds, and the wall time of its last write. */
+  async lastWrite(
+    copy: string,
+    part: Part,
+  ): Promise<{ readonly directory: string; readonly changedAt: number } | null> {
+    // For the root, volumes/per-user/earlier-files.ts notes whether a volume has kept the files.
+    if (part === undefined ? notesOf(copy).isInVolume : !isLeft(copy, part)) return null
+    const { from: directory, files } = await writtenIn(copy, part, 100)
     const timeOf = (file: string): number =>
       fs.lstatSync(path.resolve(directory, file), { throwIfNoEntry: false })?.mtimeMs ?? 0
     return files.length === 0 ? null : { directory, changedAt: Math.max(...files.map(timeOf)) }
   }
 
-  /**
-   * The server's copies that keep this own directory out of the volume, and whose processes could see the same secrets.
-   * The one that was started last comes first.
-   */
-  unstored(
-    { name, trustDomain }: { readonly name: string; readonly trustDomain?: string | undefined },
-    part?: Part,
-  ): Copy[] {
-    const isUnstored = ({ directory, launch }: Copy): boolean => {
+  /** The server's copies whose processes could see the same secrets. The one that was started last comes first. */
+  ofServer({ name, trustDomain }: ServerIdentity): Copy[] {
+    const isMatch = ({ directory, launch }: Copy): boolean => {
       const notes = notesOf(directory)
-      const isOutside = part === undefined ? !notes.isInVolume : !notes.modules?.some(({ module }) => module === part)
-      return notes.own !== null && isOutside && notes.trustDomain === trustDomain && !launch.startsWith('spare-')
+      return notes.own !== null && notes.trustDomain === trustDomain && !launch.startsWith('spare-')
     }
-    const copies = this.all().filter((copy) => copy.server === name && isUnstored(copy))
+    const copies = this.all().filter((copy) => copy.server === name && isMatch(copy))
     return copies.toSorted((a, b) => startedAtOf(b.directory) - startedAtOf(a.directory))
+  }
+
+  /** Those of them that keep this own directory out of the volume. */
+  unstored(server: ServerIdentity, part?: Part): Copy[] {
+    return this.ofServer(server).filter(({ directory }) => !partsOf(notesOf(directory)).includes(part))
   }
 
   /**
@@ -175,7 +179,7 @@ export class Copies {
   async leftFiles(copy: string, parts: readonly Part[], countMax: number): Promise<string[]> {
     const found: string[] = []
     for (const part of new Set(parts)) {
-      if (partsOf(notesOf(copy)).includes(part) || carriedOf(copy).includes(part ?? '')) continue
+      if (!isLeft(copy, part)) continue
       const { from, files } = await writtenIn(copy, part, countMax)
       found.push(...files.map((file) => path.relative(`${copy}/code`, path.join(from, file))))
     }
@@ -186,6 +190,12 @@ export class Copies {
   lastStart(copy: string): { readonly at: number; readonly bytesMax: number | undefined } | null {
     const text = textOf(`${copy}/started`)
     return text === null ? null : { at: startedAtOf(copy), bytesMax: Number(text) || undefined }
+  }
+
+  /** Whether a process has written in any of these own directories, outside a volume. */
+  async hasWritten(copy: string, parts: readonly Part[]): Promise<boolean> {
+    for (const part of parts) if ((await writtenIn(copy, part, 1)).files.length > 0) return true
+    return false
   }
 
   /**
@@ -417,6 +427,11 @@ async function writtenIn(copy: string, part: Part, countMax: number): Promise<{ 
   for await (const file of changedFiles(path.join(root, directory), madeAtOf(copy)))
     if (!file.startsWith('node_modules/') && files.push(file) >= countMax) break
   return { from: path.join(root, directory), files }
+}
+
+/** Whether the files of this own directory exist only in the copy. */
+function isLeft(copy: string, part: Part): boolean {
+  return !partsOf(notesOf(copy)).includes(part) && !carriedOf(copy).includes(part ?? '')
 }
 
 /** The own directories whose files a volume has received since the copy's last start. The root is the empty name. */

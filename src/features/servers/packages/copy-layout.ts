@@ -43,6 +43,12 @@ export function ownDirectoriesOf(copy: string, { command }: Terms): Record<'root
   return { root, module: moduleFilesOf(modulesRootOf(unpacked), script, madeAtOf(unpacked)) }
 }
 
+/** The own directories of a copy or layer whose files a user's new volume starts with. */
+export function partsToSeed(copy: string, terms: Terms): Part[] {
+  const { module } = ownDirectoriesOf(copy, terms)
+  return module !== null && livesInVolume(module, terms, false) ? [undefined, module.module] : [undefined]
+}
+
 /** The own directory of a copy or layer that cannot enter the volume. That of the script comes first. */
 export function unstoredCode(copy: string, terms: Terms): UnstoredCode | null {
   const { root, module } = ownDirectoriesOf(copy, terms)

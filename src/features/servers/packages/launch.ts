@@ -26,6 +26,7 @@ import { layoutOf, listCopiesOutside, partsIn, staysOutside, type CopyLayout } f
 import { layoutKey, termsOf, type Part } from './core/layout.ts'
 import { placeCopy } from './origin.ts'
 import {
+  hasEarlierFiles,
   isNewIn,
   linkToVolume,
   placeInVolume,
@@ -181,8 +182,10 @@ export async function prepareLaunch(
     for (const own of linkedIn(notes)) {
       const { module } = own
       const unstored = (): Copy[] => copies.unstored(given, module).filter((each) => each.account === account)
-      // The root of a user's new volume is seeded by `volumes/per-user/earlier-files.ts`.
-      const sources = isNewIn(place, module) && (!isOfUsers || module !== undefined) ? unstored() : []
+      // `volumes/per-user/earlier-files.ts` seeds a user's new volume, perhaps on another node. Only a module may
+      // enter it with files later.
+      const isDue = isNewIn(place, module) && (!isOfUsers || (module !== undefined && !hasEarlierFiles(place, module)))
+      const sources = isDue ? unstored() : []
       // After a rollback, the version's own files come before those of the version that ran last.
       const earlier = sources.find((each) => differsOnlyInLimit(copies, each, given, runnable)) ?? sources[0]
       if (earlier !== undefined) await copies.setAside(earlier.directory, place, module)

@@ -20,10 +20,11 @@ import type { Machine } from './agent.ts'
 import { isBase, type Copy } from './copies.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
-import { termsOf } from './core/layout.ts'
+import { termsOf, type Part } from './core/layout.ts'
 import { differsOnlyInLimit, launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
+import { placeInVolume } from './own-files.ts'
 import type { PackageDisk } from './package-disk.ts'
 import {
   filesOfUsers,
@@ -211,19 +212,34 @@ export class LocalMachine implements Machine, PackageProvider {
   }
 
   /** The principals that have written beside the code of a copy that no volume holds. */
-  writersOf(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): Set<string> {
-    const written = ({ directory }: Copy): boolean => this.#copies.writtenFiles(directory, 1).length > 0
-    return new Set(this.#copies.unstored(server).flatMap((copy) => (copy.account && written(copy) ? copy.account : [])))
+  async writersOf(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): Promise<Set<string>> {
+    const writers = new Set<string>()
+    for (const copy of this.#copies.unstored(server))
+      if (copy.account && (await this.#copies.hasWritten(copy.directory, this.#partsToSeed(copy))))
+        writers.add(copy.account)
+    return writers
   }
 
-  /** The copies of earlier definitions in which principals have written. */
-  writtenCopies(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): WrittenCopy[] {
+  /** The own directories in copies of earlier definitions in which principals have written. */
+  async writtenCopies(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): Promise<WrittenCopy[]> {
     const current = this.#ports.replicas.get(server.name)?.state.current?.launched.server
-    return this.#copies.unstored(server).flatMap(({ directory, account, launch }) => {
-      if (account === undefined || launch === (current && this.#launches.get(current))) return []
-      const written = this.#copies.lastWrite(directory)
-      return written === null ? [] : { owner: account, ...written }
-    })
+    const found: WrittenCopy[] = []
+    for (const copy of this.#copies.ofServer(server)) {
+      const { directory, account: owner, launch } = copy
+      if (owner === undefined || launch === (current && this.#launches.get(current))) continue
+      for (const part of this.#partsToSeed(copy)) {
+        const written = await this.#copies.lastWrite(directory, part)
+        if (written !== null) found.push({ owner, place: placeInVolume('', part), ...written })
+      }
+    }
+    return found
+  }
+
+  #partsToSeed({ server, directory }: Copy): Part[] {
+    const { registry, disk, featureLevel } = this.#ports
+    const resolved = registry.entries.get(server)?.resolve()
+    if (resolved === undefined || !('server' in resolved)) return [undefined]
+    return disk.partsToSeed(directory, termsOf(resolved.server, featureLevel()))
   }
 
   /** An own directory of the current definition's package that should live in the volume, but cannot. */
@@ -291,7 +307,11 @@ export class LocalMachine implements Machine, PackageProvider {
     volume: string,
   ): Promise<boolean> {
     const latest = this.#copies.unstored(owner).find(({ account }) => account === owner.account)
-    return latest !== undefined && (await this.#copies.setAside(latest.directory, volume))
+    if (latest === undefined) return false
+    let hasFiles = false
+    for (const part of this.#partsToSeed(latest))
+      if (await this.#copies.setAside(latest.directory, volume, part)) hasFiles = true
+    return hasFiles
   }
 
   async removeCopiesOf(hasEnded: (account: string) => boolean): Promise<void> {

@@ -215,15 +215,26 @@ export async function* changedFiles(root: string, madeAt: number, prefix = ''): 
 
 /**
  * An own directory that moves into a volume brings along the `files` that the server has written in `from` so far. They
- * wait in `earlier` until the volume has code, so that they can be stored before any process starts.
+ * wait in `earlier` until the volume has code, so that they can be stored before any process starts. That
+ * directory appears whole.
  */
 export async function setAside(from: string, files: readonly string[], volume: string, module?: Part): Promise<void> {
   const real = fs.realpathSync(volume)
   const earlier = earlierIn(real, module)
+  if (files.length === 0) return
+  const staged = `${earlier}.new`
+  await makeParents(real, path.relative(real, staged))
+  await removeNoFollow(Buffer.from(staged))
   for (const file of files) {
-    await makeParents(real, path.relative(real, path.join(earlier, file)))
-    await copyFile(path.join(from, file), earlier, file)
+    await makeParents(real, path.relative(real, path.join(staged, file)))
+    await copyFile(path.join(from, file), staged, file)
   }
+  await removeNoFollow(Buffer.from(earlier))
+  fs.renameSync(staged, earlier)
+}
+
+export function hasEarlierFiles(volume: string, module?: Part): boolean {
+  return isReal(earlierIn(fs.realpathSync(volume), module))
 }
 
 /** Moves the files that were set aside to their places beside the code. It may be interrupted and repeated. */

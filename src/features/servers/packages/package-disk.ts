@@ -1,7 +1,7 @@
 /** What packages need of the machine: its installers, its runtimes, and the directories of unpacked copies. */
 import { findOnPath } from '../../../process/sandbox/support.ts'
 import { Copies, type CopyPorts } from './copies.ts'
-import { unstoredCode, unstoredFiles } from './copy-layout.ts'
+import { partsToSeed, unstoredCode, unstoredFiles } from './copy-layout.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import { prepareLaunch } from './launch.ts'
 import { runtimeOf } from './runtime.ts'
@@ -17,6 +17,7 @@ export type PackageDisk = {
   readonly unseenFiles: typeof unseenFiles
   readonly unstoredFiles: typeof unstoredFiles
   readonly unstoredCode: typeof unstoredCode
+  readonly partsToSeed: typeof partsToSeed
   readonly leftCopies: typeof leftCopies
   readonly filesLostBy: typeof filesLostBy
   readonly limitThatStores: typeof limitThatStores
@@ -31,6 +32,7 @@ export const realPackageDisk: PackageDisk = {
   unseenFiles,
   unstoredFiles,
   unstoredCode,
+  partsToSeed,
   leftCopies,
   filesLostBy,
   limitThatStores,

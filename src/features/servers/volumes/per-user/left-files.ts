@@ -8,8 +8,13 @@ import type { RpcMethod } from '../../../../net/peers/rpc.ts'
 import type { findStrayFiles } from '../stray-files.ts'
 import { readEarlierNote, type EarlierFileParts, type FileOwner } from './earlier-files.ts'
 
-/** `isHome` is false for the directory of a package. */
-export type LeftFiles = { readonly owner: string; readonly directory: string; readonly isHome: boolean }
+/** `isHome` is false for a directory of a package, and `place` is then its path in a volume. */
+export type LeftFiles = {
+  readonly owner: string
+  readonly directory: string
+  readonly isHome: boolean
+  readonly place?: string
+}
 
 /** Answers with up to three directories. The names of the files are private. */
 export const readLeftFiles: RpcMethod<{ server: ServerName }, readonly LeftFiles[]> = {
@@ -17,7 +22,12 @@ export const readLeftFiles: RpcMethod<{ server: ServerName }, readonly LeftFiles
 }
 
 /** `changedAt` is the wall time of the last write. */
-export type WrittenCopy = { readonly owner: string; readonly directory: string; readonly changedAt: number }
+export type WrittenCopy = {
+  readonly owner: string
+  readonly directory: string
+  readonly place: string
+  readonly changedAt: number
+}
 
 type LeftFileParts = Omit<EarlierFileParts, 'packages'> & {
   readonly findStrayFiles: typeof findStrayFiles
@@ -37,7 +47,7 @@ export async function findLeftFiles(
   }
   const found: LeftFiles[] = copies
     .filter(({ owner, changedAt }) => owners.has(owner) && changedAt > takenAt(owner))
-    .map(({ owner, directory }) => ({ owner, directory, isHome: false }))
+    .map(({ owner, directory, place }) => ({ owner, directory, place, isHome: false }))
   for (const owner of server.sandbox && server.volume?.home ? owners : []) {
     if (found.length >= foundMax) break
     const directory = homeOf({ ...server, account: owner })
