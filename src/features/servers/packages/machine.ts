@@ -248,9 +248,9 @@ export class LocalMachine implements Machine, PackageProvider {
     const server = current?.launched.server
     if (!server?.volume || refersToVolume(server.link)) return null
     const launch = this.#launches.get(server)
-    // Until a user has called, there is only the copy that lists the tools.
-    const copy =
-      this.#serving(name).copies[0] ?? this.#copies.all().find((each) => each.server === name && each.launch === launch)
+    // With user volumes, the copy without an account stands for a new user, whose volume has the stricter limits.
+    const launched = this.#copies.all().filter((each) => each.server === name && each.launch === launch)
+    const copy = launched.find(({ account }) => account === undefined) ?? launched[0]
     const { disk, featureLevel } = this.#ports
     const terms = termsOf(server, featureLevel())
     const outside = copy && disk.unstoredCode(copy.directory, terms)
