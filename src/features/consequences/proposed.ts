@@ -16,6 +16,7 @@ import { previewEntry } from '../servers/management/whole-entries.ts'
 import { checkInput } from '../servers/registry/entry-patch.ts'
 import { checkEntry } from '../servers/registry/registration.ts'
 import type { Revision } from '../servers/registry/revisions.ts'
+import { versionStartedWith } from '../servers/registry/state/versions.ts'
 import { seesOtherSecrets } from '../servers/registry/trust-domain.ts'
 import { changesCopyLater, stillReaches } from '../servers/user-file-inventory/reach.ts'
 import { checkSections } from '../settings/checks.ts'
@@ -116,6 +117,7 @@ async function factsOf(ports: ConsequencePorts, revision: Revision): Promise<Ser
   return {
     ...facts,
     changesCopyLater: changesCopyLater(before, after),
+    versionStartedWith: (bytesMax) => versionStartedWith(registry.state.tables, entry.name, bytesMax),
     finds: ({ place, user, limits }) =>
       place === 'login' || place === 'credential' ? keepsLogins : stillReaches({ place, user, limits }, before, after),
   }

@@ -53,11 +53,11 @@ export function refersToVolume(link: Link): boolean {
 
 /**
  * The warning of an update that leaves files behind. `isLater`: the update keeps the process, as a change of
- * `volume.bytesMax` does, and so does its rollback.
+ * `volume.bytesMax` does, and so does its rollback. `version` is the one to return to, if that is not the present one.
  */
-export function unusedFilesText(server: string, what: string, isLater: boolean): string {
+export function unusedFilesText(server: string, what: string, isLater: boolean, version?: number): string {
   const loss = `this version of server ${server} does not use ${what}`
-  const rollback = `"quorate server rollback ${server}"`
+  const rollback = `"quorate server rollback ${server}${version === undefined ? '' : ` ${version}`}"`
   return isLater
     ? `from its next start, ${loss}; ${rollback} and a restart return to them`
     : `${loss}; ${rollback} returns to them`

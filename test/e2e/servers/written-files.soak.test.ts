@@ -121,6 +121,21 @@ it.each([
   expect(await read(name, `'${file}'`)).toBe('mine')
 })
 
+it.each([
+  ['raised', '1MiB', ['1100KiB', '1150KiB']],
+  ['lowered', '16MiB', ['500KiB', '400KiB']],
+])('names the version that has the files, if the limit was %s twice before a restart', async (name, from, limits) => {
+  const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
+  await add(name, files, 'main.mjs', '--set', `volume.bytesMax=${from}`)
+  await write(name, `'notes.db'`)
+  await setLimit(name, limits[0])
+  expect((await setLimit(name, limits[1])).stderr).toContain(`"quorate server rollback ${name} 1" and a restart`)
+  expect((await update(name, { ...files, other: '' })).stderr).toContain(`"quorate server rollback ${name} 1" returns`)
+  expect(await read(name, `'notes.db'`)).toBe(false)
+  await quorate('server', 'rollback', name, '1')
+  expect(await read(name, `'notes.db'`)).toBe('mine')
+})
+
 it('names the files that an update leaves behind, if the server was disabled after its limit was raised', async () => {
   const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
   await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB')

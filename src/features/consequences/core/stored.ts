@@ -104,8 +104,10 @@ function serverText(
       : `the files of ${whose} ${placeTexts[place]}`
   if (cause === 'version') {
     if (place === 'login') return `this version of server ${server} does not use ${what}; they must sign in again`
-    const isLater = place === 'layer' && after.servers.get(server ?? '')?.changesCopyLater === true
-    return unusedFilesText(server ?? '', what, isLater)
+    const facts = after.servers.get(server ?? '')
+    const startedWith = items.find(({ limits }) => limits !== undefined)?.limits?.startedWith
+    const version = startedWith === undefined ? undefined : facts?.versionStartedWith?.(startedWith)
+    return unusedFilesText(server ?? '', what, place === 'layer' && facts?.changesCopyLater === true, version)
   }
   const lead = `removing server ${server}`
   const users = items.some(({ user }) => user !== null) ? " --user '*'" : ''

@@ -84,7 +84,8 @@ export class AffectedUsers {
     const [host] = keepsProcesses
       ? [...(replicas().get(entry.name)?.keys() ?? [])].filter((node) => reachable(node as NodeId))
       : affected.filter((node) => answers.get(node))
-    const update = { before: entry.policy, after: server, featureLevel: registry.state.featureLevel, keepsProcesses }
+    const { featureLevel, tables: versions } = registry.state
+    const update = { before: entry.policy, after: server, featureLevel, keepsProcesses, versions }
     const lost = host === undefined ? [] : await lostFileWarnings(this.#parts.rpc, update, host as NodeId)
     return {
       plan: { ...plan, users },

@@ -11,6 +11,7 @@ import { hasUserVolumes, unusedFilesText } from '../../../model/server/volume.ts
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import { termsOf } from '../packages/core/layout.ts'
 import { readFilesLostBy, readUnseenFiles } from '../packages/views.ts'
+import { versionStartedWith, type VersionTables } from '../registry/state/versions.ts'
 import { asNull } from './diagnostics.ts'
 
 const showTimeoutMs = 2000
@@ -48,20 +49,22 @@ export type Update = {
   readonly after: ConfiguredServer
   readonly featureLevel: number
   readonly keepsProcesses: boolean
+  readonly versions: VersionTables
 }
 
 /** For the plan of an update. `features/consequences` warns if the server loses its volume, or its path to it. */
 export async function lostFileWarnings(
   rpc: Rpc,
-  { before, after, featureLevel, keepsProcesses }: Update,
+  { before, after, featureLevel, keepsProcesses, versions }: Update,
   node: NodeId,
 ): Promise<string[]> {
   const { name: server, package: code } = after
   if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
   if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
   const query = { server, hasPackage: Boolean(code), upload: code?.upload ?? null, terms: termsOf(after, featureLevel) }
-  const files = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
-  if (files === null || files.length === 0) return []
-  const what = `files in its volume (${files.join(', ')}), because it does not run from the directory that has them`
-  return [unusedFilesText(server, code ? `${what}; ${whyHidden}` : what, keepsProcesses)]
+  const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
+  if (lost === null || lost.files.length === 0) return []
+  const what = `files in its volume (${lost.files.join(', ')}), because it does not run from the directory that has them`
+  const version = versionStartedWith(versions, server, lost.startedWith)
+  return [unusedFilesText(server, code ? `${what}; ${whyHidden}` : what, keepsProcesses, version)]
 }

@@ -31,6 +31,7 @@ import {
   namedFilesMax,
   type KeepingLimits,
   type LeftCopy,
+  type LostFiles,
   type UnseenFiles,
   type UnstoredCode,
   type UpdateQuery,
@@ -189,16 +190,17 @@ export class LocalMachine implements Machine, PackageProvider {
     return { hidden: [...hidden], setAside: [...setAside], renamed: [...renamed], left }
   }
 
-  async filesLostBy({ server: name, hasPackage, upload, terms }: UpdateQuery): Promise<string[]> {
+  async filesLostBy({ server: name, hasPackage, upload, terms }: UpdateQuery): Promise<LostFiles | null> {
     const {
       server,
       copies: [used],
     } = this.#serving(name)
-    if (!server?.volume || used === undefined) return []
+    if (!server?.volume || used === undefined) return null
     const archive = upload === null ? undefined : (await this.#runnable(upload)).runnable?.archive
     const volume = hasUserVolumes(server) ? null : this.#ports.volumeOf(server, undefined)
     const code = archive ?? (hasPackage ? 'installed' : null)
-    return this.#ports.disk.filesLostBy(this.#copies, { copy: used.directory, volume }, { code, terms })
+    const files = await this.#ports.disk.filesLostBy(this.#copies, { copy: used.directory, volume }, { code, terms })
+    return { files, startedWith: server.volume.bytesMax }
   }
 
   /** The current definition, and some of the copies in which its calls run. */

@@ -50,8 +50,11 @@ export type UpdateQuery = {
   readonly terms: Terms
 }
 
+/** `startedWith` is the `volume.bytesMax` with which the server's process has started. */
+export type LostFiles = { readonly files: readonly string[]; readonly startedWith: number }
+
 /** The files in the volume that the server sees now, and that its next version would not find. */
-export const readFilesLostBy: RpcMethod<UpdateQuery, readonly string[]> = { name: 'packages.files-lost-by' }
+export const readFilesLostBy: RpcMethod<UpdateQuery, LostFiles | null> = { name: 'packages.files-lost-by' }
 
 export type PackageViewParts = {
   readonly registry: Registry

@@ -43,7 +43,10 @@ export const versionSpecs = {
 }
 
 type Context = ApplyContext<typeof versionSpecs>
-type VersionTables = { readonly versions: ReadonlyTable<Version>; readonly registered: ReadonlyTable<Registered> }
+export type VersionTables = {
+  readonly versions: ReadonlyTable<Version>
+  readonly registered: ReadonlyTable<Registered>
+}
 
 export function versionKey(name: string, version: number): string {
   return `${name}/${String(version).padStart(10, '0')}`
@@ -55,6 +58,18 @@ export function historyOf({ versions, registered }: VersionTables, name: string)
   const current = registered.get(name)
   if (stored.length > 0 || current === undefined) return stored
   return [firstVersion(registrationOf(current), { by: null, at: null })]
+}
+
+/**
+ * A new `volume.bytesMax` makes a version but starts no process. This finds the version whose process has started with
+ * the given limit. Undefined if the present version has that limit.
+ */
+export function versionStartedWith(tables: VersionTables, name: string, bytesMax: number): number | undefined {
+  const hasLimit = ({ policy }: Registration): boolean => policy.volume?.bytesMax === bytesMax
+  const present = tables.registered.get(name)
+  if (present === undefined || hasLimit(present)) return undefined
+  return historyOf(tables, name).findLast(({ status, registration }) => status !== 'failed' && hasLimit(registration))
+    ?.version
 }
 
 /** The last version that had taken effect by `time`, and all later ones. Undefined if the history lacks one of them. */
