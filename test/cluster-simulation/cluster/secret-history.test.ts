@@ -33,3 +33,15 @@ it('a replaced machine has the secret, unless it has missed the rotation', () =>
     await cluster.admin('POST /raft/learners', { id: 'n4' })
     expect((await cluster.admin('GET /secret')).formerHolders).toEqual(['n4'])
   }))
+
+it('a machine that is replaced during a rotation has the secret, if it has acknowledged it', () =>
+  simulate({ nodes: 5 }, async (cluster) => {
+    cluster.machine('n5').cutPower()
+    await cluster.time.sleep(15_000)
+    await cluster.admin('POST /secret/rotate', { secret: secrets[0] })
+    await cluster.time.sleep(5000)
+    cluster.machine('n4').cutPower()
+    await cluster.time.sleep(15_000)
+    await cluster.admin('POST /nodes/n4/replace', {})
+    expect(await cluster.admin('GET /secret')).toMatchObject({ nextSecretId: idOf(secrets[0]), formerHolders: ['n4'] })
+  }))

@@ -94,14 +94,16 @@ export class SecretRotation {
   }
 
   #formerHolders(): string[] {
-    const { keyring, members, removals } = this.#options
+    const { keyring, used, members, removals } = this.#options
     const { progress } = keyring.tables
     const ids: readonly string[] = memberIds(members())
     const completedAt = this.#rotation?.completedAt ?? Infinity
+    // Every node records the old secret before it stores the new one.
+    const begunAt = Math.min(used.tables.ids.get(this.#rotation?.from ?? '') ?? Infinity, completedAt)
     // A replaced node keeps its id, and one that has joined but never started has acknowledged nothing.
     const removedSince = removals.entries().flatMap(([node, { at, downSince }]) => {
-      const hasMissedIt = !progress.has(node) && (downSince ?? Infinity) <= completedAt
-      return at > completedAt && !hasMissedIt ? node : []
+      const mayHaveIt = progress.has(node) ? at > begunAt : Math.min(at, downSince ?? Infinity) > completedAt
+      return mayHaveIt ? node : []
     })
     return [...new Set([...progress.keys().filter((node) => !ids.includes(node)), ...removedSince])]
   }

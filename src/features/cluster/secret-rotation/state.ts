@@ -8,10 +8,11 @@ import { defineModule, table } from '../../../state/machine/module.ts'
 export const usedSecretsState = defineModule({
   name: 'used-secrets',
   level: levelOf.usedSecrets,
-  tables: { ids: table<true>() },
+  /** The value is the log time of the first rotation away from that secret, or later. */
+  tables: { ids: table<number>() },
   commands: {
-    add({ tables }, ids: readonly string[]): null {
-      for (const id of ids) tables.ids.set(id, true)
+    add({ tables, time }, ids: readonly string[]): null {
+      for (const id of ids) if (!tables.ids.has(id)) tables.ids.set(id, time)
       return null
     },
   },
