@@ -170,12 +170,8 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
     ['<p Amount="500"/>', 'denied'],
     ['<Pay><Field name="Amount">500</Field></Pay>', 'cannot be decoded'],
     ['<Pay><Name>Amount</Name><Value>500</Value></Pay>', 'cannot be decoded'],
+    ['<Pay><Title>Amount</Title><Value>500</Value></Pay>', 'cannot be decoded'],
     ['<Pay><Field title="Amount">500</Field></Pay>', 'cannot be decoded'],
-    ['<html><o:p>Hi</o:p><table><tr><th>Amount</th></tr></table></html>', 'allowed'],
-    ['<div><svg width="1"/><h2>Amount</h2></div>', 'allowed'],
-    ['<TABLE><TR><TH>Amount</TH></TR></TABLE>', 'allowed'],
-    ['<rss><channel><item><title>Amount</title></item></channel></rss>', 'allowed'],
-    ['<speak>The <emphasis>amount</emphasis> is due</speak>', 'allowed'],
     ['<Pay amount="50"/>', 'allowed'],
     ['<Pay><Amount>50</Amount></Pay>', 'allowed'],
     ['<pay><amount>50</amount></pay>', 'allowed'],
@@ -184,6 +180,17 @@ describe.each([undefined, 'text/plain; charset=utf-8', 'text/markdown'])('plain 
   ])('is checked as XML if it is the document %j', (text, expected) => {
     expect(judged(text)).toContain(expected)
     expect(verdict(large, typed('application/xml', text))).toContain(expected)
+  })
+
+  it.each([
+    '<html><o:p>Hi</o:p><table><tr><th>Amount</th></tr></table></html>',
+    '<div><svg width="1"/><h2>Amount</h2></div>',
+    '<TABLE><TR><TH>Amount</TH></TR></TABLE>',
+    '<rss><channel><item><title>Amount</title></item></channel></rss>',
+    '<speak>The <emphasis>amount</emphasis> is due</speak>',
+  ])('takes no heading in %j for the name of a field, unless it is sent as XML', (text) => {
+    expect(judged(text)).toBe('allowed')
+    expect(verdict(large, typed('application/xml', text))).toContain('cannot be decoded')
   })
 
   it('has a nested field by its whole name', () => {

@@ -18,9 +18,9 @@ const otherMarkup = new RegExp(`<!(?:ENTITY|ATTLIST)|<(?![!?/]|${htmlTag})`)
  */
 export const hasOnlyHtmlTags = (text: string): boolean => !otherMarkup.test(text)
 
-/** A heading, a table's cell or a part of a sentence, in HTML, a feed or speech markup. */
+/** A heading, a table's cell or a part of a sentence, in HTML, a feed or speech markup. Those never write `Title`. */
 export const isProseElement = (name: string): boolean =>
-  /^(?:h[1-6]|title|caption|th|td|p|li|span|b|i|em|strong|emphasis)$/i.test(name)
+  /^(?:h[1-6]|title|caption|th|td|p|li|span|b|i|em|strong|emphasis)$/i.test(name) && !/[A-Z][a-z]/.test(name)
 
 const tagOrLiteral = new RegExp(
   String.raw`<!--[^]*?(?:-->|$)|<!\[CDATA\[[^]*?(?:\]\]>|$)|<\?[^]*?(?:\?>|$)|(</?[\p{L}_][^<>"']*(?:(?:${quoted})[^<>"']*){0,100}>)`,

@@ -97,8 +97,15 @@ function splitLike(header: string, rows: readonly (readonly string[])[]): string
   return header.replaceAll(symbols, (symbol) => (inRows.has(symbol) ? '\n' : symbol)).split('\n')
 }
 
-/** The condition must read only named fields. A column or an element is such a field only by its whole name. */
-export function* decodeRecords({ outer, others, header }: Records, use: FieldUse): Generator<Decoding> {
+/**
+ * The condition must read only named fields. A column or an element is such a field only by its whole name. `mayBeProse`:
+ * no content type says that the text is data.
+ */
+export function* decodeRecords(
+  { outer, others, header }: Records,
+  use: FieldUse,
+  mayBeProse = false,
+): Generator<Decoding> {
   const paths = use.paths.map((path) => ({ loose: path.map(looseName), name: bracketed(path) }))
   const wholeNames = paths.map(({ loose }) => loose.join(''))
   if (header && !wholeNames.includes(header.whole) && header.split.some((name) => wholeNames.includes(name)))
@@ -107,7 +114,11 @@ export function* decodeRecords({ outer, others, header }: Records, use: FieldUse
   const found = new Set<string>()
   for (const [at, record] of [...outer, ...others].entries()) {
     // As in `<field name="amount">`, the field's value may be anywhere.
-    if (record.members.some(({ text, isProse }) => !isProse && text && text.length < 1024 && use.isNameOfField(text)))
+    if (
+      record.members.some(
+        ({ text, isProse }) => !(mayBeProse && isProse) && text && text.length < 1024 && use.isNameOfField(text),
+      )
+    )
       return yield unknown('it has the name of such a field as a value')
     const entries: Entry[] = []
     for (const { loose, name } of paths)

@@ -94,7 +94,7 @@ export class TextBody {
     if (!(this.#mayBeXml ??= /^\s*</.test(this.#text) && !hasOnlyHtmlTags(this.#text))) return []
     if (this.#records === undefined) this.#records = recordsIn(this.#text, 'text/xml')
     if (this.#records !== null && use.readsOnlyFields)
-      return [...decodeRecords(this.#records, use)].filter(({ kind }) => kind !== 'unrelated')
+      return [...decodeRecords(this.#records, use, true)].filter(({ kind }) => kind !== 'unrelated')
     if (!(this.#isXml ??= this.#records !== null || isXmlDocument(this.#text))) return []
     const why = (this.#named ??= new NamedFields(this.#text, this.#type)).whyMayHave(use)
     return why === null ? [] : [unknown(`it is XML, and ${why}`)]
