@@ -12,6 +12,9 @@ it.each([
   ["A='a\\n\nB=$b'\n", 'a\\n\nB=$b'],
   ['A="a\\"\\$\\n\\\nb"\n', 'a"$\\nb'],
   ['A="a" \'b\' c\n', 'abc'],
+  ['\uFEFFB=1\n\u00A0C=1\nA=0\rA=1\r', '1'],
+  ['A=1\\\r\n2\r\n', '1'],
+  ['A="1\r\n2"\r\n', '1\r\n2'],
   ['A=`b`\n', '`b`'],
   ['A=1\nA=\n', ''],
 ])('reads %j as systemd does', (text, value) => {

@@ -6,7 +6,7 @@ import { readInput } from './input.ts'
 /** A value is any number of quoted parts, and then plain text to the end of the line. Quotes in that text are kept. */
 const quotedPart = /[ \t]*(?:'([^']*)'?|"((?:[^"\\]|\\[^])*)"?)/gy
 const statements = new RegExp(
-  String.raw`[ \t]*(?:[#;].*|(?<name>[^=\n]*)=(?<quoted>(?:${quotedPart.source})*)[ \t]*(?<plain>(?:[^\\\n]|\\[^])*)|.*)\n?`,
+  String.raw`[ \t]*(?:[#;][^\r\n]*|(?<name>[^=\r\n]*?)[ \t]*=(?<quoted>(?:${quotedPart.source})*)[ \t]*(?<plain>(?:[^\\\r\n]|\\[^])*)|[^\r\n]*)[\r\n]?`,
   'g',
 )
 
@@ -18,9 +18,9 @@ export async function variablesIn(environmentFile: string): Promise<Environment>
 
 /** As systemd does, it skips a line that is not an assignment to a valid name. */
 export function parseEnvironmentFile(text: string): Environment {
-  const entries = Array.from(text.replaceAll('\r\n', '\n').matchAll(statements), ({ groups }) => {
+  const entries = Array.from(text.matchAll(statements), ({ groups }) => {
     const { name = '', quoted = '', plain = '' } = groups ?? {}
-    return [name.trim(), unquoted(quoted) + unescaped(plain)] as const
+    return [name, unquoted(quoted) + unescaped(plain)] as const
   })
   return Object.fromEntries(entries.filter(([name]) => /^[A-Za-z_]\w*$/.test(name)))
 }
@@ -34,5 +34,5 @@ function unquoted(parts: string): string {
 
 /** White space at the end is dropped, unless it is escaped. */
 function unescaped(plain: string): string {
-  return plain.replaceAll(/\\(?:\n|([^]))|[ \t]+$/g, '$1')
+  return plain.replaceAll(/\\(?:[\r\n]|([^]))|[ \t]+$/g, '$1')
 }
