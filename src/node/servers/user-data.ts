@@ -51,6 +51,7 @@ export function wireUserData(
     reachable: (other) => peers.reachable(other),
     registry,
     local,
+    hostsOf: (server) => [...(replicas().get(server)?.keys() ?? [])] as NodeId[],
     volumes: cluster.module(volumesState).tables.volumes,
     userVolumes: cluster.module(userVolumesState).tables.volumes,
     principals: () => owners.all(),

@@ -136,6 +136,22 @@ it.each([
   expect(await read(name, `'notes.db'`)).toBe('mine')
 })
 
+it('does not blame a new limit for files that a move has left on another node', async () => {
+  await add(
+    'moved',
+    { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) },
+    'main.mjs',
+    '--set',
+    'volume.bytesMax=1MiB',
+  )
+  await write('moved', `'notes.db'`)
+  const [host] = await hostsOf(running(), 'moved')
+  await quorate('node', 'drain', host, '--force')
+  await quorate('node', 'drain', host, '--cancel')
+  expect(await read('moved', `'notes.db'`)).toBe(false)
+  expect((await setLimit('moved', '16MiB')).stderr).not.toContain('does not use')
+})
+
 it('names the files that an update leaves behind, if the server was disabled after its limit was raised', async () => {
   const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
   await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB')

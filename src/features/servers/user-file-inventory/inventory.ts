@@ -36,6 +36,8 @@ export type InventoryPorts = {
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
   readonly local: LocalFiles
+  /** The nodes that have a replica of the server. */
+  readonly hostsOf: (server: string) => readonly NodeId[]
   readonly volumes: ReadonlyTable<VolumeRecord>
   readonly userVolumes: ReadonlyTable<VolumeRecord>
   /** The id of each known principal, by credential key. */
@@ -65,7 +67,9 @@ export class Inventory {
     const ids = found.length === 0 ? new Map<string, string>() : principals()
     // A user whose process has moved has a directory on several nodes.
     const directories = new Map<string, StoredFiles>()
-    for (const { server, place, owner, limits } of found.filter(({ isReached }) => isReached)) {
+    for (const { server, place, owner, limits } of found.filter(
+      (each) => each.isReached && !this.#isLeftBehind(each),
+    )) {
       const user = owner === null ? null : { key: owner, principal: ids.get(owner) ?? null }
       const key = `${server}/${place}/${owner}`
       // Only the files of one directory can move into a volume.
@@ -73,6 +77,14 @@ export class Inventory {
     }
     const policies = wanted.flatMap((name) => registry.entries.get(name)?.policy ?? [])
     return { files: [...policies.flatMap((policy) => this.volumesOf(policy)), ...directories.values()], silentNodes }
+  }
+
+  /** A server with a shared volume runs on one node. What it has left on another is already out of its sight. */
+  #isLeftBehind({ server, node }: FoundFiles & { readonly node: NodeId }): boolean {
+    const { registry, hostsOf } = this.#ports
+    const policy = registry.entries.get(server)?.policy
+    const hosts = policy !== undefined && hasSharedVolume(policy) ? hostsOf(server) : []
+    return hosts.length > 0 && !hosts.includes(node)
   }
 
   /** Also finds the directories of earlier versions and of removed servers. */
