@@ -47,11 +47,12 @@ it.each([
   ['lacks the CA of its only node', [own], otherCa, 'key'],
   ['has that CA', [own], nodeCa, undefined],
   ['has that CA among others', [own], `${otherCa}\n${nodeCa}`, undefined],
-  ['may work on another node', [own, 'https://10.0.0.5:6270'], otherCa, undefined],
+  ['lacks the CA of several nodes', ['https://10.0.0.5:6270', own], otherCa, 'key'],
+  ['is for another cluster', ['https://10.0.0.5:6270'], otherCa, undefined],
 ])("chooses between the machine's key and a login of root that %s", async (_, urls, ca, key) => {
   const store = SavedLogins.require(terminal.env)
   const login = { urls, members: [], principal: 'key:admin', isDefault: true, ...keyFields('first') }
-  await store.update(own, () => ({ ...login, ...store.saveCa(ca) }))
+  await store.update(urls[0], () => ({ ...login, ...store.saveCa(ca) }))
   expect((await withMachineLogin(terminal, undefined)).machineLogin?.key).toBe(key)
 })
 

@@ -44,8 +44,8 @@ export async function readMachineLogin(
 }
 
 /**
- * Whether a saved login cannot work: it knows only this machine's node, and does not trust that node's CA. A restore
- * does that to the login from `create`. A login that knows other nodes may still work there, even in another cluster.
+ * Whether a saved login is for this machine's node, but does not trust that node's CA. That happens to root's login from
+ * `create` after a restore, and when somebody else replaces the CA.
  */
 export async function isLockedOut({ urls, caFile }: SavedLogin): Promise<boolean> {
   if (caFile === undefined) return false
@@ -56,9 +56,9 @@ export async function isLockedOut({ urls, caFile }: SavedLogin): Promise<boolean
   if (trusted.length === 0) return false
   for (const url of urls) {
     const [root] = certificatesIn((await readMachineLogin({}, url))?.ca ?? '')
-    if (root === undefined || trusted.some(({ publicKey }) => root.verify(publicKey))) return false
+    if (root !== undefined) return !trusted.some(({ publicKey }) => root.verify(publicKey))
   }
-  return true
+  return false
 }
 
 /** The best comes first. Only a certificate from the cluster's CA is valid on loopback. */

@@ -84,4 +84,13 @@ it('restores a backup on a new machine after the loss of all machines', async ()
   await untilHealthy(5)
   // Root's login from `create` lacks the restored CA, so `sudo quorate` uses the machine's key.
   expect([await keptOn(4), await keptOn(5)]).toEqual([2, 2])
+
+  // A machine that has joined has no login, so its steps use the machine's key.
+  for (const number of [4, 5]) await on(number, 'sudo systemctl stop quorate')
+  await hosts[5].sh('tar -xf /srv/rescued.tar -C /home/ada')
+  const steps = await on(
+    5,
+    /^sudo quorate snapshot restore .*/m.exec(restore.commands)[0].replace('FILE', 'saved.snapshot'),
+  )
+  expect(steps).toMatch(/^ +sudo quorate token create/m)
 })

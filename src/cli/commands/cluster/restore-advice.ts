@@ -14,6 +14,7 @@ import { caFingerprint } from '../../../features/security/invitations/certificat
 import { formatLink } from '../../../model/cluster/cluster-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { adminSelf } from '../../machine-login.ts'
+import { asOwner, type Owner } from '../../offline/owner.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { isSameCa, SavedLogins } from '../../saved-logins.ts'
 
@@ -22,6 +23,7 @@ type Outcome = RestoreOptions &
     readonly keys: NodeKeys
     readonly configFile: string
     readonly isService: boolean
+    readonly owner: Owner
     readonly givenDataDir: string | undefined
   }
 
@@ -30,12 +32,14 @@ const unknownAddress = 'HOST:PORT'
 
 export type Step = readonly [what: string, ...commands: string[]]
 
-export function sayNextSteps(terminal: Terminal, outcome: Outcome): void {
+/** Call it with the operator's own rights, because the steps depend on their login and on the machine's key. */
+export async function sayNextSteps(terminal: Terminal, outcome: Outcome): Promise<void> {
   const { self } = terminal
   const { facts, isService, configFile, givenDataDir } = outcome
-  const joinsByLink =
-    isFromCreateOrJoin(outcome.keys, configFile) || existsSync(clusterCertificateFile(outcome.dataDir))
-  sayOfSecret(terminal, outcome)
+  const joinsByLink = await asOwner(outcome.owner, () => {
+    sayOfSecret(terminal, outcome)
+    return isFromCreateOrJoin(outcome.keys, configFile) || existsSync(clusterCertificateFile(outcome.dataDir))
+  })
   if (joinsByLink && outcome.ca === null)
     warn(
       terminal,

@@ -109,10 +109,7 @@ async function replace(
     say(terminal, `moved the old data to ${path.resolve(request.dataDir, aside)}; delete it when you no longer need it`)
   if (request.voters.length > 1)
     sayOfVoters(terminal, request, replaced, (id) => `--config FILE --replace --node-id ${id}`)
-  else
-    await asOwner(node.owner, () =>
-      sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir }),
-    )
+  else await sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir })
 }
 
 /**

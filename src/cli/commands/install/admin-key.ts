@@ -104,7 +104,7 @@ async function addKey(terminal: Terminal, text: string): Promise<string> {
   if (mtimeMs > (await startedAt()) && !(await hasReloadedSince(mtimeMs)))
     throw noKey(
       `${serviceFile} was edited at ${new Date(mtimeMs).toISOString()}, after the node last read it, and the reload would apply that edit too`,
-      'check the file, run "sudo systemctl reload quorate", and run this command again',
+      'check the file, run "sudo systemctl reload quorate", and run this command again; if the edit needs a new variable, restart the service instead',
     )
   const { node, declared } = await readDeclarations(terminal)
   const conflicts = settingsThatWouldWin(declared, node).map(({ key, node: other }) => `${key} of ${other}`)

@@ -47,7 +47,8 @@ function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {
 }
 
 function describeReturn({ id, isAwaited, isDrained, hasMissedRotation }: MemberFacts, facts: HealthFacts): string {
-  const start = `Start Quorate on ${id}`
+  // A node with an old secret keeps running.
+  const start = `${hasMissedRotation ? 'Restart' : 'Start'} Quorate on ${id}`
   if (isAwaited) {
     const join = `On a new machine, run the command that "quorate token create --replace ${id}" prints. If ${id} has joined already, start it.`
     return `It has not started since the cluster admitted it. ${facts.hasJoinLinks ? join : `${start}.`}`
