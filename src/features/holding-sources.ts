@@ -102,6 +102,7 @@ export const impersonalTables: readonly string[] = [
   'leader-moves.choices',
   'token-uses.machines',
   'used-secrets.ids',
+  'used-secrets.starts',
   'processes.servers',
   'audit.chains',
   'audit.closed',

@@ -34,8 +34,8 @@ it('a replaced machine has the secret, unless it has missed the rotation', () =>
     expect((await cluster.admin('GET /secret')).formerHolders).toEqual(['n4'])
   }))
 
-it('a machine that is replaced during a rotation has the secret, if it has acknowledged it', () =>
-  simulate({ nodes: 5 }, async (cluster) => {
+it.each([10, 11])('a machine that is replaced during a rotation at level %i may have the secret', (featureLevelMax) =>
+  simulate({ nodes: 5, config: { cluster: { featureLevelMax } } }, async (cluster) => {
     cluster.machine('n5').cutPower()
     await cluster.time.sleep(15_000)
     await cluster.admin('POST /secret/rotate', { secret: secrets[0] })
@@ -43,5 +43,27 @@ it('a machine that is replaced during a rotation has the secret, if it has ackno
     cluster.machine('n4').cutPower()
     await cluster.time.sleep(15_000)
     await cluster.admin('POST /nodes/n4/replace', {})
-    expect(await cluster.admin('GET /secret')).toMatchObject({ nextSecretId: idOf(secrets[0]), formerHolders: ['n4'] })
-  }))
+    await cluster.admin('POST /secret/rotate', { secret: secrets[0], force: true })
+    await cluster.time.sleep(5000)
+    for (const id of ['n1', 'n2', 'n3'])
+      expect(await cluster.admin('GET /secret', undefined, { machine: cluster.machine(id) })).toMatchObject({
+        secretId: idOf(secrets[0]),
+        formerHolders: ['n4'],
+      })
+  }),
+)
+
+it.each([10, 11])('a machine that was replaced before a rotation at level %i lacks the secret', (featureLevelMax) =>
+  simulate({ nodes: 3, config: { cluster: { featureLevelMax } } }, async (cluster) => {
+    const [machine, n3] = ['n1', 'n3'].map((id) => cluster.machine(id))
+    n3.cutPower()
+    await cluster.time.sleep(15_000)
+    await cluster.admin('DELETE /nodes/n3')
+    await cluster.admin('POST /raft/learners', { id: 'n3' })
+    await cluster.start()
+    await cluster.admin('POST /secret/rotate', { secret: secrets[0] }, { machine })
+    await cluster.time.sleep(10_000)
+    const { secretId, formerHolders } = await cluster.admin('GET /secret', undefined, { machine })
+    expect([secretId, formerHolders]).toEqual([idOf(secrets[0]), undefined])
+  }),
+)

@@ -5,14 +5,24 @@
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
 
+/** `at` is log time. */
+export type RotationStart = { readonly to: string; readonly at: number }
+
 export const usedSecretsState = defineModule({
   name: 'used-secrets',
   level: levelOf.usedSecrets,
-  /** The value is the log time of the first rotation away from that secret, or later. */
-  tables: { ids: table<number>() },
+  tables: {
+    ids: table<true>(),
+    /** Under `latest`: when the secret `to` was first given to a node. */
+    starts: table<RotationStart>(),
+  },
   commands: {
-    add({ tables, time }, ids: readonly string[]): null {
-      for (const id of ids) if (!tables.ids.has(id)) tables.ids.set(id, time)
+    begin({ tables: { starts }, time }, to: string): null {
+      if (starts.get('latest')?.to !== to) starts.set('latest', { to, at: time })
+      return null
+    },
+    add({ tables }, ids: readonly string[]): null {
+      for (const id of ids) tables.ids.set(id, true)
       return null
     },
   },
