@@ -70,7 +70,7 @@ export async function withMachineLogin(terminal: Terminal, givenUrl: string | un
   const logins = SavedLogins.of(env)
   const saved = url === undefined ? (logins?.default ?? logins?.find(defaultUrl)) : logins?.find(url)
   const { isLockedOut, readMachineLogin } = await import('./offline/service-address.ts')
-  if (saved !== undefined && !(await isLockedOut(saved))) return terminal
+  if (saved !== undefined && !(await isLockedOut(terminal, saved))) return terminal
   const machineLogin = await readMachineLogin(env, url)
   return machineLogin === undefined ? terminal : { ...terminal, machineLogin, self: `sudo ${terminal.self}` }
 }

@@ -27,6 +27,11 @@ vi.mock('node:fs/promises', async (original) => {
   return { ...fs, readFile: async (file, how) => (file === '/etc/quorate-admin/key' ? 'key' : fs.readFile(file, how)) }
 })
 
+vi.mock('../../src/cli/sign-in-destination.ts', async (original) => ({
+  ...(await original()),
+  answers: async (_terminal, { urls }) => urls.includes('https://10.0.0.6:6270'),
+}))
+
 const [nodeCa, otherCa] = rootCertificates
 const own = 'https://10.0.0.4:6270'
 beforeEach(() => {
@@ -48,6 +53,7 @@ it.each([
   ['has that CA', [own], nodeCa, undefined],
   ['has that CA among others', [own], `${otherCa}\n${nodeCa}`, undefined],
   ['lacks the CA of several nodes', ['https://10.0.0.5:6270', own], otherCa, 'key'],
+  ['works on another node', [own, 'https://10.0.0.6:6270'], otherCa, undefined],
   ['is for another cluster', ['https://10.0.0.5:6270'], otherCa, undefined],
 ])("chooses between the machine's key and a login of root that %s", async (_, urls, ca, key) => {
   const store = SavedLogins.require(terminal.env)

@@ -44,19 +44,25 @@ export async function readMachineLogin(
 }
 
 /**
- * Whether a saved login is for this machine's node, but does not trust that node's CA. That happens to root's login from
- * `create` after a restore, and when somebody else replaces the CA.
+ * Whether a saved login is for this machine's node, does not trust that node's CA, and works on no other node. That happens
+ * to root's login from `create` after a restore, and when somebody else replaces the CA. If another node still fits the
+ * login, it is this machine's node that has missed a new CA.
  */
-export async function isLockedOut({ urls, caFile }: SavedLogin): Promise<boolean> {
+export async function isLockedOut(terminal: Terminal, { urls, caFile }: SavedLogin): Promise<boolean> {
   if (caFile === undefined) return false
   // The command itself reports a file that is missing or damaged.
-  const trusted = await readFile(caFile, 'utf8')
+  const ca = await readFile(caFile, 'utf8').catch(() => '')
+  const trusted = await Promise.resolve(ca)
     .then(certificatesIn)
     .catch(() => [])
   if (trusted.length === 0) return false
   for (const url of urls) {
     const [root] = certificatesIn((await readMachineLogin({}, url))?.ca ?? '')
-    if (root !== undefined) return !trusted.some(({ publicKey }) => root.verify(publicKey))
+    if (root === undefined) continue
+    if (trusted.some(({ publicKey }) => root.verify(publicKey))) return false
+    const others = urls.filter((each) => each !== url)
+    const { answers } = await import('../sign-in-destination.ts')
+    return others.length === 0 || !(await answers(terminal, { urls: others, ca }))
   }
   return false
 }
