@@ -18,7 +18,7 @@ import { checkEntry } from '../servers/registry/registration.ts'
 import type { Revision } from '../servers/registry/revisions.ts'
 import { versionStartedWith } from '../servers/registry/state/versions.ts'
 import { seesOtherSecrets } from '../servers/registry/trust-domain.ts'
-import { changesCopyLater, stillReaches } from '../servers/user-file-inventory/reach.ts'
+import { changesCopyLater, mayStore, stillReaches } from '../servers/user-file-inventory/reach.ts'
 import { checkSections } from '../settings/checks.ts'
 import { namesUsedBy } from '../workflows/definition/uses.ts'
 import type { PolicyFacts, ServerFacts, Situation, ToolChange } from './core/situation.ts'
@@ -117,6 +117,7 @@ async function factsOf(ports: ConsequencePorts, revision: Revision): Promise<Ser
   return {
     ...facts,
     changesCopyLater: changesCopyLater(before, after),
+    mayStore: (limits) => mayStore(limits, before, after),
     versionStartedWith: (bytesMax) => versionStartedWith(registry.state.tables, entry.name, bytesMax),
     finds: ({ place, user, limits }) =>
       place === 'login' || place === 'credential' ? keepsLogins : stillReaches({ place, user, limits }, before, after),

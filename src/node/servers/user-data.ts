@@ -51,7 +51,6 @@ export function wireUserData(
     reachable: (other) => peers.reachable(other),
     registry,
     local,
-    hostsOf: (server) => [...(replicas().get(server)?.keys() ?? [])] as NodeId[],
     volumes: cluster.module(volumesState).tables.volumes,
     userVolumes: cluster.module(userVolumesState).tables.volumes,
     principals: () => owners.all(),

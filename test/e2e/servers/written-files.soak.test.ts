@@ -150,11 +150,24 @@ it('does not blame a new limit for files that a move has left on another node', 
   await quorate('node', 'drain', host, '--cancel')
   expect(await read('moved', `'notes.db'`)).toBe(false)
   expect((await setLimit('moved', '16MiB')).stderr).not.toContain('does not use')
+  await quorate('server', 'disable', 'moved')
+  expect((await setLimit('moved', '1MiB')).stderr).not.toContain("beside the package's code")
+})
+
+it('says that files follow an upload that fits, if the limit was raised without a restart', async () => {
+  const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
+  await add('fits', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB')
+  await write('fits', `'notes.db'`)
+  await setLimit('fits', '16MiB')
+  const { stderr } = await update('fits', { ...files, other: '' })
+  expect(stderr).toContain('only if its code is too large for its volume, this version of server fits does not use')
+  expect(await read('fits', `'notes.db'`)).toBe('mine')
 })
 
 it('names the files that an update leaves behind, if the server was disabled after its limit was raised', async () => {
   const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
-  await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB')
+  // An enabled server may start on any node, and these files would not follow it.
+  await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB', '--set', 'placement.where.node=n1')
   await write('paused', `'notes.db'`)
   await setLimit('paused', '2MiB')
   await quorate('server', 'disable', 'paused')

@@ -105,9 +105,10 @@ function serverText(
   if (cause === 'version') {
     if (place === 'login') return `this version of server ${server} does not use ${what}; they must sign in again`
     const facts = after.servers.get(server ?? '')
-    const startedWith = items.find(({ limits }) => limits !== undefined)?.limits?.startedWith
-    const version = startedWith === undefined ? undefined : facts?.versionStartedWith?.(startedWith)
-    return unusedFilesText(server ?? '', what, place === 'layer' && facts?.changesCopyLater === true, version)
+    const limits = items.find((each) => each.limits !== undefined)?.limits
+    const version = limits && facts?.versionStartedWith?.(limits.startedWith)
+    const text = unusedFilesText(server ?? '', what, place === 'layer' && facts?.changesCopyLater === true, version)
+    return limits && facts?.mayStore?.(limits) ? `only if its code is too large for its volume, ${text}` : text
   }
   const lead = `removing server ${server}`
   const users = items.some(({ user }) => user !== null) ? " --user '*'" : ''

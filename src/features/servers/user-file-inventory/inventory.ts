@@ -36,8 +36,6 @@ export type InventoryPorts = {
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
   readonly local: LocalFiles
-  /** The nodes that have a replica of the server. */
-  readonly hostsOf: (server: string) => readonly NodeId[]
   readonly volumes: ReadonlyTable<VolumeRecord>
   readonly userVolumes: ReadonlyTable<VolumeRecord>
   /** The id of each known principal, by credential key. */
@@ -79,12 +77,11 @@ export class Inventory {
     return { files: [...policies.flatMap((policy) => this.volumesOf(policy)), ...directories.values()], silentNodes }
   }
 
-  /** A server with a shared volume runs on one node. What it has left on another is already out of its sight. */
+  /** A server with a shared volume runs on the node that has claimed it. What it has left on another is already out of its sight. */
   #isLeftBehind({ server, node }: FoundFiles & { readonly node: NodeId }): boolean {
-    const { registry, hostsOf } = this.#ports
+    const { registry, volumes } = this.#ports
     const policy = registry.entries.get(server)?.policy
-    const hosts = policy !== undefined && hasSharedVolume(policy) ? hostsOf(server) : []
-    return hosts.length > 0 && !hosts.includes(node)
+    return policy !== undefined && hasSharedVolume(policy) && (volumes.get(server)?.node ?? node) !== node
   }
 
   /** Also finds the directories of earlier versions and of removed servers. */

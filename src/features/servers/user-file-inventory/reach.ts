@@ -8,6 +8,7 @@ import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
 import { hasSharedVolume, hasUserVolumes, refersToVolume } from '../../../model/server/volume.ts'
 import { findsEarlierFiles, volumeAccessOf } from '../../../model/server/volume-access.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import type { KeepingLimits } from '../packages/views.ts'
 import type { StoredFiles } from './inventory-types.ts'
 
 /** Both definitions come from `RegistryEntry.resolve`. `after` is undefined if the server is removed. */
@@ -29,6 +30,13 @@ export function stillReaches(
   if (bytesMax === before.volume?.bytesMax) return true
   if (bytesMax === undefined || limits === undefined) return false
   return bytesMax === limits.startedWith || bytesMax >= (limits.storedFrom ?? Infinity)
+}
+
+/** Whether another package's next start takes the files into the volume, provided that its own code fits there. */
+export function mayStore({ storedFrom }: KeepingLimits, before: ConfiguredServer, after: ConfiguredServer): boolean {
+  if (before.trustDomain !== after.trustDomain || !hasSharedVolume(before) || !hasSharedVolume(after)) return false
+  const { package: code, link, volume } = after
+  return Boolean(code) && sameValue(before.link, link) && (volume?.bytesMax ?? 0) >= (storedFrom ?? Infinity)
 }
 
 /** Whether the server keeps its copy of the package for now, and gets another at its next start. */
