@@ -51,7 +51,10 @@ function describeReturn({ id, isAwaited, isDrained, hasMissedRotation }: MemberF
   const start = `${hasMissedRotation ? 'Restart' : 'Start'} Quorate on ${id}`
   if (isAwaited) {
     const join = `On a new machine, run the command that "quorate token create --replace ${id}" prints. If ${id} has joined already, start it.`
-    return `It has not started since the cluster admitted it. ${facts.hasJoinLinks ? join : `${start}.`}`
+    const oldSecret = hasMissedRotation
+      ? ' If it is from before the last rotation of the secret, name the new secret file in its cluster.secretFile, and restart it.'
+      : ''
+    return `It has not started since the cluster admitted it. ${facts.hasJoinLinks ? join : `Start Quorate on ${id}.`}${oldSecret}`
   }
   const secret = hasMissedRotation
     ? "It has missed a rotation of the secret, so copy the new secret file to it, make the node's user its owner, and name that file in its cluster.secretFile. "
