@@ -1,7 +1,7 @@
 /** Scheduled backups and `snapshot restore --replace` on a cluster from `quorate create`. The tests build on each other. */
 import { execFileSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
-import { appendFileSync, copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
@@ -53,6 +53,8 @@ async function dataAt(node: string, machine = 'a'): Promise<string[]> {
 
 it('restores a scheduled backup with one command, and the other machines join again', async () => {
   const { link } = await cluster.create('a')
+  await until('the backup of one node', () => existsSync(cluster.at('a', 'data/backups')) && backupsOf('a').length > 0)
+  copyFileSync(cluster.at('a', 'data/backups', backupsOf('a')[0]), outside('alone'))
   for (const machine of ['b', 'c']) await cluster.join(machine, link)
   await hasVoters('n1 n2 n3')
   const args = [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')]
@@ -74,8 +76,13 @@ it('restores a scheduled backup with one command, and the other machines join ag
   expect((await restore('a', file)).stderr).toContain('a running node is using')
   expect(await dataAt('b')).toEqual(['tuesday', 'tuesday'])
 
-  for (const machine of ['a', 'b', 'c']) await cluster.stop(machine, 'SIGTERM')
-  const { code, stderr } = await restore('a', file)
+  // The first backup knows no other member, but the node's data does.
+  await cluster.stop('a', 'SIGTERM')
+  const early = await restore('a', outside('alone'), '--secret-file', cluster.at('a', 'secret'))
+  expect(early.stderr).toMatch(/may still be running: .*\(n2\).*\(n3\)[^]*1\. stop the node[^]*token create --uses 2/)
+
+  for (const machine of ['b', 'c']) await cluster.stop(machine, 'SIGTERM')
+  const { code, stderr } = await restore('a', file, '--secret-file', outside('secret'))
   expect([code, stderr]).toEqual([
     0,
     expect.stringMatching(/start --config[^]*token create --uses 2[^]*join LINK DIR --replace/),

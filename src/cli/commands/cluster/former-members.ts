@@ -2,9 +2,21 @@
 import type { FormerMember } from '../../../features/cluster/backup/restore.ts'
 import { parseAddress } from '../../../model/addresses.ts'
 import { isPeerListener } from '../../../net/peers/connect-once.ts'
+import { asOwner } from '../../offline/owner.ts'
+import type { StoppedNode } from '../../offline/stopped-node.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
 
 const answerMs = 3000
+
+/** The other members that a stopped node knows. They may have joined after the backup. None if its data does not open. */
+export async function membersKnownTo({ dataDir, owner }: StoppedNode): Promise<readonly FormerMember[]> {
+  const { Survivor } = await import('../../../features/cluster/backup/lost-quorum.ts')
+  return asOwner(owner, async () => {
+    const survivor = await Survivor.open(dataDir)
+    await survivor.close()
+    return survivor.facts.others
+  }).catch(() => [])
+}
 
 /** `joinList` is from the node's file, and may name members that are newer than the backup. Silence proves nothing. */
 export async function warnIfOldClusterRuns(

@@ -24,6 +24,8 @@ type Outcome = RestoreOptions &
     readonly configFile: string
     readonly isService: boolean
     readonly owner: Owner
+    /** How many other members the node's old data has. */
+    readonly knownOthers: number
     readonly givenDataDir: string | undefined
   }
 
@@ -47,15 +49,17 @@ export async function sayNextSteps(terminal: Terminal, outcome: Outcome): Promis
     )
   const needsCa = joinsByLink && (outcome.ca === null || outcome.discardSecrets === true)
   const admin = adminSelf(terminal, isService)
-  const others = facts.voters.length + facts.learners.length - 1
+  const others = Math.max(facts.voters.length + facts.learners.length - 1, outcome.knownOthers)
   const dataDir = givenDataDir === undefined ? '' : ` --data-dir ${shellWord(givenDataDir)}`
   const start = isService ? 'sudo systemctl start quorate' : `${self} start --config ${shellWord(configFile)}${dataDir}`
   const stop: Step = isService
     ? ['stop the node on each other machine, if it still runs:', 'sudo systemctl stop quorate']
     : ['stop the node on each other machine, if it still runs']
-  const signIn = needsCa ? [] : signInSteps(terminal, outcome, admin)
+  const signIn = needsCa ? [] : signInSteps(terminal, outcome)
   saySteps(terminal, [
-    ...(others > 0 ? [stop] : []),
+    others > 0
+      ? stop
+      : ['if other machines have joined since the backup, stop their nodes now, and let them join anew at the end'],
     ['start this node:', start],
     ...(needsCa ? [newCaStep(admin, outcome)] : signIn),
     ...joinSteps(terminal, { others, isService, joinsByLink }),
@@ -99,11 +103,11 @@ function newCaStep(admin: string, { ca }: Outcome): Step {
 }
 
 /** A saved login no longer trusts a node that has a certificate from another CA. */
-function signInSteps({ self, env }: Terminal, outcome: Outcome, admin: string): Step[] {
+function signInSteps({ self, env }: Terminal, outcome: Outcome): Step[] {
   if (!outcome.hasNewCertificate && !loginLacksCa(env, outcome)) return []
   return [
     [
-      `${admin === self ? '' : 'if you have a login on this machine, '}sign in again, because the node now has a certificate from the CA in the backup:`,
+      `wherever a login now fails, sign in again, because the node has a certificate from the CA in the backup:`,
       `${self} key print | ${self} connect ${linkTo(outcome)} --force --no-clients --key-file -`,
     ],
   ]

@@ -19,7 +19,7 @@ import { openInput, readSecretFile } from '../../offline/input.ts'
 import { asOwner } from '../../offline/owner.ts'
 import { openStoppedNode, type StoppedNode } from '../../offline/stopped-node.ts'
 import { say, shellWord, type Terminal } from '../../printers/terminal.ts'
-import { warnIfOldClusterRuns } from './former-members.ts'
+import { membersKnownTo, warnIfOldClusterRuns } from './former-members.ts'
 import { reportRestored, sayOfVoters } from './restore-report.ts'
 import { selfWithSameFiles } from '../../machine-login.ts'
 
@@ -82,7 +82,7 @@ async function fill(terminal: Terminal, request: RestoreOptions, node: StoppedNo
   const { restoreSnapshot } = await import('../../../features/cluster/backup/restore.ts')
   const restored = await asOwner(node.owner, () => restoreSnapshot(request))
   reportRestored(terminal, request, restored, options)
-  await checkOldCluster(terminal, request, node, restored)
+  await checkOldCluster(terminal, request, node, restored.formerMembers)
   const { facts } = restored
   if (facts.sealedSecrets && discardSecrets !== true && givenSecret === null)
     say(
@@ -101,15 +101,23 @@ async function replace(
 ): Promise<void> {
   const { replaceWithSnapshot } = await import('../../../features/cluster/backup/replace.ts')
   const { sayNextSteps } = await import('./restore-advice.ts')
+  const known = await membersKnownTo(node)
   const replaced = await asOwner(node.owner, () => replaceWithSnapshot({ ...request, ...node, now: Date.now() }))
   reportRestored(terminal, request, replaced, options)
-  await checkOldCluster(terminal, request, node, replaced)
+  await checkOldCluster(terminal, request, node, [...replaced.formerMembers, ...known])
   const { aside } = replaced.founded
   if (aside !== null)
     say(terminal, `moved the old data to ${path.resolve(request.dataDir, aside)}; delete it when you no longer need it`)
   if (request.voters.length > 1)
     sayOfVoters(terminal, request, replaced, (id) => `--config FILE --replace --node-id ${id}`)
-  else await sayNextSteps(terminal, { ...request, ...node, ...replaced, givenDataDir: options.dataDir })
+  else
+    await sayNextSteps(terminal, {
+      ...request,
+      ...node,
+      ...replaced,
+      knownOthers: known.length,
+      givenDataDir: options.dataDir,
+    })
 }
 
 /**
@@ -120,7 +128,7 @@ async function checkOldCluster(
   terminal: Terminal,
   { clusterId }: RestoreOptions,
   { configFile, keys }: StoppedNode,
-  { formerMembers }: Restored,
+  formerMembers: Restored['formerMembers'],
 ): Promise<void> {
   if (configFile !== null && clusterId === null) await warnIfOldClusterRuns(terminal, formerMembers, keys.cluster.join)
 }
