@@ -20,12 +20,13 @@ import { printTable } from '../lib/table.ts'
 import { bridge, freeze } from './release/bridge.ts'
 import { compare, type Benchmark } from './release/comparison.ts'
 import { firstCall, memory, register, start, status } from './release/footprint.ts'
-import { audited, calls, list, remote, steps, sustained, writes } from './release/rates.ts'
+import { audited, calls, firstWrites, list, remote, steps, sustained, writes } from './release/rates.ts'
 import { team } from './release/team.ts'
 
 const benchmarks: Record<string, Benchmark> = {
   steps,
   writes,
+  firstWrites,
   sustained,
   calls,
   remote,

@@ -6,7 +6,7 @@ import { callTool, createAgent, openSession, post, type RawSession } from '../..
 import { encodeRequests, openConnection } from '../lib/kv-wire.ts'
 import { counting, times, WorkflowBed } from '../lib/workflow-bed.ts'
 import type { Benchmark, Figure, Settings } from './comparison.ts'
-import type { Client, Load } from './loads.ts'
+import type { Client, Load, Sample } from './loads.ts'
 import { residentMiB, startCluster, startRawServer } from './systems.ts'
 
 const rounds = 15
@@ -45,28 +45,31 @@ export const writes: Benchmark = {
   },
 }
 
-/** The rate and the memory of new nodes, which both grow under load. One build at a time starts, and writes for 65 s. */
-export const sustained: Benchmark = {
-  figures: [
-    { key: 'first.rate', label: 'Synced writes a second in the first 5 s' },
-    { key: 'first.mib', label: '  RSS of a node then, MiB' },
-    { key: 'later.rate', label: 'Synced writes a second after a minute of load' },
-    { key: 'later.mib', label: '  RSS of a node then, MiB' },
-  ],
-  rounds: 1,
-  prepare: (cli, settings) =>
-    Promise.resolve({
-      async sample() {
-        const cluster = await startCluster(cli, settings)
-        const byNode = await Promise.all(cluster.nodes.map((node, at) => writers(node, at === 0 ? 22 : 21, settings)))
-        const rateOver = (seconds: number): Promise<number> => rateOf(byNode.flat(), seconds * 1000 * settings.scale)
-        const first = { 'first.rate': await rateOver(5), 'first.mib': residentMiB(cluster) }
-        await rateOver(55)
-        const later = { 'later.rate': await rateOver(5), 'later.mib': residentMiB(cluster) }
-        await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')))
-        return { ...first, ...later }
-      },
-    }),
+/** The rate and the memory of a node both grow under load, so these two measure them on new clusters. */
+export const firstWrites = writesAfter(0, 'in the first 5 s', 6)
+export const sustained = writesAfter(60, 'after a minute of load', 1)
+
+function writesAfter(loadSeconds: number, when: string, count: number): Benchmark {
+  async function measure(cli: string, settings: Settings, seconds: number): Promise<Sample> {
+    const cluster = await startCluster(cli, settings)
+    const byNode = await Promise.all(cluster.nodes.map((node, at) => writers(node, at === 0 ? 22 : 21, settings)))
+    await rateOf(byNode.flat(), seconds * 1000 * settings.scale)
+    const sample = { 'writes.rate': await rateOf(byNode.flat(), 5000 * settings.scale), mib: residentMiB(cluster) }
+    await cluster.stop()
+    return sample
+  }
+  return {
+    figures: [
+      { key: 'writes.rate', label: `Synced writes a second ${when}` },
+      { key: 'mib', label: '  RSS of a node then, MiB' },
+    ],
+    rounds: count,
+    async prepare(cli, settings) {
+      // This warms up the client, which would otherwise slow down the first build alone.
+      await measure(cli, settings, 0)
+      return { sample: () => measure(cli, settings, loadSeconds) }
+    },
+  }
 }
 
 async function rateOf(clients: readonly Client[], ms: number): Promise<number> {
