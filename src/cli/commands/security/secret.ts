@@ -93,7 +93,10 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
   say(terminal, `next: back up ${file}, and copy it to cluster.secretFile on each node that has one`)
   if (setup === null) return
   await replaceCa(terminal, client, setup)
-  await rm(unfinished, { force: true }).catch(() => undefined)
+  if (!existsSync(unfinished)) return
+  await rm(unfinished).catch(() =>
+    warn(terminal, `cannot delete ${unfinished}; delete it, or a later run with ${file} will keep the same secret`),
+  )
 }
 
 function isFinished({ nextSecretId, nodes }: Status): boolean {
