@@ -133,7 +133,7 @@ export class Scheduler {
         const entry = registry.entries.get(server)
         return entry !== undefined && holdsState(entry, replicas().get(server)?.values() ?? [])
       },
-      nodesWithFiles: (server) => nodesWithFiles(registry, server),
+      nodesWithFiles: (server) => nodesWithFiles(registry, server, this.#options.volumeClaim?.(server)?.node ?? null),
       hasLeaseEnded: () => false,
     }
   }

@@ -129,3 +129,18 @@ it('runs file servers on every node at feature level 1, and places them after th
     { config: { mcpServers, cluster: { featureLevelMax: 1 } } },
   )
 })
+
+it('enables a server with a volume on the node that it last ran on, unless that is drained', () =>
+  onThreeNodes(async ({ cluster, api, add, hostsOf, drain }) => {
+    const [host] = await add('kept', { volume: {} })
+    async function restart(meanwhile) {
+      await api('PATCH /servers/kept', { disabled: true })
+      await cluster.time.sleep(20_000)
+      await meanwhile()
+      await api('PATCH /servers/kept', { disabled: false }, otherThan(host))
+      return hostsOf('kept', 1, { node: otherThan(host) })
+    }
+    expect(await restart(() => add('busy', { placement: { replicas: 1, where: { node: host } } }))).toEqual([host])
+    await api('DELETE /servers/busy')
+    expect(await restart(() => drain(host))).not.toEqual([host])
+  }))

@@ -166,8 +166,7 @@ it('says that files follow an upload that fits, if the limit was raised without 
 
 it('names the files that an update leaves behind, if the server was disabled after its limit was raised', async () => {
   const files = { 'main.mjs': code, 'model.bin': 'x'.repeat(300_000) }
-  // An enabled server may start on any node, and these files would not follow it.
-  await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB', '--set', 'placement.where.node=n1')
+  await add('paused', files, 'main.mjs', '--set', 'volume.bytesMax=1MiB')
   await write('paused', `'notes.db'`)
   await setLimit('paused', '2MiB')
   await quorate('server', 'disable', 'paused')

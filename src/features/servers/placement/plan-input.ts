@@ -2,6 +2,7 @@ import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { Member } from '../../../model/cluster/member.ts'
 import { acceptsCalls, type Replica } from '../../../model/server/replica.ts'
+import { hasSharedVolume } from '../../../model/server/volume.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { Placement, PlanInput, PlanNode, PlanServer } from './core/model.ts'
@@ -86,10 +87,15 @@ export function holdsState(
 }
 
 /**
- * The nodes that ran a removed server of this name. Files in its sandbox homes and package copies stay there, so
- * `server restore` reaches them only if the server runs there again.
+ * The node that last used the server's volume, or else the nodes that ran a removed server of this name. Files outside
+ * a volume stay there, so after `server enable` or `server restore` the server finds them only on those nodes.
  */
-export function nodesWithFiles({ state }: Pick<Registry, 'state'>, server: string): readonly string[] {
+export function nodesWithFiles(
+  { state, entries }: Pick<Registry, 'state' | 'entries'>,
+  server: string,
+  volumeNode: string | null,
+): readonly string[] {
+  if (volumeNode !== null && hasSharedVolume(entries.get(server)?.policy)) return [volumeNode]
   const removals = removalsOf(state.tables, server)
   const removed = removals.find(({ restored }) => restored === 'server') ?? removals[0]
   const { sandbox, package: code } = removed?.registered.policy ?? {}

@@ -85,7 +85,7 @@ export type PlanInput = {
   hasSessions?(server: string, node: string): boolean
   /** Whether the server's processes hold state that outlives sessions. It then never moves for balance. */
   holdsState?(server: string): boolean
-  /** The nodes that keep the files of a removed server of this name. New replicas go there first. */
+  /** The nodes that may keep files from when the server last ran. New replicas go there first. */
   nodesWithFiles?(server: string): readonly string[]
   /** Whether the lease of a `stopping` replica has certainly ended. */
   hasLeaseEnded(server: string, assignment: Assignment): boolean
