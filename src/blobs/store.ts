@@ -91,6 +91,11 @@ export class BlobStore {
     return this.#upkeep.missing
   }
 
+  /** How many referenced blobs this node has looked for on every node in vain. */
+  get lostCount(): number {
+    return this.#upkeep.lostCount
+  }
+
   get referencedCount(): number {
     return this.#upkeep.referencedCount
   }
@@ -114,6 +119,7 @@ export class BlobStore {
     const data = typeof content === 'string' ? Buffer.from(content) : content
     const blob = (await this.files.add(prefix, data instanceof Uint8Array ? [data] : data)) as StoredBlob
     this.#upkeep.stored(blob.key)
+    this.#upkeep.fetched(blob.key)
     return blob
   }
 
@@ -258,7 +264,10 @@ export class BlobStore {
   #download(blob: StoredBlob, source: NodeId | undefined): Promise<void> {
     const { node, members, nodes } = this.#options
     const peers = [...new Set([source ?? node, ...members().voters, ...nodes()])].filter((peer) => peer !== node)
-    return this.#downloads.download(blob, peers)
+    return this.#downloads.download(blob, peers).catch((error: unknown) => {
+      if (error instanceof OperatingError && error.code === 'not-found') this.#upkeep.notFound(blob.key)
+      throw error
+    })
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * Keeps this node's blob files in line with the replicated state. It runs four loops:
- * - `repair` fetches the blobs that the state refers to and that this node lacks.
+ * - `repair` fetches the blobs that the state refers to and that this node lacks. Those that no node has are lost.
  * - `report` tells `onMissing` how many those are.
  * - `removal` deletes released blobs (those that have lost their reference) after a grace period.
  * - `sweep` scans the disk for unused and damaged files.
@@ -31,7 +31,13 @@ export type BlobSource = {
 /** The referenced blobs that this node lacks. `fetching` leaves out those that no reachable node could supply. */
 export type MissingBlobs = { readonly count: number; readonly fetching: number }
 
-type Missing = { readonly since: number; isUnavailable: boolean; retryAt?: number }
+type Missing = {
+  readonly since: number
+  isUnavailable: boolean
+  retryAt?: number
+  /** Set once every node has answered that it has no intact copy. */
+  loss?: 'suspected' | 'confirmed'
+}
 
 type Released = { dueAt: number; readonly withGroup: boolean; readonly bytesMax: number; bytes?: number }
 
@@ -102,6 +108,11 @@ export class BlobUpkeep {
     return { count: overdue.length, fetching: overdue.filter(([, { isUnavailable }]) => !isUnavailable).length }
   }
 
+  /** How many referenced blobs no node has. */
+  get lostCount(): number {
+    return [...this.#missing].filter(([key, { loss }]) => loss === 'confirmed' && this.sizeOf(key) !== undefined).length
+  }
+
   get referencedCount(): number {
     return this.#sources.reduce((sum, { referenced }) => sum + [...referenced.keys()].length, 0)
   }
@@ -120,6 +131,16 @@ export class BlobUpkeep {
   /** This node has a verified copy. */
   fetched(key: BlobKey): void {
     this.#missing.delete(key)
+  }
+
+  /** Every node has answered that it has no intact copy. */
+  notFound(key: BlobKey): void {
+    if (this.sizeOf(key) === undefined) return
+    const now = this.#options.clock.monotonic()
+    const record: Missing = this.#missing.get(key) ?? { since: now, isUnavailable: true, retryAt: now + lostRetryMs }
+    this.#missing.set(key, record)
+    record.loss ??= 'suspected'
+    if (record.loss === 'suspected') this.#loops.repair.trigger()
   }
 
   /** A blob that was written or requested just now may be about to get a reference again. */
@@ -148,6 +169,7 @@ export class BlobUpkeep {
   }
 
   #release(key: BlobKey, source: BlobSource): void {
+    if (this.sizeOf(key) === undefined) this.#missing.delete(key)
     const withGroup = !source.ownsGroup(groupOf(key))
     const delayMs = withGroup ? repairDelayMs : source.graceMs
     const { graceBytesMax: bytesMax = Infinity } = source
@@ -168,7 +190,16 @@ export class BlobUpkeep {
     const now = clock.monotonic()
     const due = [...this.#missing].filter(([, { retryAt = 0 }]) => retryAt <= now)
     await pLimit(repairConcurrency).map(due, ([key, record]) => this.#fetchMissing(key, record))
+    await this.#confirmLosses()
     if (this.#missing.size > 0) this.#loops.repair.trigger(repairIntervalMs)
+  }
+
+  /** A node whose state is behind may still refer to a blob that the others have rightly deleted. */
+  async #confirmLosses(): Promise<void> {
+    const suspected = [...this.#missing.values()].filter(({ loss }) => loss === 'suspected')
+    if (suspected.length === 0 || !(await this.#options.barrier().then(() => true, ignoreRefusal))) return
+    for (const record of suspected) record.loss = 'confirmed'
+    this.#loops.report.trigger()
   }
 
   async #fetchMissing(key: BlobKey, record: Missing): Promise<void> {

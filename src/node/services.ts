@@ -127,7 +127,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     selfChecks,
     certificates,
     storedLimits,
-    ...startBlobs(base, peers),
+    ...startBlobs(base, peers, selfChecks),
   }
 
   // 3. The routing and recording of calls, and this node's membership.

@@ -14,7 +14,7 @@ import { silentLog } from '../../src/std/log/log.ts'
 import { Random } from '../../src/std/random.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
 
-export function blobCluster(ids = ['n1', 'n2', 'n3']) {
+export function blobCluster(ids = ['n1', 'n2', 'n3'], barrier = async () => undefined) {
   const root = mkdtempSync(path.join(tmpdir(), 'quorate-blobs-'))
   const clock = new ManualClock()
   const handlers = new Map()
@@ -35,7 +35,7 @@ export function blobCluster(ids = ['n1', 'n2', 'n3']) {
     const members = {
       members: () => ({ voters: withoutLog.has(node) ? [] : [...ids], votersOutgoing: [], learners: [] }),
       nodes: () => ids,
-      barrier: async () => undefined,
+      barrier,
       sendsContent: () => true,
     }
     const ports = { clock, random: new Random(1), log: silentLog }

@@ -2,11 +2,12 @@ import { randomBytes, randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { encodeBlobs, readBlobs } from '../../src/blobs/backup.ts'
 import { withSnapshotFile } from '../../src/features/cluster/backup/snapshot-file.ts'
 import { partBytes } from '../../src/blobs/files.ts'
 import { hashOf } from '../../src/blobs/keys.ts'
+import { OperatingError } from '../../src/model/operating-error.ts'
 import { blobCluster } from './blob-cluster.ts'
 
 /** Registers one source on every node. Only the group `g` has an owner. */
@@ -118,6 +119,22 @@ describe('the blob store', () => {
     down.add('n3')
     await expect(nodes[0].store.read(blob)).rejects.toMatchObject({ code: 'no-quorum' })
     expect(readdirSync(path.dirname(nodes[0].fileOf(blob)))).toEqual([])
+  })
+
+  it('counts a blob as lost only if an up-to-date state refers to it, and until it is written again', async () => {
+    const barrier = vi.fn<() => Promise<unknown>>().mockRejectedValue(new OperatingError('no-leader', 'behind'))
+    const cluster = blobCluster(['n1'], barrier)
+    const [{ store, fileOf }] = cluster.nodes
+    const [needed, obsolete] = [await store.write('g/', 'a'), await store.write('g/', 'b')]
+    const source = withSource(cluster)
+    for (const blob of [needed, obsolete]) rmSync(fileOf(blob))
+    for (const blob of [needed, obsolete]) source.refer(blob)
+    await cluster.until(() => expect(barrier.mock.calls.length).toBeGreaterThan(2))
+    expect([store.missing.count, store.lostCount]).toEqual([2, 0])
+    barrier.mockImplementation(async () => source.release(obsolete))
+    await cluster.until(() => expect(store.lostCount).toBe(1))
+    await store.write('g/', 'a')
+    expect(store.lostCount).toBe(0)
   })
 
   it('passes on the error of a stream, and keeps nothing of it', async () => {

@@ -10,6 +10,8 @@ import { noConfiguration } from '../../cluster/raft/configuration.ts'
 import { MemberChanges, type ChangeMembers } from '../../features/cluster/membership/changes/member-changes.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { encodeMissing, missingBlobsKey, MissingCopies } from '../../features/cluster/node-reports/missing-copies.ts'
+import { lostDataFinding } from '../../features/observability/status/core/findings.ts'
+import type { SelfChecks } from '../../features/observability/status/self-checks.ts'
 import { revokeMachineKey } from '../../features/security/access/machine-keys.ts'
 import { accessState } from '../../features/security/access/state.ts'
 import { levelOf } from '../../model/cluster/feature-level.ts'
@@ -26,7 +28,7 @@ export type BlobParts = {
   readonly blobsRegistered: () => void
 }
 
-export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
+export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfChecks): BlobParts {
   const { node, config, cluster, consensus, metrics, stops, clock, random, log } = base
   const { rpc, gossip } = peers
   const members = (): Members => consensus.status().raft?.configuration ?? noConfiguration
@@ -42,6 +44,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     patienceMs: (leastMs) => cluster.patienceMs(leastMs),
     sendsContent: () => cluster.state.featureLevel >= levelOf.sentBlobs,
     onMissing(missing) {
+      selfChecks.run('stored-data')
       const text = encodeMissing(missing)
       if (text !== published && cluster.state.featureLevel >= levelOf.blobInventory)
         gossip.setState(missingBlobsKey, (published = text))
@@ -51,6 +54,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork): BlobParts {
     log,
   })
   stops.add('blobs', () => blobs.stop())
+  selfChecks.add('stored-data', () => lostDataFinding(node, blobs.lostCount))
   const missingCopies = new MissingCopies({
     node,
     members,

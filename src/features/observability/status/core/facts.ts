@@ -9,6 +9,7 @@ import type { Problem } from '../operations.ts'
 export const checkKinds = [
   'disk',
   'log',
+  'stored-data',
   'audit',
   'secrets',
   'issuer',

@@ -2,6 +2,7 @@
  * The texts that `quorate status` shows for a fault that a node has found in itself, such as a full disk, each with its
  * remedy.
  */
+import { counted } from '../../../../std/text/plural.ts'
 import type { Problem } from '../operations.ts'
 
 type Text = Pick<Problem, 'message' | 'advice'>
@@ -14,6 +15,15 @@ export function logFinding(node: string): Text {
   return {
     message: `The log of ${node} is damaged, so it does not vote.`,
     advice: `The node repairs its log from the leader. Check its disk, and "quorate node logs ${node}".`,
+  }
+}
+
+/** Null if nothing is lost. */
+export function lostDataFinding(node: string, count: number): Text | null {
+  if (count === 0) return null
+  return {
+    message: `${node} cannot find ${counted(count, 'stored value')} on any node, so whatever needs that data fails.`,
+    advice: `"quorate snapshot save NEW-FILE" names the volumes and packages that lack data. Copy the missing files into the folder blobs of a node's data directory, or restore an earlier backup. To go on without that data, import or delete the volume, or delete the run or the server that it belongs to.`,
   }
 }
 
