@@ -169,7 +169,7 @@ export class BlobFiles {
 
   /** Lists a group, and deletes the temporary files that an earlier process left in it, and abandoned downloads. */
   async scan(group: string): Promise<BlobKey[]> {
-    const folder = this.#folderOf(group)
+    const folder = this.folderOf(group)
     const keys: BlobKey[] = []
     for (const name of await this.#files.readdir(folder).catch(() => [])) {
       const file = path.join(folder, name)
@@ -188,19 +188,20 @@ export class BlobFiles {
 
   /** Does nothing while a blob of the group is being written. */
   async removeGroup(group: string): Promise<void> {
-    const folder = this.#folderOf(group)
+    const folder = this.folderOf(group)
     if ([...this.#writing].some((file) => path.dirname(file) === folder)) return
     this.#durable.delete(folder)
     await this.#files.rm(folder, { recursive: true, force: true })
   }
 
-  #folderOf(group: string): string {
+  /** Where this node keeps the blobs of a group. */
+  folderOf(group: string): string {
     return path.join(group === answersGroup ? this.#dataDir : this.#root, path.basename(group))
   }
 
   /** Validates the key before it becomes a path, because keys also come from backup files. */
   #pathOf(key: BlobKey): string {
     if (!isBlobKey(key)) throw new OperatingError('storage-failed', `invalid blob key ${JSON.stringify(key)}`)
-    return path.join(this.#folderOf(groupOf(key)), path.basename(key))
+    return path.join(this.folderOf(groupOf(key)), path.basename(key))
   }
 }

@@ -13,7 +13,7 @@ import type { LoopPorts } from '../state/reconcile-loop.ts'
 import { partBytes, type BlobFiles } from './files.ts'
 import { hashOf, prefixOf, type BlobKey, type Parts, type StoredBlob } from './keys.ts'
 import { WriteQuorums, type Members } from './quorums.ts'
-import { BlobUpkeep, type BlobSource, type MissingBlobs } from './upkeep.ts'
+import { BlobUpkeep, type BlobSource, type LostBlobs, type MissingBlobs } from './upkeep.ts'
 import { Downloads, readBlob } from './downloads.ts'
 import { copyBlob, storeBlob, Uploads } from './uploads.ts'
 
@@ -91,9 +91,8 @@ export class BlobStore {
     return this.#upkeep.missing
   }
 
-  /** How many referenced blobs this node has looked for on every node in vain. */
-  get lostCount(): number {
-    return this.#upkeep.lostCount
+  get lost(): LostBlobs {
+    return this.#upkeep.lost
   }
 
   get referencedCount(): number {

@@ -26,7 +26,12 @@ export type BlobSource = {
   readonly graceMs: number
   /** If a group's released blobs exceed this size, the older ones are deleted without waiting for `graceMs`. */
   readonly graceBytesMax?: number
+  /** Whether its blobs are the content of volumes, which nobody can upload or compute again. */
+  readonly holdsVolumes?: boolean
 }
+
+/** The referenced blobs that no node has. */
+export type LostBlobs = { readonly count: number; readonly includesVolume: boolean }
 
 /** The referenced blobs that this node lacks. `fetching` leaves out those that no reachable node could supply. */
 export type MissingBlobs = { readonly count: number; readonly fetching: number }
@@ -108,9 +113,10 @@ export class BlobUpkeep {
     return { count: overdue.length, fetching: overdue.filter(([, { isUnavailable }]) => !isUnavailable).length }
   }
 
-  /** How many referenced blobs no node has. */
-  get lostCount(): number {
-    return [...this.#missing].filter(([key, { loss }]) => loss === 'confirmed' && this.sizeOf(key) !== undefined).length
+  get lost(): LostBlobs {
+    const keys = [...this.#missing].flatMap(([key, { loss }]) => (loss === 'confirmed' ? [key] : []))
+    const hasLost = ({ referenced }: BlobSource): boolean => keys.some((key) => referenced.get(key) !== undefined)
+    return { count: keys.length, includesVolume: this.#sources.some((each) => each.holdsVolumes && hasLost(each)) }
   }
 
   get referencedCount(): number {
@@ -196,9 +202,15 @@ export class BlobUpkeep {
 
   /** A node whose state is behind may still refer to a blob that the others have rightly deleted. */
   async #confirmLosses(): Promise<void> {
-    const suspected = [...this.#missing.values()].filter(({ loss }) => loss === 'suspected')
-    if (suspected.length === 0 || !(await this.#options.barrier().then(() => true, ignoreRefusal))) return
-    for (const record of suspected) record.loss = 'confirmed'
+    const { barrier, files, log } = this.#options
+    const suspected = [...this.#missing].filter(([, { loss }]) => loss === 'suspected')
+    if (suspected.length === 0 || !(await barrier().then(() => true, ignoreRefusal))) return
+    const lost = suspected.filter(
+      ([key, record]) => this.#missing.get(key) === record && this.sizeOf(key) !== undefined,
+    )
+    for (const [, record] of lost) record.loss = 'confirmed'
+    for (const group of new Set(lost.map(([key]) => groupOf(key))))
+      log.error('stored-data-lost', { folder: files.folderOf(group) })
     this.#loops.report.trigger()
   }
 

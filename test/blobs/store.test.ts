@@ -130,11 +130,11 @@ describe('the blob store', () => {
     for (const blob of [needed, obsolete]) rmSync(fileOf(blob))
     for (const blob of [needed, obsolete]) source.refer(blob)
     await cluster.until(() => expect(barrier.mock.calls.length).toBeGreaterThan(2))
-    expect([store.missing.count, store.lostCount]).toEqual([2, 0])
+    expect([store.missing.count, store.lost.count]).toEqual([2, 0])
     barrier.mockImplementation(async () => source.release(obsolete))
-    await cluster.until(() => expect(store.lostCount).toBe(1))
+    await cluster.until(() => expect(store.lost.count).toBe(1))
     await store.write('g/', 'a')
-    expect(store.lostCount).toBe(0)
+    expect(store.lost.count).toBe(0)
   })
 
   it('passes on the error of a stream, and keeps nothing of it', async () => {

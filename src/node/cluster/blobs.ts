@@ -54,7 +54,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
     log,
   })
   stops.add('blobs', () => blobs.stop())
-  selfChecks.add('stored-data', () => lostDataFinding(node, blobs.lostCount))
+  selfChecks.add('stored-data', () => lostDataFinding(node, blobs.lost))
   const missingCopies = new MissingCopies({
     node,
     members,

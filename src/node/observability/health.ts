@@ -25,7 +25,7 @@ import { hasFullDisk } from './self-checks.ts'
 type MemberParts = Parts<'consensus' | 'cluster' | 'peers'>
 
 export function healthFacts(
-  parts: MemberParts & Parts<'catchUp' | 'authority' | 'selfChecks' | 'draining'>,
+  parts: MemberParts & Parts<'catchUp' | 'authority' | 'selfChecks' | 'draining' | 'missingCopies'>,
   { views, servers, alerts }: { views: NodeStatus; servers: ServerViewParts; alerts: readonly Alert[] },
 ): HealthFacts {
   const { leader, autopilot } = views.raft()
@@ -48,7 +48,7 @@ export function healthFacts(
     leaderTolerance: autopilot?.failureTolerance ?? null,
     ...factsOfServers(servers, alerts, parts.clock.now()),
     failingVolumes: failingVolumes(parts, servers),
-    alerts,
+    alerts: alerts.filter((alert) => !isAboutLostData(parts, alert)),
     featureLevel: { current: parts.cluster.state.featureLevel, supported: commonLevel(reachableLevels) },
   }
 }
@@ -70,6 +70,12 @@ function failedChecks(
   if ((isAlerted || hasFullDisk(parts, node)) && !checks.some(({ kind }) => kind === 'disk'))
     checks.unshift({ kind: 'disk', severity: 'critical', ...diskFinding(node), since: null })
   return checks.map((check) => ({ ...check, node }))
+}
+
+/** If a node lacks only what no node has, its own check says so, and knows how serious that is. */
+function isAboutLostData({ selfChecks, missingCopies }: Parts<'selfChecks' | 'missingCopies'>, alert: Alert): boolean {
+  const node = alert.subject as NodeId
+  return alert.rule === 'data_at_risk' && selfChecks.isFailing(node, 'stored-data') && !missingCopies.isFetching(node)
 }
 
 /** After this long without a failed call, nobody knows whether an API is still down. */

@@ -71,6 +71,32 @@ it('is degraded after a restart without the files, before anybody calls', () =>
     for (const verdict of await verdicts(cluster)) expect(verdict).toMatchObject(lost)
   }))
 
+it("only warns of a finished run's lost values, and names the run in the log", () =>
+  simulate({ scripts }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 's', command: 'notes' })
+    await cluster.serverWhen('s', ({ isServing }) => isServing)
+    await cluster.admin('PUT /workflows/large', { steps: { read: { tool: 's__read' } } })
+    const { id } = await cluster.admin('POST /workflows/large/runs?wait=true', {
+      inputs: { text: 'x'.repeat(500_000) },
+    })
+    await cluster.time.sleep(5000)
+    for (const machine of cluster.machines) machine.kill()
+    for (const machine of cluster.machines) for (const file of filesOf(machine)) machine.disk.system.remove(file)
+    await cluster.start()
+    await cluster.time.sleep(90_000)
+    const warning = { severity: 'warning', message: expect.stringContaining('No volume is affected') }
+    for (const verdict of await verdicts(cluster))
+      expect(verdict).toMatchObject({ state: 'healthy', problems: [warning, warning, warning] })
+    expect((await cluster.admin('GET /status')).alerts).toContainEqual(
+      expect.objectContaining({ rule: 'data_at_risk' }),
+    )
+    const logged = cluster.lines.filter(({ node, event }) => node === 'n1' && event === 'stored-data-lost')
+    expect(logged).toMatchObject([{ fields: { folder: expect.stringContaining(id) } }])
+    await cluster.admin(`DELETE /runs/${id}`)
+    await cluster.time.sleep(3000)
+    for (const verdict of await verdicts(cluster)) expect(verdict).toMatchObject({ state: 'healthy', problems: [] })
+  }))
+
 it('does not call data lost while a node that may have it is down', () =>
   simulate({ scripts }, async (cluster) => {
     await storeNote(cluster)

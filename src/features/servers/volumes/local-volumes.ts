@@ -196,6 +196,7 @@ export function registerVolumeBlobs(
     // Short, because a busy volume replaces layers many times a second. Long reads pin what they need.
     graceMs: 5000,
     graceBytesMax: 4 * 2 ** 20,
+    holdsVolumes: true,
   })
 }
 

@@ -2,6 +2,8 @@
  * The texts that `quorate status` shows for a fault that a node has found in itself, such as a full disk, each with its
  * remedy.
  */
+import type { LostBlobs } from '../../../../blobs/upkeep.ts'
+import type { Finding } from '../../../../model/cluster/finding.ts'
 import { counted } from '../../../../std/text/plural.ts'
 import type { Problem } from '../operations.ts'
 
@@ -18,12 +20,23 @@ export function logFinding(node: string): Text {
   }
 }
 
-/** Null if nothing is lost. */
-export function lostDataFinding(node: string, count: number): Text | null {
+/**
+ * Null if nothing is lost. Only a volume's data is certain to be needed. Other values may belong to an earlier version or
+ * a finished run, and a server that cannot start without one is a problem of its own.
+ */
+export function lostDataFinding(node: string, { count, includesVolume }: LostBlobs): Finding | null {
   if (count === 0) return null
+  const lost = `${node} cannot find ${counted(count, 'stored value')} on any node`
+  const copyBack = `The log of ${node} names the folders, under "stored-data-lost". If you have copies of their files, put them back, and wait a minute. Otherwise restore an earlier backup`
+  if (includesVolume)
+    return {
+      message: `${lost}, so a volume has lost data.`,
+      advice: `${copyBack}, or import or delete the volume. "quorate snapshot save NEW-FILE" names its server and its user.`,
+    }
   return {
-    message: `${node} cannot find ${counted(count, 'stored value')} on any node, so whatever needs that data fails.`,
-    advice: `"quorate snapshot save NEW-FILE" names the volumes and packages that lack data. Copy the missing files into the folder blobs of a node's data directory, or restore an earlier backup. To go on without that data, import or delete the volume, or delete the run or the server that it belongs to.`,
+    severity: 'warning',
+    message: `${lost}. No volume is affected, but a server, a run or a repeated call fails if it needs that data.`,
+    advice: `${copyBack}, or upload the same code again. The warning also ends when the version, run or answer that the data belongs to is deleted or expires.`,
   }
 }
 

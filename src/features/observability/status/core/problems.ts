@@ -254,7 +254,6 @@ const alertProblems: Record<Alert['rule'], AlertProblem | 'direct' | 'beside'> =
 export function problemsOfAlerts({ alerts, failedChecks, failingVolumes }: HealthFacts): Problem[] {
   const reported = new Set([
     ...failedChecks.flatMap(({ node, kind }) => (kind === 'disk' ? `resource_exhaustion ${node}/disk` : [])),
-    ...failedChecks.flatMap(({ node, kind }) => (kind === 'stored-data' ? `data_at_risk ${node}` : [])),
     ...failingVolumes.flatMap(({ server }) => [`volume_full ${server}`, `volume_failing ${server}`]),
   ])
   return alerts.flatMap(({ rule, subject, message, since }) => {
