@@ -25,7 +25,9 @@ const patchOf = ({ transport }, version: string) =>
   transport === 'http' ? { url: `http://boxes.test/${version}` } : { env: { VERSION: version } }
 
 /** Resolves with the rollout once it has ended, or with undefined if it does not. */
-function rolloutOf(stage: Stage, { name }, id: number | null | undefined) {
+async function rolloutOf(stage: Stage, { name }, id: number | null | undefined) {
+  // Without an id, a follower's view from before the request would pass for the end of its rollout.
+  if (!id) await stage.cluster.time.sleep(1000)
   const hasEnded = async () => {
     const { rollout, updating, install } = (await stage.send(adminKey, `GET /servers/${name}`)).body
     const isInstalled = (install?.status ?? 'failed') === 'failed'
@@ -59,8 +61,6 @@ async function changeServers(
       noteEnd('none')
       return undefined
     }
-    // Without an id, a follower's view from before the request would pass for the end of its rollout.
-    if (!body.rolloutId) await stage.cluster.time.sleep(1000)
     const rollout = await rolloutOf(stage, server, body.rolloutId)
     if (status !== 200 || !body.rolloutId || rollout?.id !== body.rolloutId) return undefined
     noteEnd(rollout.status)
