@@ -56,6 +56,8 @@ class WorkflowCluster {
   serve = ({ args }) => ({ structuredContent: args, isError: args.fail === true })
   /** The newest tables of any node. */
   tables = {}
+  /** The events that a node may log as errors. */
+  expectedErrors = new Set(['upstream-resting'])
   #serverNodes = null
   #processes = []
   #repairs = new Map()
@@ -134,7 +136,9 @@ class WorkflowCluster {
     try {
       return await time.run(work)
     } finally {
-      const errors = lines.filter(({ level, event }) => level === 'error' && event !== 'upstream-resting').map(lineText)
+      const errors = lines
+        .filter(({ level, event }) => level === 'error' && !this.expectedErrors.has(event))
+        .map(lineText)
       expectNone([...time.crashes, ...violations.map(({ detail }) => detail), ...errors])
     }
   }

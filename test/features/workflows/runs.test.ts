@@ -374,7 +374,9 @@ describe('data', () => {
     )
     await cluster.advance(3000)
     for (const { disk, dataDir } of nodes.map(cluster.node)) disk.system.remove(`${dataDir}/blobs`)
+    cluster.expectedErrors.add('stored-data-lost')
     expect((await cluster.reach(id)).status).toBe(status)
+    expect(cluster.cluster.lines.some(({ event }) => event === 'stored-data-lost')).toBe(status === 'failed')
   })
 
   it('deletes runs with their data by count and by age', async () => {
