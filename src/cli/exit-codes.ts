@@ -44,6 +44,7 @@ export const exitCodeOf: Readonly<Record<ErrorCode, ExitCode>> = {
   locked: exitCodes.failed,
   'duplicate-node': exitCodes.failed,
   'stale-generation': exitCodes.failed,
+  'history-diverged': exitCodes.failed,
   'wiped-node': exitCodes.failed,
   'wrong-cluster': exitCodes.failed,
   'wrong-secret': exitCodes.denied,

@@ -33,6 +33,7 @@ export const httpStatus: Readonly<Record<ErrorCode, HttpErrorStatus>> = {
   locked: 500,
   'duplicate-node': 500,
   'stale-generation': 500,
+  'history-diverged': 500,
   'wiped-node': 500,
   'wrong-cluster': 500,
   'wrong-secret': 500,

@@ -5,7 +5,7 @@
 import { OperatingError } from '../operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 11
+export const supportedFeatureLevel = 12
 
 /**
  * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
@@ -281,6 +281,9 @@ export const levelOf = {
   selfChecks: 11,
   /** The cluster records the fingerprints of its earlier secrets. */
   usedSecrets: 11,
+
+  /** Snapshots list the ids of recent terms, and the cluster records the nodes that have another history. */
+  histories: 12,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */
