@@ -18,12 +18,14 @@ import { batch, writeLevel7 } from '../test/fixtures/releases/level-7.ts'
 import { startShop, writeLevel8 } from '../test/fixtures/releases/level-8.ts'
 import { startBank, writeLevel9, writeLevel9Commands } from '../test/fixtures/releases/level-9.ts'
 import { writeCreatedCluster } from '../test/fixtures/releases/level-10.ts'
+import { writeInstallation } from '../test/fixtures/releases/level-11.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
 import { LocalRegistry } from './lib/local-registry.ts'
 import { repositoryRoot } from './lib/node-process.ts'
 import { lastRelease, releasedBuild } from './lib/released-build.ts'
+import { Checkout } from './lib/released/checkout.ts'
 
 /** Its one tool returns a different text each time. */
 const notesServer = inlineServer({
@@ -39,7 +41,8 @@ const workflow = {
   outputs: { start: '${{ steps.make.output.substring(0, 12) }}' },
 }
 
-const { cli } = await releasedBuild()
+const { cli, dir } = await releasedBuild()
+const release = new Checkout(dir)
 const target = path.join(repositoryRoot, 'test/fixtures/releases', lastRelease.commit)
 await mkdir(target)
 const webhook = await startWebhook(503)
@@ -177,8 +180,9 @@ try {
   await writeFile(path.join(target, 'connected.json'), await connectFile(cli))
   await writeFile(
     path.join(target, 'created-cluster.json.gz'),
-    gzipSync(JSON.stringify(await writeCreatedCluster(cli))),
+    gzipSync(JSON.stringify(await writeCreatedCluster(release))),
   )
+  await writeFile(path.join(target, 'installation.json.gz'), gzipSync(JSON.stringify(await writeInstallation(release))))
   console.log(Object.keys(stored).join('\n'))
 } catch (error) {
   await rm(target, { recursive: true })

@@ -19,6 +19,7 @@ export const releases = [
   { commit: 'd66f496f', version: '0.8.0', featureLevel: 8 },
   { commit: 'a83a906b', version: '0.9.0', featureLevel: 9 },
   { commit: 'c79b8f28', version: '0.10.0', featureLevel: 10 },
+  { commit: '42401daa', version: '0.11.0', featureLevel: 11 },
 ] as const
 
 export const [firstRelease, secondRelease, thirdRelease] = releases

@@ -6,7 +6,9 @@ import path from 'node:path'
 import { json } from 'node:stream/consumers'
 import { expect, it, onTestFinished } from 'vitest'
 import { releases } from '../../../scripts/lib/released-build.ts'
+import { Checkout } from '../../../scripts/lib/released/checkout.ts'
 import { frozenMachines } from '../../fixtures/releases/level-10.ts'
+import { frozenMachineKey, readLevel11 } from '../../fixtures/releases/level-11.ts'
 import { releasedCluster } from '../../fixtures/releases/read.ts'
 import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
@@ -33,9 +35,15 @@ async function unpack(frozen) {
   return { cluster, link: moved(frozen.link) }
 }
 
+async function expectLevel11(api, { usedSecrets }) {
+  const machineKey = await api('/whoami', 'GET', frozenMachineKey('n1'))
+  expect(machineKey).toMatchObject({ principal: 'key:quorate:root@n1', roles: ['admin'] })
+  expect((await api('/secret')).earlierSecretIds).toEqual(usedSecrets)
+}
+
 it.each(releases.slice(9))(
   'a cluster from "create" of $version keeps its members, its CA, a link and a backup',
-  async ({ commit }) => {
+  async ({ commit, featureLevel }) => {
     const frozen = releasedCluster(commit)
     const { cluster, link } = await unpack(frozen)
     const backup = readdirSync(cluster.at('a', 'backups')).find((name) => name.endsWith('.snapshot'))
@@ -54,9 +62,9 @@ it.each(releases.slice(9))(
     const [{ token: key }] = JSON.parse(cluster.read('a', '../.config/quorate/logins.json')).logins
     const port = await cluster.portOf('a')
     // TLS checks dates by the real clock, for which these certificates will expire one day.
-    const api = (route: string, method = 'GET') =>
+    const api = (route: string, method = 'GET', bearer = key) =>
       new Promise((resolve, reject) => {
-        const options = { method, rejectUnauthorized: false, headers: { authorization: `Bearer ${key}` } }
+        const options = { method, rejectUnauthorized: false, headers: { authorization: `Bearer ${bearer}` } }
         request(`https://127.0.0.1:${port}/v1${route}`, options, (response) => resolve(json(response)))
           .on('error', reject)
           .end()
@@ -65,6 +73,7 @@ it.each(releases.slice(9))(
     expect(await api('/raft')).toMatchObject({ voters: ['n1', 'n2', 'n4'], learners: ['n3'] })
     expect((await api('/members')).members.find(({ id }) => id === 'n3').downSince).toBeLessThan(frozen.time)
     expect((await api('/nodes/n9', 'DELETE')).error.message).toContain('an operator removed it')
+    if (featureLevel >= 11) await expectLevel11(api, frozen.level11)
 
     const certificate = cluster.at('e', 'data/tls/node.pem')
     void cluster.join('e', link).catch(() => undefined)
@@ -77,5 +86,19 @@ it.each(releases.slice(9))(
     expect(new X509Certificate(cluster.read('e', 'data/tls/node.pem')).verify(new X509Certificate(ca).publicKey)).toBe(
       true,
     )
+  },
+)
+
+it.each(releases.slice(10))(
+  'reads the directory ids, used secrets and used join tokens that $version has stored',
+  async ({ commit }) => {
+    const frozen = releasedCluster(commit)
+    const { cluster } = await unpack(frozen)
+    const found = await readLevel11(new Checkout(), cluster.at('a', 'data'))
+    expect(found).toEqual(frozen.level11)
+    expect(found.directories.map(([node]) => node)).toEqual(['n1', 'n2', 'n3', 'n4'])
+    expect(found.directories[0]).toEqual(['n1', found.directory])
+    expect(found.usedSecrets).toHaveLength(2)
+    expect(found.tokenUses).not.toEqual([])
   },
 )
