@@ -1,8 +1,16 @@
 import { RunBounds } from '../../features/security/access/run-bounds.ts'
 import { authorizationState } from '../../features/security/authorization-server/state.ts'
+import { workflowState } from '../../features/workflows/state/module.ts'
+import { stemsFromOneOff } from '../../features/workflows/state/run-owner.ts'
 import type { Parts } from '../parts.ts'
 
 /** It keeps no state, so each part of the node makes its own. */
 export function runBoundsOf({ access, cluster, clock }: Parts<'access' | 'cluster'>): RunBounds {
-  return new RunBounds({ policies: access.policies, authorization: cluster.module(authorizationState), clock })
+  const { specs } = cluster.module(workflowState).tables
+  return new RunBounds({
+    policies: access.policies,
+    authorization: cluster.module(authorizationState),
+    stemsFromOneOff: (run) => stemsFromOneOff(specs, run),
+    clock,
+  })
 }

@@ -63,6 +63,14 @@ export const clusterMutants: readonly Mutant[] = [
     within: 'test/cluster-simulation/workflows/failing-account.test.ts',
   },
   {
+    name: 'unmarked-one-off-run-outlives-its-key',
+    what: 'a one-off run from below level 5 goes on under a new key of the same name',
+    file: 'src/features/security/access/run-bounds.ts',
+    search: ' || (workflow !== undefined && this.#ports.stemsFromOneOff(workflow.run))',
+    replace: '',
+    within: 'test/cluster-simulation/rights/unmarked-runs.test.ts',
+  },
+  {
     name: 'volume-is-read-without-its-lease',
     what: 'a node that is cut off answers from old data',
     file: 'src/features/servers/volumes/stage.ts',

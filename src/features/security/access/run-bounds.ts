@@ -28,6 +28,8 @@ import type { Origin } from '../../../model/identity/holding.ts'
 export type RunBoundsPorts = {
   readonly policies: Pick<PolicyStore, 'current'>
   readonly authorization: ModuleHandle<typeof authorizationState>
+  /** Whether a one-off run is this run, or has started it. */
+  readonly stemsFromOneOff: (run: string) => boolean
   readonly clock: Clock
 }
 
@@ -55,8 +57,8 @@ export class RunBounds {
   /** What has ended that a run with this context depends on, or null. */
   endOf(context: RequestContext): 'person' | 'key' | 'grant' | null {
     if (this.isRemoved(context.principal)) return 'person'
-    if (context.isOneOff && this.hasKeyEnded(context.principal)) return 'key'
-    if (context.isOneOff && this.#ports.policies.current.isLeaked(context.principal)) return 'key'
+    const isKeyInvalid = this.hasKeyEnded(context.principal) || this.#ports.policies.current.isLeaked(context.principal)
+    if (isKeyInvalid && this.#isOneOff(context)) return 'key'
     return this.#hasGrantEnded(context) ? 'grant' : null
   }
 
@@ -116,13 +118,19 @@ export class RunBounds {
     )
   }
 
-  #hasGrantEnded({ grant: id, principal, isOneOff }: RequestContext): boolean {
+  /** The context of a run that began below feature level 5 has no mark, so the stored run must tell. */
+  #isOneOff({ isOneOff, workflow }: RequestContext): boolean {
+    return isOneOff === true || (workflow !== undefined && this.#ports.stemsFromOneOff(workflow.run))
+  }
+
+  #hasGrantEnded(context: RequestContext): boolean {
+    const { grant: id, principal } = context
     const { authorization, policies, clock } = this.#ports
     if (id === undefined) return false
     const grant = authorization.tables.grants.get(id)
     if (grant !== undefined)
       return grant.login === undefined && policies.current.grantor(grant.owner, grant.createdAt) === undefined
     // A grant may lapse with the issuer's token, and the run of a stored workflow outlasts that token.
-    return isOneOff === true || (principal?.expiresAt ?? Infinity) > clock.now()
+    return this.#isOneOff(context) || (principal?.expiresAt ?? Infinity) > clock.now()
   }
 }

@@ -5,7 +5,7 @@
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isGuardCall, type Principal, type RequestContext } from '../../../model/identity/principal.ts'
-import { isOneOff, type Run, type RunSpec } from './records.ts'
+import { isOneOff, type Run, type RunSpec, type WorkflowTables } from './records.ts'
 
 /** A run belongs to the principal that its steps act as. Undefined if there is no such run. */
 export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolean | undefined {
@@ -19,6 +19,19 @@ export function isRunOf(spec: RunSpec | undefined, principal: Principal): boolea
 export function boundsOf(spec: RunSpec): RequestContext {
   const { context } = spec
   return isOneOff(spec) && context.workflow === undefined ? { ...context, isOneOff: true } : context
+}
+
+/** Whether the run is one-off, or was started by such a run: as a child or by a step, directly or through other runs. */
+export function stemsFromOneOff(specs: Pick<WorkflowTables['specs'], 'get'>, run: string): boolean {
+  const visited = new Set<string>()
+  // The id of a deleted run can be used again, so the starters may form a cycle.
+  for (let spec = specs.get(run); spec !== undefined && !visited.has(spec.id);) {
+    visited.add(spec.id)
+    const starter = spec.parent?.run ?? spec.context.workflow?.run
+    if (starter === undefined) return isOneOff(spec)
+    spec = specs.get(starter)
+  }
+  return false
 }
 
 /** Whether the run starts no further steps, or has been asked not to. */
