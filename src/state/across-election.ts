@@ -1,4 +1,4 @@
-/** Lets a write outlast a change of leader, which a drain causes on purpose and which takes only a moment. */
+/** Lets a write outlast the election after a leader has failed. Every write outlasts a handover; see proposals.ts. */
 import { OperatingError } from '../model/operating-error.ts'
 import type { Clock } from '../std/clock.ts'
 import { pause } from '../std/pause.ts'

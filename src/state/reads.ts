@@ -3,6 +3,7 @@ import { deferred } from '../std/deferred.ts'
 import type { Deferred } from '../std/deferred.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Index } from '../cluster/raft/entry.ts'
+import { handoverRetryMs, type Handover } from './handover.ts'
 
 /**
  * Linearizable reads. Each read waits for a read index that was requested after the read arrived, then for the state to
@@ -77,8 +78,15 @@ export class Reads {
     this.#sendRequest()
   }
 
-  /** Called by consensus: no leader confirmed the request. */
+  /** Called by consensus: no leader confirmed the request. During a handover, it is repeated shortly. */
   refused(id: number): void {
+    const request = this.#inFlight.get(id)
+    if (request !== undefined && this.#options.handover.isRecent) {
+      request.timer.cancel()
+      const timer = this.#options.clock.after(handoverRetryMs, () => this.#retryRequest(id))
+      this.#inFlight.set(id, { ...request, timer })
+      return
+    }
     const why = new OperatingError('no-leader', 'read: no leader confirmed it; an election may be under way', retrySoon)
     for (const read of this.#take(id)) if (!this.#confirmed.has(read)) read.settled.reject(why)
     this.#sendRequest()
@@ -154,6 +162,7 @@ export type ReadsOptions = {
   /** Requests a read index. Consensus calls `readable` or `refused` with the id, unless the request is lost. */
   readonly requestReadIndex: (id: number) => void
   readonly appliedIndex: () => Index
+  readonly handover: Pick<Handover, 'isRecent'>
   readonly clock: Clock
 }
 

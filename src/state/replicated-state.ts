@@ -1,7 +1,5 @@
 import { assert } from '../std/assert.ts'
-import type { Clock, Timer } from '../std/clock.ts'
-import { deferred } from '../std/deferred.ts'
-import type { Deferred } from '../std/deferred.ts'
+import type { Clock } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
 import type { ProposalId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
@@ -9,7 +7,7 @@ import { decodeConfiguration } from '../cluster/raft/configuration.ts'
 import type { Configuration, ConfigurationChange } from '../cluster/raft/configuration.ts'
 import type { Entry, Index, Term } from '../cluster/raft/entry.ts'
 import type { ProposalContent, RefusalReason } from '../cluster/raft/messages.ts'
-import { CommitPace } from './commit-pace.ts'
+import { Handover, type Leadership } from './handover.ts'
 import { Intake } from './intake.ts'
 import type { RestoredSnapshot } from './intake.ts'
 import type { CoreCommand, Logged, Tagged } from './machine/command-codec.ts'
@@ -19,9 +17,9 @@ import type { MachineImage, RecordLists } from './machine/snapshot-codec.ts'
 import type { StateMachine } from './machine/state-machine.ts'
 import { moduleHandle } from './module-handle.ts'
 import type { ModuleHandle } from './module-handle.ts'
+import { Proposals, type Proposal } from './proposals.ts'
 import { Reads } from './reads.ts'
 import type { ReadStats } from './reads.ts'
-import { refusal } from './refusal.ts'
 
 /**
  * This node's copy of the replicated state. It submits proposals to consensus, applies committed entries, and resolves
@@ -34,9 +32,9 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   readonly #state: StateMachine<Own, Lists>
   readonly #moduleWatchers = new Set<(module: string, change: ModuleChange) => void>()
   readonly #options: ClusterOptions
-  readonly #pending = new Map<ProposalId, PendingProposal>()
+  readonly #proposals: Proposals
   readonly #reads: Reads
-  readonly #pace: CommitPace
+  readonly #handover: Handover
   /** The term of the last applied entry. */
   #term: Term = 0
   /** The last applied configuration. Every log starts with one. */
@@ -48,11 +46,13 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   #ended: OperatingError | null = null
 
   constructor(state: StateMachine<Own, Lists>, options: ClusterOptions) {
-    const { requestReadIndex, clock } = options
+    const { requestReadIndex, submit, nextId, clock } = options
+    const handover = new Handover(clock)
     this.#options = options
     this.#state = state
-    this.#pace = new CommitPace(clock)
-    this.#reads = new Reads({ requestReadIndex, clock, appliedIndex: () => this.#state.appliedIndex })
+    this.#handover = handover
+    this.#proposals = new Proposals({ submit, nextId, handover, clock, term: () => this.#term })
+    this.#reads = new Reads({ requestReadIndex, handover, clock, appliedIndex: () => this.#state.appliedIndex })
     this.#intake = new Intake({
       state: this.#state,
       apply: (entries) => this.#apply(entries),
@@ -94,12 +94,12 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   /** The numbers of pending proposals and linearizable reads on this node. */
   get queues(): { readonly proposals: number; readonly reads: number } {
-    return { proposals: this.#pending.size, reads: this.#reads.waiting }
+    return { proposals: this.#proposals.size, reads: this.#reads.waiting }
   }
 
   /** The time limit for a write whose result the node needs. A limit that a user has given is never stretched. */
   patienceMs(leastMs: number): number {
-    return this.#pace.patienceMs(leastMs)
+    return this.#proposals.pace.patienceMs(leastMs)
   }
 
   /** Resolves to the command's result. See the class comment for the errors. */
@@ -110,35 +110,18 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   /** Like `propose`, but a command with an idempotency key is applied once, and repeats get the first result. */
   proposeOnce(envelope: Logged<Own>, timeoutMs: number): Promise<CommandResult> {
     const content = { kind: 'command', data: this.#state.commands.encode(envelope) } as const
-    return this.#propose(content, { title: this.#state.commands.title(envelope.command), change: null, timeoutMs })
+    return this.#propose({ content, title: this.#state.commands.title(envelope.command), change: null, timeoutMs })
   }
 
   /** Resolves when the change is committed. `change-under-way` and `change-refused` mean that nothing was logged. */
   async change(change: ConfigurationChange, timeoutMs: number): Promise<void> {
     this.#changes += 1
     const title = `${titles[change.kind]} ${change.node}`
-    await this.#propose({ kind: 'change', change }, { title, change: change.kind, timeoutMs })
+    await this.#propose({ content: { kind: 'change', change }, title, change: change.kind, timeoutMs })
   }
 
-  #propose(content: ProposalContent, { title, change, timeoutMs }: Proposal): Promise<CommandResult> {
-    if (this.#ended !== null) return Promise.reject(this.#ended)
-    if (this.#pending.size >= pendingMax) {
-      return Promise.reject(
-        new OperatingError('overloaded', `${title}: ${pendingMax} writes are already pending on this node`, retrySoon),
-      )
-    }
-    const { clock, nextId, submit } = this.#options
-    const id = nextId()
-    const settled = deferred<CommandResult>()
-    const timer = clock.after(timeoutMs, () => {
-      this.#take(id)?.settled.reject(
-        new OperatingError('outcome-unknown', `${title}: no outcome within ${timeoutMs} ms`),
-      )
-    })
-    this.#pending.set(id, { settled, timer, title, change })
-    this.#pace.proposed(id, this.#term)
-    submit(id, content)
-    return settled.promise
+  #propose(proposal: Proposal): Promise<CommandResult> {
+    return this.#ended === null ? this.#proposals.propose(proposal) : Promise.reject(this.#ended)
   }
 
   /** A linearizable read: resolves once the state holds everything that was committed before the call. */
@@ -190,9 +173,12 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   /** Called by consensus when it refuses a proposal from this node. */
   refused(id: ProposalId, why: RefusalReason): void {
-    this.#pace.ended(id, null)
-    const pending = this.#take(id)
-    pending?.settled.reject(refusal(pending, why))
+    this.#proposals.refused(id, why)
+  }
+
+  /** Called by consensus with each new status, before the refusals that a change of leader causes. */
+  observeLeadership(leadership: Leadership): void {
+    this.#handover.observe(leadership)
   }
 
   /** Called by consensus: the read may proceed once `index` is applied. */
@@ -215,10 +201,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     if (this.#ended !== null) return
     this.#ended = why
     this.#intake.end()
-    for (const [id, { title }] of this.#pending) {
-      const error = new OperatingError('outcome-unknown', `${title}: this node stopped before the outcome was known`)
-      this.#take(id)?.settled.reject(error)
-    }
+    this.#proposals.stop(why)
     this.#reads.stop(why)
     this.#moduleWatchers.clear()
     this.onEnded(why)
@@ -251,9 +234,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
       const result = this.#state.apply({ index, time, command })
       this.#term = entry.term
       if (entry.kind === 'configuration') this.#configuration = decodeConfiguration(entry.data) ?? this.#configuration
-      if (id === '') continue
-      this.#pace.ended(id, entry.term)
-      this.#take(id)?.settled.resolve(result)
+      if (id !== '') this.#proposals.applied(id, entry.term, result)
     }
     this.#applied()
   }
@@ -274,14 +255,6 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     for (const changed of this.#state.modules.takeChanges())
       for (const watcher of this.#moduleWatchers) watcher(...changed)
     this.onApplied()
-  }
-
-  #take(id: ProposalId): PendingProposal | undefined {
-    const pending = this.#pending.get(id)
-    if (pending === undefined) return undefined
-    this.#pending.delete(id)
-    pending.timer.cancel()
-    return pending
   }
 }
 
@@ -314,13 +287,6 @@ export type ClusterStats = ReadStats & {
   readonly answers: number
 }
 
-/** `title` names the operation in error messages. */
-type Titled = { readonly title: string; readonly change: ConfigurationChange['kind'] | null }
-type Proposal = Titled & { readonly timeoutMs: number }
-type PendingProposal = Titled & { readonly settled: Deferred<CommandResult>; readonly timer: Timer }
-
-/** Maximum pending proposals on this node. */
-const pendingMax = 4096
 const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const
 
 const titles: Readonly<Record<ConfigurationChange['kind'], string>> = {

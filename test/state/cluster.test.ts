@@ -91,7 +91,6 @@ describe('the replicated state', () => {
   it.each<[RefusalReason, string]>([
     ['no-leader', 'no-leader'],
     ['not-leader', 'no-leader'],
-    ['transferring', 'no-leader'],
     ['overloaded', 'overloaded'],
     ['disk-full', 'disk-full'],
     ['too-large', 'too-large'],

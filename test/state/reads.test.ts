@@ -41,7 +41,12 @@ class HandClock implements Clock {
 function makeReads(clock: Clock = realClock): { reads: Reads; asked: number[]; state: { applied: number } } {
   const asked: number[] = []
   const state = { applied: 0 }
-  const reads = new Reads({ requestReadIndex: (id) => asked.push(id), appliedIndex: () => state.applied, clock })
+  const reads = new Reads({
+    handover: { isRecent: false },
+    requestReadIndex: (id) => asked.push(id),
+    appliedIndex: () => state.applied,
+    clock,
+  })
   return { reads, asked, state }
 }
 

@@ -165,13 +165,14 @@ export class RaftDriver {
     const newest = apply.at(-1) ?? restore
     if (newest !== null) this.rollbacks.advance(newest.index)
     for (const { id, index } of reads) events.readable(id, index)
-    for (const id of readsRefused) events.readRefused(id)
-    for (const { id, why } of refused) events.refused(id, why)
     counters.refusals += refused.length
     if (status !== null) {
       this.#isLeader = status.role === 'leader'
       changed(status)
     }
+    // After the status, which tells the node whether to wait for a new leader.
+    for (const id of readsRefused) events.readRefused(id)
+    for (const { id, why } of refused) events.refused(id, why)
     if (this.#isLeader && newest !== null) this.#announceSoon(newest.index)
     if (persist !== null || apply.length > 0) advanced()
   }

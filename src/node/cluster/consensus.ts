@@ -150,6 +150,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
       status(next) {
         const newLeader = next.raft !== null && next.raft.leader !== null && next.raft.leader !== status.raft?.leader
         status = next
+        if (next.raft !== null) cluster.observeLeadership(next.raft)
         if (newLeader) news()
         tell(statusListeners)
       },

@@ -49,3 +49,29 @@ it('loses no write in a rolling restart, and waits for no election timeout', () 
     expect(new Set(entries.map(({ key }) => key))).toEqual(new Set(written))
   })
 })
+
+const requests = {
+  'a write of a key': (name) => [`PUT /kv/${name}`, { value: 1, ifRevision: 0 }],
+  'a new API key': (name) => ['POST /keys', { name, roles: ['client'] }],
+  'a new workflow': (name) => [`PUT /workflows/${name}`, { steps: { say: { value: 1 } } }],
+  'a linearizable read': () => ['GET /kv'],
+}
+
+// The first two fail if they are applied twice.
+it.each(Object.keys(requests))('completes %s through every node while leadership is handed over', (kind) =>
+  simulate({}, async (cluster) => {
+    for (let round = 0; round < 3; round++) {
+      const leader = leaderOf(cluster)
+      const errors = Array.from({ length: 45 }, async (_, index) => {
+        await cluster.time.sleep(index)
+        const [route, body] = requests[kind](`name-${round}-${index}`)
+        const machine = cluster.machines[index % 3]
+        return (await cluster.send(adminKey, route, body, { machine })).body.error?.message
+      })
+      await cluster.admin('POST /raft/transfer', { forward: true })
+      expect((await Promise.all(errors)).filter(Boolean)).toEqual([])
+      expect(leaderOf(cluster)).not.toBe(leader)
+      await cluster.time.sleep(5000)
+    }
+  }),
+)

@@ -410,7 +410,7 @@ describe('log time', () => {
     const world = await new World().with(s1)
     world.isLeader = true
     await world.pass(60_000)
-    await world.refuse('transferring')
+    await world.refuse('no-leader')
     await world.pass(1000)
     expect(world.proposed).toEqual([{ kind: 'session-touch', ids: [] }])
   })
