@@ -106,3 +106,26 @@ it('leaves out nested keys beyond the limit, and still resolves the others', asy
   expect(index.isComplete).toBe(false)
   expect(await finish(index.resolve('margin'))).toMatchObject({ score: 1 })
 })
+
+const tables = ['old_invoices', 'invoices', 'order_lines', 'Cafés', 'sales_2024']
+const schemas = tables.map((table) => ({ uri: `db://${table}`, name: `"${table}" database schema`, contents: [] }))
+const database = await finish(
+  Entities.index([{ name: 'db', priority: 1, resources: schemas }, server('other', 0, ['lines'])]),
+)
+
+it.each([
+  ['invoices', 'db://invoices'],
+  ['OrderLines', 'db://order_lines'],
+  ['cafes', 'db://Cafés'],
+  ['sales 2024', 'db://sales_2024'],
+  ['lines', 'other://x'],
+  ['liness', 'other://x'],
+  ['voices', undefined],
+  ['sales 202', undefined],
+])('resolves %s by whole words of a name only if nothing else matches', async (name, uri) => {
+  expect((await finish(database.resolve(name)))?.entity.uri).toBe(uri)
+})
+
+it('matches no words of a name above the default threshold', async () => {
+  expect(await finish(database.resolve('invoices', 0.9))).toBeNull()
+})

@@ -12,14 +12,15 @@ import {
 import { RawJson } from '../../../../operations/raw-json.ts'
 import type { View } from '../../../../operations/operation.ts'
 import type { GatheredResource, GatheredServer, resolution } from '../operations.ts'
-import { normalize, similarity, wordsOf } from './names.ts'
+import { hasWords, normalize, similarity, wordsOf } from './names.ts'
 
 /**
  * Finds the server that defines a name. An _entity_ is a resource's name, or a key in a JSON resource, such as `orders`
  * in `{"orders": {...}}`. This class indexes the entities of resources that have been read from several servers.
  *
- * An exact match beats one that differs in case or separators, which beats a typo. Among equally good matches, the
- * order of the servers decides. Nested keys such as `type` are often incidental, so they lose to every other entity of
+ * An exact match beats one that differs in case or separators, which beats a typo. If none of these is found, whole
+ * words of a longer name match. Among equally good matches, the order of the servers decides.
+ * Nested keys such as `type` are often incidental, so they lose to every other entity of
  * that name.
  */
 export class Entities {
@@ -69,11 +70,7 @@ export class Entities {
   *resolve(name: string, threshold = thresholdDefault): Work<Resolution | null> {
     const key = normalize(name)
     const groups = this.#named(key)
-    if (groups.every((same) => same.length === 0))
-      return resolutionOf([
-        ...(yield* similar(this.#byName, key, threshold)),
-        ...(yield* similar(this.#nestedByName, key, threshold)),
-      ])
+    if (groups.every((same) => same.length === 0)) return yield* this.#resolveInexact(key, threshold)
     return resolutionOf(
       groups.flatMap((same) =>
         same
@@ -82,6 +79,15 @@ export class Entities {
           .sort((a, b) => b.score - a.score),
       ),
     )
+  }
+
+  *#resolveInexact(key: string, threshold: number): Work<Resolution | null> {
+    const typos = [
+      ...(yield* similar(this.#byName, key, threshold)),
+      ...(yield* similar(this.#nestedByName, key, threshold)),
+    ]
+    if (typos.length > 0 || wordScore < threshold) return resolutionOf(typos)
+    return resolutionOf([...(yield* containing(this.#byName, key)), ...(yield* containing(this.#nestedByName, key))])
   }
 
   /** The entities and the nested keys with a normalized name, each in the order of the servers. */
@@ -138,6 +144,7 @@ export const keyDepthMax = 5
 const thresholdDefault = 0.8
 const normalizedScore = 0.99
 const typoScoreMax = 0.98
+const wordScore = thresholdDefault
 const entitiesMax = 250_000
 const batchSize = 256
 const mentionsMax = 32
@@ -189,6 +196,22 @@ function* similar(byName: ReadonlyMap<string, readonly Entity[]>, key: string, t
     if (score > 0 && score >= threshold) for (const each of entities) matches.push({ ...each, score })
   }
   return matches.sort((a, b) => (a.priority === b.priority && b.score - a.score) || a.rank - b.rank)
+}
+
+/** The shortest name comes first, so that `invoices` finds the table `invoices` before `old_invoices`. */
+function* containing(byName: ReadonlyMap<string, readonly Entity[]>, key: string): Work<Scored[]> {
+  const matches: Scored[] = []
+  let count = 0
+  for (const [other, entities] of byName) {
+    if ((count += 1) % batchSize === 0) yield
+    if (!other.includes(key)) continue
+    for (const each of entities) {
+      if (hasWords(each.entity.name, key)) matches.push({ ...each, score: wordScore })
+      yield
+    }
+  }
+  const byLength = (a: Entity, b: Entity): number => a.entity.name.length - b.entity.name.length
+  return matches.sort((a, b) => (a.priority === b.priority && byLength(a, b)) || a.rank - b.rank)
 }
 
 const tooManyEntities = (): OperatingError =>

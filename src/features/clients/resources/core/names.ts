@@ -20,6 +20,24 @@ export function normalize(name: string): string {
   )
 }
 
+/** Only the start of a longer name is searched for words. */
+const searchedLengthMax = 256
+
+/** Whether one word of the name, or several in a row, have this normalized form. */
+export function hasWords(name: string, key: string): boolean {
+  const words = wordsOf(name.slice(0, searchedLengthMax))
+  // The last word may have been cut.
+  if (name.length > searchedLengthMax) words.pop()
+  return words.some((_, start) => {
+    for (let end = start + 1; end <= words.length; end += 1) {
+      const phrase = normalize(words.slice(start, end).join(' '))
+      if (phrase === key) return true
+      if (!key.startsWith(phrase)) break
+    }
+    return false
+  })
+}
+
 /** The share of characters that two normalized names have in common, from 0 to 1. A different number is not a typo. */
 export function similarity(a: string, b: string): number {
   const edits = distance(a, b)
