@@ -12,7 +12,7 @@ import { ProcessLifecycle, type Event, type Restart } from '../../../process/lif
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import type { JsonText } from '../../../std/json/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
@@ -36,6 +36,7 @@ import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 import type { Pool } from '../../../process/pool.ts'
 import type { Start } from '../../../process/start-turns.ts'
 import { describeStatus, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
+import { patched } from '../../protocol/modern.ts'
 
 /** What all loops of one server have in common. */
 export type LoopSettings = Omit<ConnectionOptions, 'server' | 'identity' | 'audience' | 'openLink' | 'ended'> &
@@ -271,7 +272,7 @@ export class ConnectionLoop {
     const hold = this.#lifecycle.holdAt(clock.monotonic())
     if (hold?.kind === 'refuse') {
       const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(hold.ms)} ms${this.#advice}`
-      return { kind: 'not-sent', error: unavailable(message, this.#said) }
+      return { kind: 'not-sent', error: unavailable(message, withAdvice(this.#said, this.#advice)) }
     }
     if (hold !== null) {
       const leftMs = deadline - clock.monotonic()
@@ -366,8 +367,9 @@ export class ConnectionLoop {
 
   #failure(attempt: Attempt, said?: JsonText): OperatingError {
     const { server, title } = this.#options
-    const message = `server ${server.name} failed to open a ${title} (${attempt.reason})${this.#adviceFor(attempt)}`
-    return unavailable(message, said, this.#remainingWait())
+    const advice = this.#adviceFor(attempt)
+    const message = `server ${server.name} failed to open a ${title} (${attempt.reason})${advice}`
+    return unavailable(message, withAdvice(said, advice), this.#remainingWait())
   }
 
   /** Advice for a server that may allow only one process or connection: it is ready, but a second one fails. */
@@ -448,6 +450,13 @@ function isRefused(call: Call, { notified }: Attempt): boolean {
 
 function refusedWith(problem: string, response: ErrorStatus): OperatingError {
   return unavailable(`${problem}: it answered with ${describeStatus(response)}`, undefined, response)
+}
+
+/** A client gets the server's own error in place of the node's, so that error must carry the advice too. */
+function withAdvice(said: JsonText | undefined, advice: string): JsonText | undefined {
+  if (said === undefined || advice === '') return said
+  const message = jsonScalarAt(said, 'message')
+  return typeof message === 'string' ? patched(said, { message: toJsonText(message + advice) }) : said
 }
 
 /** `said` is the server's own error. It was addressed to this client alone, so it can be passed on. */

@@ -188,21 +188,28 @@ describe('sessions', () => {
 })
 
 describe('a server that refuses a second connection', () => {
+  const alreadyInitialized = { error: { code: -32_600, message: 'Invalid Request: Server already initialized' } }
+
   async function failureOf(refuse) {
     let connections = 0
-    const server = await serve(({ method, res }) => {
+    const server = await serve(({ id, method, res }) => {
       if (method !== 'initialize') return false
       res.setHeader('mcp-session-id', 'only')
-      return ++connections > 1 && refuse(res)
+      return ++connections > 1 && refuse(res, id)
     })
     const test = await connect(server)
-    return (await test.call('s', 'x', {}, { session: addSession(test, 'a') })).error.message
+    const { error } = await test.call('s', 'x', {}, { session: addSession(test, 'a') })
+    // A client gets the server's own error, if there is one.
+    return error.said === undefined ? error.message : JSON.parse(error.said).message
   }
 
   it.each([
     ['status 400', (res) => res.writeHead(400).end('Server already initialized')],
     ['status 500', (res) => res.writeHead(500).end('Already connected to a transport')],
     ['a closed socket', (res) => res.destroy()],
+    ['error -32600', (res, id) => res.writeHead(200, json).end(response(id, alreadyInitialized))],
+    ['error -32600 and status 400', (res, id) => res.writeHead(400, json).end(response(id, alreadyInitialized))],
+    ['error -32600 without an id', (res) => res.writeHead(400, json).end(response(null, alreadyInitialized))],
   ])('with %s gets the advice to share one', async (_, refuse) =>
     expect(await failureOf(refuse)).toMatch(
       /only one connection at a time, set "isolation: shared", and make it exclusive/,
