@@ -22,8 +22,18 @@ import type { Instance } from './instance.ts'
 import { asksForGpu } from './spec.ts'
 import { hasDocument, type ApiDocument } from '../model/server/http-api.ts'
 import { volumeAccessOf } from '../model/server/volume-access.ts'
+import { requireSendableHeaders } from '../model/server/sendable-headers.ts'
 
-const startSteps: readonly StartStep[] = [packaged, httpApi, credentials, fencingToken, devices, volume, sandbox]
+const startSteps: readonly StartStep[] = [
+  checkedHeaders,
+  packaged,
+  httpApi,
+  credentials,
+  fencingToken,
+  devices,
+  volume,
+  sandbox,
+]
 
 /** A step that does not concern the server returns the launch at once, so that it costs other servers nothing. */
 type StartStep = (launch: Launch, context: StartContext) => Launch | Promise<Launch>
@@ -94,6 +104,12 @@ function httpApi(launch: Launch, context: StartContext): Launch | Promise<Launch
   const { restartedAt, rolledAt } = context.instance.launched
   const opening = context.documents.open(server, Math.max(restartedAt, rolledAt))
   return context.fetching('its OpenAPI operations', opening).then(serve)
+}
+
+/** Without this check, a server with an invalid header would seem unreachable. */
+function checkedHeaders(launch: Launch): Launch {
+  requireSendableHeaders(launch.server)
+  return launch
 }
 
 /** Fills in the shared credentials. A personal server gets each principal's when that principal connects. */

@@ -16,6 +16,7 @@ import type { Version } from './state/versions.ts'
 import { homeWarnings } from './trust-domain.ts'
 import { withDigest, withDocumentReset, type PreparedDocument } from './api-document.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
+import { requireSendableHeaders } from '../../../model/server/sendable-headers.ts'
 
 /**
  * Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does
@@ -53,6 +54,7 @@ export class Revisions {
     const switches = Object.entries({ package: packaged, api }).filter(([, value]) => (value ?? false) !== false)
     const entry = { ...rest, ...Object.fromEntries(switches) }
     let checked = checkEntry(name, entry, this.#registry)
+    requireSendableHeaders(checked.server)
     const needed = levelNeededBy(checked.server)
     if (needed !== null)
       await this.#registry.state.requireLevel(needed.level, `server "${name}": ${needed.keys.join(', ')}`)
