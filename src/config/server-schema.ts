@@ -155,6 +155,7 @@ export const serverSchema = z.strictObject({
     about: 'who shares a process or connection: everybody, one session, or one principal',
     ...oneOf(configuredIsolations),
   }),
+  questions: optionalFlag("clients that can answer get the server's questions, also with isolation: shared"),
   lostState: optionalText<LostStatePolicy>({
     about:
       'whether the first call after a process was replaced fails, or runs and reports the lost state; fail if omitted',

@@ -104,6 +104,7 @@ export const impersonalTables: readonly string[] = [
   'used-secrets.ids',
   'used-secrets.starts',
   'processes.servers',
+  'questions.servers',
   'audit.chains',
   'audit.closed',
   'usage.disks',

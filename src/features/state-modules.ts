@@ -6,7 +6,7 @@ import { outagesState } from './cluster/membership/state/outages.ts'
 import { tokenUsesState } from './cluster/membership/state/token-uses.ts'
 import { usedSecretsState } from './cluster/secret-rotation/state.ts'
 import { placementState } from './servers/placement/state.ts'
-import { affinityState, processesState } from './servers/bindings/state.ts'
+import { affinityState, processesState, questionsState } from './servers/bindings/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
 import { callKeysState } from './clients/idempotency/state.ts'
 import { subscriptionsState } from './clients/events/state.ts'
@@ -46,6 +46,7 @@ export const stateModules: readonly StateModule[] = [
   accessState,
   affinityState,
   processesState,
+  questionsState,
   approvalsState,
   policiesState,
   auditState,

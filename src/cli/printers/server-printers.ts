@@ -70,6 +70,7 @@ export function printServer(terminal: Terminal, server: Row): void {
     ]),
     ...listOf(server, 'refusals').map((each): Pair => ['refused', oneLine(refusalText(each))]),
     ...warningsOf(server).map((text): Pair => ['warning', oneLine(text)]),
+    ...notesOf(server).map((text): Pair => ['note', oneLine(text)]),
     ...listOf(server, 'problems').map((each): Pair => [
       `problem.${fieldText(each, 'node')}`,
       oneLine(fieldText(each, 'message')),
@@ -120,6 +121,11 @@ function stderrOf({ stderr }: Row): string[] {
 
 export function warningsOf({ warnings }: Row): string[] {
   return Array.isArray(warnings) ? warnings.map(String) : []
+}
+
+/** A node of an older release sends none. */
+export function notesOf({ notes }: Row): string[] {
+  return Array.isArray(notes) ? notes.map(String) : []
 }
 
 export function warnOfRefusals(terminal: Terminal, server: Row): void {

@@ -104,7 +104,7 @@ export type LocalServers = {
 }
 
 /** What the node's other features give to its servers. */
-export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes'>> & {
+export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes' | 'asking'>> & {
   readonly documents: RegistryDocuments
 }
 
@@ -189,7 +189,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const upstreams: LocalReplicas = new LocalReplicas({
     node,
     upstreams: connections,
-    providers: (): Required<Providers> => ({ ...options.features(), units, sandboxHost, processes }),
+    providers: (): Required<Providers> => ({ ...options.features(), units, sandboxHost, processes, asking }),
     notifySession: (session, notification) => notificationQueues.put(session, notification),
     onStatus(server, status) {
       const running = upstreams.definition(server)
@@ -206,7 +206,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   })
   const policyOf: PolicyLookup = (name) => registry.entries.get(name)?.policy
   const bindings = makeBindings({ ...options, node, registry, policyOf })
-  const { processes } = bindings
+  const { processes, asking } = bindings
 
   // The choice of the servers that run here.
   const unitNames = declaredUnits(config.node.capacity)
@@ -307,6 +307,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       runner.stop()
       sandboxHost.stop()
       processes.stop()
+      asking.stop()
       suspended.stop()
       resumableCalls.stop()
       notificationQueues.stop()

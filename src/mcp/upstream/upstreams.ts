@@ -58,7 +58,7 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'rights'> &
+export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'asking' | 'rights'> &
   RootsProviders & { readonly accounts?: Accounts }
 
 /** Where the connections get their settings, and report to. */
@@ -108,7 +108,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, pins, notifyStream, processes, rights } = providers
+    const { accounts, pins, notifyStream, processes, asking, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -144,6 +144,7 @@ export class Upstreams {
       pins,
       notifyStream,
       processes,
+      asking,
       rights,
       roots: rootsFor(server, providers),
       server,

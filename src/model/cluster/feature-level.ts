@@ -284,6 +284,8 @@ export const levelOf = {
 
   /** Snapshots list the ids of recent terms, and the cluster records the nodes that have another history. */
   histories: 12,
+  /** `questions` in a server's entry, and the record of the shared servers that have asked one. */
+  questions: 12,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

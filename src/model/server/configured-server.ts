@@ -26,6 +26,8 @@ export type ConfiguredServer = {
   readonly asksForProgress?: true
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
+  /** Clients that can answer get the server's questions; see questions.ts. */
+  readonly questions?: boolean | null
   /**
    * What the next call gets after its process was replaced: an error, or its result with a lost-state notification.
    * Unset means `fail`.

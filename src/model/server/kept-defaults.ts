@@ -43,7 +43,9 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
     ...(users !== undefined && isKept('users') && { users }),
     ...(replicas !== undefined && isKept('replicas') && { replicas }),
   }
+  const questions = (isCommand(stored) ? stored : offered(entry))['questions']
   return {
+    ...(questions !== undefined && { questions }),
     ...isolated,
     ...(packaged !== undefined && declined['package'] === undefined && { package: packaged }),
     ...(Object.keys(completed).length > 0 && { placement: completed }),

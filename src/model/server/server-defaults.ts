@@ -98,6 +98,8 @@ export function newServerDefaults(
     notes.push('gives each user a process and a volume, which follows them to any node')
     if (offer('isolation', 'principal')) offer('lostState', state === 'stateful' ? 'fail' : 'notify')
   }
+  // Users' volumes come with `isolation: principal`, which is then not a choice of its own.
+  if (entry['isolation'] === undefined || isOfUsers) offer('questions', true)
   const placement = entry['placement'] ?? {}
   if (!isObject(placement) || placement['replicas'] !== undefined) return { keys, notes, hostNotes }
   const spread = { ...placement, users: placement['users'] === undefined ? 'spread' : placement['users'] }

@@ -99,6 +99,7 @@ export const serverKeys = {
   type: { ...reach, needsNewProcess: true },
   protocol: { ...reach, needsNewProcess: true },
   isolation: { ...reach, needsNewProcess: true, newerValues: { level: 4, match: (value) => value === 'principal' } },
+  questions: { ...reach, needsNewProcess: true, level: 12 },
   disabled: { ...reach, needsNewProcess: true },
   allow: { ...reach, members: kinds },
   deny: { ...reach, members: kinds },

@@ -247,6 +247,7 @@ function serveOperations(
     dataWarnings: (server, asked) => dataWarnings(dataWarningParts(parts), server, asked),
     progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
     isShared: (server) => parts.servers.bindings.processes.isShared(server),
+    hasAsked: (server) => parts.servers.bindings.asking.has(server),
     hasAuthentication: () => parts.access.isEnabled,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     refusals: new Refusals({ node: parts.node, rpc: peers.rpc, reachable, registry, upstreams, clock }),

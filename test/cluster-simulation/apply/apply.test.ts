@@ -220,6 +220,7 @@ it("keeps a new server's defaults, unless the file sets the keys", () =>
       isolation: 'principal',
       lostState: 'fail',
       placement: { users: 'spread', replicas: 1 },
+      questions: true,
       timeoutMaxMs,
     }
     expect(await applied({ state: 'stateful' })).toEqual(defaults)
@@ -230,6 +231,7 @@ it("keeps a new server's defaults, unless the file sets the keys", () =>
     expect(await applied({ state: 'stateless' })).toEqual({
       isolation: 'shared',
       placement: { replicas: 1 },
+      questions: true,
       timeoutMaxMs,
     })
     await cluster.admin('PATCH /servers/notes', { disabled: true })

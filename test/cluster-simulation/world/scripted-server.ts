@@ -62,6 +62,8 @@ export class ScriptedProcess implements Link {
   packageRelease: string | null = null
   /** The files of its volume: `read`, `write`, `remove` and `names`. Null without a volume. */
   files = null
+  /** What the node has declared in `initialize`. */
+  clientCapabilities: Record<string, object> = {}
   pid = 0
   memoryBytes = 30 * 2 ** 20
   /** The CPU time that it has used, and its threads that want more. */
@@ -79,6 +81,9 @@ export class ScriptedProcess implements Link {
   readonly #onExit: (() => void)[] = []
   readonly #unsent = new Map<number, [text: string, call: unknown]>()
   readonly #received = new Map<number, Received>()
+  /** What to do with the response to each of its own requests. */
+  readonly #asked = new Map<string, (response) => void>()
+  #requests = 0
   #behavior: Promise<Behavior> | null = null
   #stop: Pick<Behavior, 'stopMs' | 'onStop'> = {}
   #onRefusal
@@ -147,6 +152,19 @@ export class ScriptedProcess implements Link {
     this.write(JSON.stringify({ jsonrpc: '2.0', ...message }))
   }
 
+  /** Sends a request to the node. Resolves with the response, which has `result` or `error`. */
+  ask(method: string, params: object = {}): Promise<{ result?; error? }> {
+    const id = `request-${(this.#requests += 1)}`
+    this.send({ id, method, params })
+    return new Promise((resolve) => this.#asked.set(id, resolve))
+  }
+
+  answer(text: string): void {
+    const response = JSON.parse(text)
+    if (this.isAlive) this.#asked.get(response.id)?.(response)
+    this.#asked.delete(response.id)
+  }
+
   /** Writes a line to stdout. */
   write(text: string): void {
     if (this.isAlive) this.node.later(1, () => this.#hasEnded || this.#events.message(text, null))
@@ -203,6 +221,7 @@ export class ScriptedProcess implements Link {
   async #serve(behavior: Behavior, { id, method, params }, request: Received): Promise<void> {
     if (!this.isAlive) return behavior.onUnread?.(method)
     if (this.isHung) return
+    if (method === 'initialize') this.clientCapabilities = params.capabilities
     const handler = behavior.methods?.[method] ?? standardMethods[method]
     const notFound = { rpcError: { code: -32601, message: 'Method not found' } }
     const result = handler === undefined ? notFound : await handler(params, behavior, request)
@@ -235,7 +254,6 @@ export class ScriptedProcess implements Link {
 
   async notify(): Promise<void> {}
   async listen(): Promise<void> {}
-  answer(): void {}
   setHeld(): void {}
   release(): void {}
   negotiated(): void {}

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { withKeptDefaults } from '../../../src/model/server/kept-defaults.ts'
 import { newServerDefaults } from '../../../src/model/server/server-defaults.ts'
 
 const keysOf = (entry, state = 'unknown', facts = {}) =>
@@ -57,4 +58,29 @@ it.each([
     authentication: false,
   })
   expect(notes.some((note) => note.includes('--replicas'))).toBe(isAdvised)
+})
+
+it.each([
+  [command, 12, true],
+  [{ ...command, volume: true }, 12, true],
+  [{ ...command, volume: { per: 'principal' }, isolation: 'principal' }, 12, true],
+  [command, 11, undefined],
+  [{ ...command, isolation: 'shared' }, 12, undefined],
+  [{ ...command, questions: false }, 12, undefined],
+  [{ url: 'u' }, 12, undefined],
+])('gives %j at level %i questions: %s', (entry, featureLevel, questions) => {
+  for (const state of ['stateless', 'stateful', 'unknown'])
+    expect(keysOf(entry, state, { featureLevel }).questions).toBe(questions)
+})
+
+it.each([
+  [{ ...command, questions: true }, {}, true],
+  [{ ...command, questions: true }, { isolation: 'shared' }, true],
+  [{ ...command, questions: false }, {}, false],
+  [{ ...command, questions: true }, { questions: false }, false],
+  [command, {}, undefined],
+  [{ url: 'u' }, {}, true],
+])('replaces %j by a command with %j, and leaves questions: %s', (stored, keys, questions) => {
+  const replacement = { entry: { ...command, ...keys }, stored, state: undefined }
+  expect(withKeptDefaults(replacement, { featureLevel: 12, authentication: true }).questions).toBe(questions)
 })

@@ -96,12 +96,15 @@ async function ask(terminal: Terminal, name: string, featureLevel: number): Prom
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
-export async function withAnswer({ client, options }: Invocation, patch: Entry): Promise<Entry> {
+export async function withAnswer({ client, name, options }: Invocation, patch: Entry): Promise<Entry> {
   const answer = answerOf(options)
   if (answer === null) return patch
-  if (answer === 'stateless') return { isolation: 'shared', lostState: null, ...patch }
-  const hasKey = (await factsOf(client)).featureLevel >= levelOf.userProcesses
-  return { isolation: 'principal', lostState: hasKey ? 'fail' : null, ...patch }
+  const { featureLevel } = await factsOf(client)
+  if (answer === 'stateful')
+    return { isolation: 'principal', lostState: featureLevel >= levelOf.userProcesses ? 'fail' : null, ...patch }
+  const { definition } = await client.call(serverShow, { name })
+  const mayAsk = featureLevel >= levelOf.questions && isCommand({ ...definition, ...patch })
+  return { isolation: 'shared', lostState: null, ...(mayAsk && { questions: true }), ...patch }
 }
 
 /**

@@ -27,6 +27,7 @@ import { addWithDefaults, bundleEntryFor, isolationWithVolume, namedHostsFlag, w
 import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
 import { isBundleFile } from './server-file.ts'
 import {
+  notesOf,
   printHeadroom,
   printLogLine,
   printMatrix,
@@ -190,6 +191,7 @@ async function update(invocation: ServerInvocation): Promise<void> {
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
   for (const warning of changed.warnings) warn(terminal, warning)
+  sayNotes(invocation, changed)
   if (plan !== undefined) {
     report(changed, () => printPlan(terminal, plan))
     if (plan.problem !== null) throw new OperatingError('conflict', `server ${name} could not run: ${plan.problem}`)
@@ -261,6 +263,10 @@ async function freeNames({ client, report, name }: ServerInvocation): Promise<vo
   report(body, body.freed === 0 ? `no name is reserved for server ${name}` : `freed the names of server ${name}`)
 }
 
+function sayNotes({ terminal }: ServerInvocation, server: View<typeof serverShow.output>): void {
+  for (const note of notesOf(server)) say(terminal, `note: ${note}`)
+}
+
 function reportState({ report, name }: ServerInvocation, state: string, body: unknown): void {
   report(body, `server ${name} is ${state}`)
 }
@@ -278,7 +284,10 @@ export async function awaitStart(
 ): Promise<void> {
   const { terminal, client, options, name } = invocation
   for (const warning of changed.warnings) warn(terminal, warning)
-  if (!options.wait || changed.disabled) return reportState(invocation, state, changed)
+  if (!options.wait || changed.disabled) {
+    sayNotes(invocation, changed)
+    return reportState(invocation, state, changed)
+  }
   say(terminal, `server ${name} is ${state}; waiting for it to start`)
   const { server: installed, failed } = await followInstall(invocation, changed)
   if (failed !== null) {
@@ -299,6 +308,7 @@ export async function awaitStart(
   } while ((server.updating || !isSettled(server)) && performance.now() < deadline)
   invocation.report(server, () => printServers(terminal, [server]))
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
+  sayNotes(invocation, server)
   sayPackage(invocation, server)
   warnOfRefusals(terminal, server)
   if (server.package && server.rollout.status === 'failed' && server.source === 'file')

@@ -52,6 +52,11 @@ export function ServerPage({ id: name }: { id: string }): VNode {
                 {warning}
               </Notice>
             ))}
+            {server.notes.map((note) => (
+              <Notice key={note} tone="idle">
+                {note}
+              </Notice>
+            ))}
             {server.hidden.length > 0 && (
               <Notice tone="warn">Hidden by name collisions: {server.hidden.map(({ own }) => own).join(', ')}</Notice>
             )}

@@ -13,13 +13,14 @@ import type { ListingClient, OwnListingsPort } from '../../../mcp/gateway/shared
 import { textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog, ServerCatalog } from '../../../mcp/routing/catalog.ts'
 import { isPlaceholder, markedOffer } from '../../../mcp/routing/personal-servers.ts'
-import { ownListMethod, type ListKind } from '../../../mcp/upstream/listings/listings.ts'
+import { ownListMethod, ownListWaitMs, type ListKind } from '../../../mcp/upstream/listings/listings.ts'
 import { forwardedNames } from '../../../model/identity/caller-headers.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import { acceptsServerRequests, isIsolated } from '../../../model/server/isolation.ts'
+import { listsForAnsweringClients } from '../../../model/server/questions.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
@@ -79,7 +80,7 @@ export class OwnListings implements OwnListingsPort {
     await Promise.all(
       asked.flatMap((each): Promise<unknown>[] => {
         if (this.#needsHeaders(each.server)) return [this.#connect(each.server, context, new LightSignal())]
-        const node = this.#holderOf(each, context, asks)
+        const node = this.#holderOf(each, context, asks) ?? (asks ? this.#listerOf(each, context) : undefined)
         // A connection that is too busy to answer keeps what it listed before.
         return node === undefined ? [] : [ignoreRefusal(this.#ask(node, each.server, list, context))]
       }),
@@ -124,9 +125,21 @@ export class OwnListings implements OwnListingsPort {
     return principals.pinOf(callerKeys.affinity(context) ?? '', server)
   }
 
+  /** With `questions: true`, the node that lists the server for a client that may have no connection of its own yet. */
+  #listerOf({ server, node, status }: ServerCatalog, context: Viewing): NodeId | undefined {
+    const { sessions, principals, policyOf } = this.#options
+    const policy = policyOf(server)
+    if (policy === undefined || !listsForAnsweringClients(policy)) return undefined
+    const client = context[clientKey]
+    const pin = typeof client === 'string' ? sessions.pinOf(client, server) : undefined
+    // Only the node that has a user's account can list a personal server.
+    if (isPersonal(policy)) return pin ?? principals.pinOf(callerKeys.affinity(context) ?? '', server)
+    return pin ?? (status === 'ready' ? node : null) ?? undefined
+  }
+
   async #ask(node: NodeId, server: ServerName, list: ListKind, context: Viewing): Promise<void> {
     const request = { server, list, client: context[clientKey] ?? null, context: { principal: context.principal } }
-    const own = await this.#options.rpc.request(node, ownList, request, { timeoutMs: listWaitMs })
+    const own = await this.#options.rpc.request(node, ownList, request, { timeoutMs: ownListWaitMs })
     const { [list]: _, ...others } = this.of(context)?.get(server)?.parts ?? {}
     this.#store(context, server, own === null ? others : { ...others, [list]: asJsonText(own) })
   }
@@ -178,7 +191,7 @@ export class OwnListings implements OwnListingsPort {
       server,
       method: ownListMethod,
       params: toJsonText({ list }),
-      timeoutMs: listWaitMs,
+      timeoutMs: ownListWaitMs,
       origin: isSession ? { session: client, requestId: asJsonText('0'), isKept: false, isContinued: true } : null,
       context,
       ...(!isSession && client !== null && { client }),
@@ -205,7 +218,6 @@ type OwnListRequest = {
 }
 
 const ownList: RpcMethod<OwnListRequest, string | null> = { name: 'tools.own-list' }
-const listWaitMs = 1000
 const connectWaitMs = 10_000
 const clientsMax = 256
 const keptMs = 600_000

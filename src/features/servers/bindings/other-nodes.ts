@@ -121,6 +121,8 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
       const definition = replicas.definition(server)
       // A node that stops may be back before an idle user's next call, with that user's files.
       if (isStopping() && !(isAtWork && definition?.isolation === 'principal')) return null
+      // It holds no state, so its successor needs only a start, and no pin.
+      if (owner?.kind === 'answering') return key
       const followsPrincipal = definition !== undefined && effectiveAffinity(definition) === 'principal'
       // A session keeps its replica for as long as it lasts, but neither a drain nor an update waits for ever.
       const isMovable =

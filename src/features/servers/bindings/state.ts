@@ -76,6 +76,25 @@ export const processesState = defineModule({
   commandLevels: { markBehind: levelOf.lastingMarks, end: levelOf.nestedWorkflows },
 })
 
+export const askingServersMax = 100_000
+
+/** The shared servers that have asked a question (asking-servers.ts). */
+export const questionsState = defineModule({
+  name: 'questions',
+  level: levelOf.questions,
+  tables: { servers: table<{ readonly since: number }>() },
+  commands: {
+    add({ tables: { servers }, time }, server: string): boolean {
+      if (!servers.has(server) && servers.size < askingServersMax) servers.set(server, { since: time })
+      return servers.has(server)
+    },
+    forget({ tables }, server: string) {
+      tables.servers.delete(server)
+      return null
+    },
+  },
+})
+
 export const principalPinsMax = 100_000
 export const principalPinTtlMs = 30 * 86_400_000
 

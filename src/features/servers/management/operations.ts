@@ -148,6 +148,9 @@ export const serverShow = defineOperation({
     package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),
     install: installView.nullable().describe('An install that is under way, or the latest one if it has failed.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
+    notes: z
+      .array(z.string())
+      .describe('What follows from the definition, such as that the server cannot ask its users.'),
     ineligible: z
       .array(z.object({ node: z.string(), reason: z.string() }))
       .describe('The nodes that cannot take a replica.'),

@@ -22,6 +22,7 @@ import {
   limitedSandboxes,
   ownEndpointOnly,
   prefixedNames,
+  questionNotes,
   refusedProgram,
   guessedValues,
   serverWarnings,
@@ -161,6 +162,7 @@ export class ServerQueries {
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
       warnings: [...warnings, ...packaged.warnings, ...strayData],
+      notes: entry === undefined ? [] : questionNotes(entry, published, this.#parts.hasAsked(name)),
       ineligible: entry === undefined ? [] : ineligibleNodes(entry, this.#parts),
     }
   }
@@ -228,6 +230,8 @@ export type QueryParts = ServerViewParts &
     readonly dataWarnings: (server: ServerName, nodes: readonly NodeId[]) => Promise<string[]>
     /** Whether a second principal has used the server's shared process. */
     readonly isShared: (server: string) => boolean
+    /** Whether the server has asked a question on an answering process. */
+    readonly hasAsked: (server: string) => boolean
     readonly hasAuthentication: () => boolean
     /** Never rejects. */
     readonly catchUp: () => Promise<unknown>

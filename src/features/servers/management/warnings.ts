@@ -10,7 +10,9 @@ import { singleFileWarning } from '../../../model/server/sandbox.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/server/replica.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
-import { jsonAt } from '../../../std/json/json-text.ts'
+import { cannotAsk, cannotAskNote, sharesUntilAsked } from '../../../model/server/questions.ts'
+import { modernRevision } from '../../../mcp/protocol/revisions.ts'
+import { jsonAt, jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { plural } from '../../../std/text/plural.ts'
 
@@ -121,9 +123,21 @@ export function sharedProcess(
     source === 'api'
       ? `run "quorate server update ${policy.name} --set isolation=principal"`
       : 'set isolation: principal'
+  const sharing = policy.questions ? 'isolation to shared and questions to false' : 'isolation to shared'
   return [
-    `${who}, so each can see what the server keeps for the others; to keep them apart, ${remedy}, or set isolation to shared if they should share it`,
+    `${who}, so each can see what the server keeps for the others; to keep them apart, ${remedy}, or set ${sharing} if they should share it`,
   ]
+}
+
+/** A server of the modern era asks in the result of a call, which works on any connection. */
+export function questionNotes(entry: RegistryEntry, replicas: readonly Replica[], hasAsked: boolean): string[] {
+  const { policy } = entry.update?.next ?? entry
+  if (sharesUntilAsked(policy) && hasAsked)
+    return ['it has asked a question, so each user whose client can answer gets a process of their own']
+  const isModern = ({ offer }: Replica): boolean =>
+    offer !== null && jsonScalarAt(offer.initialize, 'protocolVersion') === modernRevision
+  const mayBeLegacy = policy.protocol !== 'modern' && !replicas.some(isModern)
+  return cannotAsk(policy) && mayBeLegacy ? [`it ${cannotAskNote(policy)}`] : []
 }
 
 const toolsNamedMax = 3

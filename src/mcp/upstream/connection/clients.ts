@@ -4,8 +4,9 @@
  */
 import { acceptsServerRequests } from '../../../model/server/isolation.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import type { JsonText } from '../../../std/json/json-text.ts'
+import { detachJson, type JsonText } from '../../../std/json/json-text.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
+import { answerAbilitiesOf, type AnswerAbilities } from './answer-abilities.ts'
 import type { ClientSession, ClientSessions } from '../server/upstream.ts'
 
 export class Clients {
@@ -13,6 +14,7 @@ export class Clients {
   readonly pooled = new Map<SessionId, PooledClient>()
   readonly #sessions: ClientSessions
   readonly #asks = new Map<JsonText, boolean>()
+  readonly #abilities = new Map<JsonText, AnswerAbilities | null>()
 
   constructor(sessions: ClientSessions) {
     this.#sessions = sessions
@@ -52,6 +54,16 @@ export class Clients {
     const asks = acceptsServerRequests(parseObject(capabilities) ?? {})
     this.#asks.set(capabilities, asks)
     return asks
+  }
+
+  /** Null if the client can answer no question. */
+  answerAbilitiesOf({ capabilities }: Pick<ClientSession, 'capabilities'>): AnswerAbilities | null {
+    const known = this.#abilities.get(capabilities)
+    if (known !== undefined) return known
+    if (this.#abilities.size >= capabilitiesMax) this.#abilities.clear()
+    const abilities = answerAbilitiesOf(capabilities)
+    this.#abilities.set(detachJson(capabilities), abilities)
+    return abilities
   }
 }
 

@@ -20,6 +20,7 @@ export class LogAttribution {
     this.#clock = clock
   }
 
+  /** `principal` is the key of the caller's credential, because a name can pass to another person. */
   started(principal: string | undefined): void {
     this.#firstPrincipal ??= principal
     if (principal === undefined) this.#hasAnonymousCalls = true

@@ -229,8 +229,8 @@ export class McpConnection {
   }
 
   /** Rejects a server-initiated request that no client should receive. */
-  refuse({ id }: ServerRequest): void {
-    this.#link.answer(errorText(id, rpcError(methodNotFound, 'Method not found')))
+  refuse({ id }: ServerRequest, error = rpcError(methodNotFound, 'Method not found')): void {
+    this.#link.answer(errorText(id, error))
   }
 
   get hasEventStreams(): boolean {

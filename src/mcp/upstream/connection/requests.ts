@@ -14,6 +14,7 @@ import { asResponse } from './broken-response.ts'
 import type { Link, LinkEnd, LinkFailure } from './link.ts'
 import { LogAttribution } from './log-attribution.ts'
 import { Pending, type ConnectionOutcome, type Party, type PendingEvents, type Request } from './pending-request.ts'
+import { callerKeys } from '../../../model/identity/caller.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import { malformedResponse, notSent, unknownOutcome } from './unanswered.ts'
 import type { Transit } from '../../../net/flow/transit.ts'
@@ -116,7 +117,7 @@ export class Requests {
       this.#pending.set(id, pending)
       if (isEventStream(request.call)) this.#streams += 1
       else if (request.party !== null) this.#calls += 1
-      if (request.call !== undefined) this.#attribution.started(request.call.context?.principal?.id)
+      if (request.call !== undefined) this.#attribution.started(callerKeys.process(request.call.context) ?? undefined)
       const text = requestText(id, request.method, pending.params)
       this.#link.request(id, request.call?.largeParams?.with(text) ?? text, request.call)
     })

@@ -45,6 +45,9 @@ export function namingOf(kind: ListKind): string {
   return lists[kind].naming
 }
 
+/** How long a client's list request waits for the list of the client's own connection. */
+export const ownListWaitMs = 1000
+
 /** The notification method that announces a change to the list. */
 export function changeOf(kind: ListKind): string {
   return `notifications/${lists[kind].capability}/list_changed`

@@ -375,12 +375,13 @@ export class ConnectionLoop {
   /** Advice for a server that may allow only one process or connection: it is ready, but a second one fails. */
   #adviceFor({ reason, cause, isReady, hadSiblings }: Attempt): string {
     const { server, hasSiblings } = this.#options
-    if (cause === 'conflict' && hasSiblings())
-      return '; if it allows only one process at a time, set "isolation: shared"'
+    const sharing = `set "isolation: shared"${server.questions === true ? ' and "questions: false"' : ''}`
+    if (cause === 'conflict' && hasSiblings()) return `; if it allows only one process at a time, ${sharing}`
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
-    if (isReady || !hadSiblings || hasOtherCause || server.isolation === 'shared') return ''
+    if (isReady || !hadSiblings || hasOtherCause || (server.isolation === 'shared' && server.questions !== true))
+      return ''
     // Otherwise the update that sets the key would itself open a second connection, and be rolled back.
-    return '; if it allows only one connection at a time, set "isolation: shared", and make it exclusive with one replica'
+    return `; if it allows only one connection at a time, ${sharing}, and make it exclusive with one replica`
   }
 
   #lose(attempt: Attempt, why: string, kind: LinkEnd['kind']): void {

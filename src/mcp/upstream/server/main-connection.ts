@@ -11,6 +11,7 @@
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { cannotAsk, cannotAskNote } from '../../../model/server/questions.ts'
 import { reasonForCallers } from '../../../model/server/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
@@ -20,7 +21,6 @@ import type { Call, Outcome } from '../../calls/call.ts'
 import { loopIn, relayedTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
-import { nodeIdentity } from '../connection/handshake.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
@@ -30,6 +30,7 @@ import type { ConnectionStatus } from './connections.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { HealthProbe } from './health-probe.ts'
 import { isolationOf } from './isolation-of.ts'
+import { mainIdentity } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { HostOptions } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
@@ -62,15 +63,19 @@ export class MainConnection {
   constructor(options: MainOptions) {
     this.#options = options
     this.status = this.#closedStatus(isolationOf(options.server, null), null)
+    const definition = options.latest()
     this.sessions = new SharedSessions({
       ...options,
       send: (call, sending) => this.#send(call, sending),
       listsChanged: (kinds) => this.markStale(kinds),
+      cannotAskNote: cannotAsk(definition)
+        ? `Note: server ${definition.name} ${cannotAskNote(definition)}.`
+        : undefined,
     })
     this.loop = new ConnectionLoop({
       ...options,
       title: 'shared connection',
-      identity: nodeIdentity(options.version),
+      identity: mainIdentity(options.server, options.version),
       audience: this.sessions,
       health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
       awaitedExits: () => [],

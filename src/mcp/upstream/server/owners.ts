@@ -9,6 +9,9 @@
  * | A stateless one   | its caller's | its own      | the same                                        | main     |
  * | API and workflows | its caller's | its caller's | main                                            | main     |
  *
+ * With `shared` and `questions: true`, a client that can answer questions uses another connection than the main one;
+ * see answering-processes.ts.
+ *
  * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
  * A run with `ownSession` has a connection of its own under `session`, with or without authentication.
  */
@@ -26,6 +29,7 @@ import { toJsonText } from '../../../std/json/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
+import type { AnswerAbilities } from '../connection/answer-abilities.ts'
 import type { PooledClient } from '../connection/clients.ts'
 import { nodeIdentity, type Identity } from '../connection/handshake.ts'
 import type { ActiveUser } from './connections.ts'
@@ -35,7 +39,7 @@ import type { ClientSession } from './upstream.ts'
 export type Owner = {
   /** For a caller or a stateless client, it begins with the key of the caller's credential. */
   readonly key: string
-  readonly kind: 'session' | 'caller' | 'spare'
+  readonly kind: 'session' | 'caller' | 'spare' | 'answering'
   /** Sent in `initialize`. */
   readonly identity: Identity
   /** How long the connection stays without a call. */
@@ -98,6 +102,27 @@ export function callerOwner({ isolation }: FixedDefinition, key: string, version
   if (isolation !== 'principal') return { key, kind: 'caller', identity: node, idleMs: dayMs }
   const home = key === anonymous ? undefined : key
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
+}
+
+/** Stands for the user of an answering process that users share. */
+export const everybody = 'everybody'
+
+/** `user` is `everybody`, or the `userOf` a call. */
+export function answeringOwner(user: string, { name, capabilities }: AnswerAbilities, version: string): Owner {
+  const node = nodeIdentity(version)
+  const identity = { ...node, capabilities: patched(node.capabilities, capabilities) }
+  return { key: `${user}+${name}`, kind: 'answering', identity, idleMs: answeringIdleMs }
+}
+
+/** Whether the calls of several users may reach this owner's process. */
+export function isOfSeveralUsers({ key }: Owner): boolean {
+  return key === anonymous || key.startsWith(everybody)
+}
+
+/** With `questions`, the process that lists a server's tools is told the same as the users' processes that run them. */
+export function mainIdentity({ isolation, questions }: FixedDefinition, version: string): Identity {
+  const node = nodeIdentity(version)
+  return isolation === 'principal' && questions === true ? { ...node, capabilities: everyCapability } : node
 }
 
 /**
@@ -168,10 +193,14 @@ export function callerKeyOf(context: RequestContext | undefined): string {
 export function statelessKeyOf(
   { isolation }: FixedDefinition,
   context: RequestContext | undefined,
-  { capabilities, clientInfo, logLevel }: ClientEnvelope,
+  client: ClientEnvelope,
 ): string {
-  const client = `${capabilities}${clientInfo}${isolation === 'auto' ? logLevel : ''}`
-  return `${callerKeyOf(context)}+${sha256Hex(client).slice(0, 16)}`
+  return `${callerKeyOf(context)}+${statelessClientKeyOf(client, isolation === 'auto' ? String(client.logLevel) : '')}`
+}
+
+/** Equal for stateless clients of one type. */
+export function statelessClientKeyOf({ capabilities, clientInfo }: ClientEnvelope, logLevel = ''): string {
+  return sha256Hex(`${capabilities}${clientInfo}${logLevel}`).slice(0, 16)
 }
 
 /**
@@ -185,6 +214,7 @@ const everyCapability = patched(appsClientCapabilities, {
 })
 
 const anonymous = 'anonymous'
+const answeringIdleMs = 300_000
 const atWorkMs = 10_000
 const briefMs = 600_000
 const dayMs = 86_400_000

@@ -69,6 +69,12 @@ export class ProcessTable {
     else this.#byKey.delete(row.key)
   }
 
+  /** Gives a running process to another owner. */
+  reassign(process: ServerProcess, owner: Owner): void {
+    this.delete(process)
+    this.add(Object.assign(process, { owner, key: owner.key }))
+  }
+
   /** Returns the owner's process, with capacity for it, and adds one if necessary. */
   use(host: Host, owner: Owner, isContinued: boolean, claim: CapacityClaim): ServerProcess | OperatingError {
     const { pool, server, account } = host.options
@@ -140,10 +146,10 @@ export class ProcessTable {
     }
   }
 
-  /** Who has called on a connection of their own: a principal's id, or without one the key of the connection. */
+  /** Who may have state on a connection of their own: a principal's id, or without one the key of the connection. */
   owners(): string[] {
     const used = this.#rows.filter(({ wasCalled, user, parent }) => wasCalled && user !== null && parent === undefined)
-    return used.map(({ user, key }) => user?.principal?.id ?? key)
+    return used.flatMap(({ user, key }) => (user?.owner?.kind === 'answering' ? [] : (user?.principal?.id ?? key)))
   }
 
   /** The masks of the connections that this principal's calls use. */
@@ -167,7 +173,7 @@ export class ProcessTable {
   release(session: SessionId, only?: Host): void {
     for (const host of only ? [only] : this.#hosts) {
       const isExpected = this.find(session, host)?.awaitsOwner === true
-      for (const process of host.openProcesses) if (process.sessions.delete(session)) process.shared?.release(session)
+      for (const process of host.openProcesses) process.leave(session)
       if (!isExpected) this.#forget(session, host, { now: false })
       host.main.sessions.release(session)
     }

@@ -13,10 +13,12 @@ import { dependsOnState, sessionBinding, type LostStateTracker } from '../connec
 import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
 import { ConnectionLoop, type Sending } from './connection-loop.ts'
 import { LikelyClient } from './likely-client.ts'
-import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
+import { activeMs, callerKeyOf, isOfSeveralUsers, type KnownUser, type Owner } from './owners.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
-import { SharedSessions } from './shared-sessions.ts'
+import { SharedSessions, type OwnConnection } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
+import { SoleUser } from './sole-user.ts'
+import { isBound, isOfTask } from '../../calls/affinity.ts'
 import { isEventStream, openStream } from '../../calls/event-streams.ts'
 
 export class ServerProcess extends PooledProcess {
@@ -26,7 +28,9 @@ export class ServerProcess extends PooledProcess {
   readonly shared: SharedSessions | null
   /** The sessions that use it. */
   readonly sessions = new Set<SessionId>()
-  /** It changes once, when a spare gets its user. */
+  /** It learns only of the calls that reach the process while several users may. */
+  readonly soleUser = new SoleUser()
+  /** It changes once, when a spare or a shared answering process gets its user. */
   owner: Owner
   /** False for a spare, and for a process that was started in advance, until its first call. */
   wasCalled = false
@@ -35,6 +39,8 @@ export class ServerProcess extends PooledProcess {
   readonly #audience: SharedSessions | SingleSession
   readonly #binding: LostStateTracker | undefined
   #isWritten = false
+  /** A task that an answering process has begun may be running until then. */
+  #busyUntil = -Infinity
 
   /** `isContinued`: the session has used the server on an earlier connection. */
   constructor(host: ServerUpstreams, owner: Owner, isContinued: boolean) {
@@ -47,14 +53,16 @@ export class ServerProcess extends PooledProcess {
     const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
     const listsChanged = (kinds: readonly ListKind[]): void => {
       main.markStale(kinds)
+      host.answeringLists?.outdate()
       this.relist(kinds)
     }
     const ports = { ...options, send, listsChanged }
-    const knowsCapabilities = server.isolation !== 'principal'
-    this.#audience =
-      session === null
-        ? new SharedSessions(ports, new LikelyClient(options.clients, { knowsCapabilities }))
-        : new SingleSession(ports, session, isContinued)
+    const own: OwnConnection = {
+      likely: new LikelyClient(options.clients, { knowsCapabilities: server.isolation !== 'principal' }),
+      hasOneUser: () => !this.soleUser.hasSeveral,
+      onQuestion: owner.kind === 'answering' && host.answering ? () => options.asking?.add(server.name) : undefined,
+    }
+    this.#audience = session === null ? new SharedSessions(ports, own) : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
     if (session !== null)
       this.#binding = sessionBinding({
@@ -66,7 +74,7 @@ export class ServerProcess extends PooledProcess {
       })
     this.loop = new ConnectionLoop({
       ...options,
-      title: server.isolation === 'principal' ? 'per-principal connection' : 'per-session connection',
+      title: titleOf(owner, server.isolation),
       identity: owner.identity,
       audience: this.#audience,
       links: owner.home === undefined || server.link.kind !== 'stdio' ? options.links : options.linksWith(owner.home),
@@ -122,6 +130,7 @@ export class ServerProcess extends PooledProcess {
   get loss(): Loss {
     if (this.hasSubscribers) return 'subscriptions'
     if (!this.isActive || this.owner.kind === 'spare') return 'nothing'
+    if (this.owner.kind === 'answering') return 'start'
     // A process that was started in advance is about to take over from one with state.
     return this.#isWritten || !this.wasCalled ? 'state' : 'start'
   }
@@ -164,6 +173,11 @@ export class ServerProcess extends PooledProcess {
     this.shared?.adopt(session)
   }
 
+  /** Drops the session's subscriptions. */
+  leave(session: SessionId): void {
+    if (this.sessions.delete(session)) this.shared?.release(session)
+  }
+
   /** Forwards a client notification if the connection is open or opening. */
   notify(text: string): void {
     const { connection, isActive } = this.loop
@@ -174,6 +188,7 @@ export class ServerProcess extends PooledProcess {
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
   actFor(principal: Principal | null | undefined): void {
+    if (this.owner.kind === 'answering' && isOfSeveralUsers(this.owner)) return
     const mustAskAgain = !this.principal && principal && !isRootsMode(this.host.options.roots())
     this.principal ??= principal
     if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
@@ -192,7 +207,8 @@ export class ServerProcess extends PooledProcess {
     // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not
     // count as idle.
     if (this.hasSubscribers || (kind === 'session' && this.host.options.clients.find(key as SessionId))) return idleMs
-    return (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
+    const keptMs = (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
+    return Math.max(keptMs, this.#busyUntil - this.host.options.clock.monotonic())
   }
 
   protected onRemoved(): void {
@@ -212,9 +228,14 @@ export class ServerProcess extends PooledProcess {
     const bindingOf = (): LostStateTracker | undefined =>
       this.owner.kind === 'caller' ? host.bindingOf(this.key, call) : this.#binding
     this.wasCalled = true
+    if (isOfSeveralUsers(this.owner)) this.soleUser.add(call)
+    if (this.owner.kind === 'answering' && call.method === 'tools/call' && isBound(call))
+      this.#busyUntil = host.options.clock.monotonic() + host.options.latest().timeoutMaxMs
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
     this.actFor(call.context?.principal)
-    if (call.origin !== null) this.join(call.origin.session)
+    // A session may come back for its task after its subscriptions have moved to another answering process.
+    const isVisit = this.owner.kind === 'answering' && isOfTask(call)
+    if (call.origin !== null && !isVisit) this.join(call.origin.session)
     // Record a subscriber's process too, so that it can be started again after a restart. Skip that if state was lost,
     // because a later call still has to report the loss.
     const ofSubscriber = call.method === 'resources/subscribe' ? bindingOf() : undefined
@@ -232,6 +253,11 @@ export class ServerProcess extends PooledProcess {
     if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
     main.returnLater()
   }
+}
+
+function titleOf({ kind }: Owner, isolation: string): string {
+  if (kind === 'answering') return 'connection for clients that can answer questions'
+  return isolation === 'principal' ? 'per-principal connection' : 'per-session connection'
 }
 
 /** How many characters of an owner's key are logged. */

@@ -11,6 +11,7 @@ import type { ToolPolicy } from '../../../model/server/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/server/isolation.ts'
 import type { Offer } from '../../../model/server/offer.ts'
+import { listsForAnsweringClients, sharesUntilAsked } from '../../../model/server/questions.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { systemContext } from '../../../model/identity/principal.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
@@ -38,12 +39,14 @@ import { listedRoots, noRoots, withRoots } from '../connection/roots.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import type { ApiLinks } from '../programs.ts'
 import { EraLinks } from '../eras/era-links.ts'
+import { AnsweringListings } from '../listings/answering-listings.ts'
 import { Filters } from '../listings/filters.ts'
 import { allLists, ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import type { ToolPins } from '../listings/pin-filter.ts'
 import { SessionListings } from '../listings/session-listings.ts'
 import type { Programs } from '../programs.ts'
 import type { AccountProcess } from './account-process.ts'
+import { AnsweringProcesses, type AskingServers } from './answering-processes.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
 import type { Connections, ConnectionStatus, Users } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
@@ -67,6 +70,7 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly programs: Programs
   readonly clients: Clients
   readonly pins?: ToolPins | undefined
+  readonly asking?: AskingServers | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
   /** Set for a plain HTTP API, whose endpoints each need their own. */
@@ -91,13 +95,16 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
 export type HostOptions = ServerOptions & LoopSettings
 
 export class ServerUpstreams implements Connections {
-  readonly options: HostOptions
+  readonly options: HostOptions & { readonly links: EraLinks }
   readonly users: Users
   /** The connection in the node's name, or in an account's. */
   readonly main: MainConnection
   readonly quota: Quota
   readonly lists: SessionListings
   readonly spare: Spare = new Spare(this)
+  /** Both are null unless the server has `questions: true`, and an isolation that needs them. */
+  readonly answering: AnsweringProcesses | null
+  readonly answeringLists: AnsweringListings | null
   /** Its processes, until they have stopped. */
   readonly members = new Set<ServerProcess>()
   isStopped = false
@@ -124,6 +131,8 @@ export class ServerUpstreams implements Connections {
     const linksWith = (home: string): LinkSource => links.over(given.linksWith(home))
     const options = { ...given, links, linksWith, notifySession, ping: { isSupported: null } }
     this.options = options
+    this.answering = sharesUntilAsked(given.latest()) ? new AnsweringProcesses(this) : null
+    this.answeringLists = listsForAnsweringClients(given.latest()) ? new AnsweringListings(this) : null
     if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
       this.#soleUser = null
     this.#filters = new Filters(given.latest, given.pins, () => this.main.status.status === 'ready' && this.#publish())
@@ -144,7 +153,8 @@ export class ServerUpstreams implements Connections {
       allowed: (kind, list) => this.#filters.listing.listed(kind, list),
     })
     table.addHost(this)
-    const keyOf: Users['keyOf'] = (call) => ownerKeyOf(server, call, links.era === 'modern')
+    const keyOf: Users['keyOf'] = (call) =>
+      this.answering?.ownerOf(call)?.key ?? ownerKeyOf(server, call, links.era === 'modern')
     this.users = table.usersWith({ keyOf, start: (...request) => table.start(this, ...request) }, server)
     this.#bridge = new EraBridge({
       ...options,
@@ -273,6 +283,7 @@ export class ServerUpstreams implements Connections {
     const { clients, server, processes, table, version, node } = this.options
     const client = clients.find(session)
     if (client === undefined || !this.#wasReady) return
+    if (this.answering?.adopt(session, client) === true) return
     if (!this.#isIsolated(client)) return this.main.adopt(session)
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
     const key = server.isolation === 'principal' ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
@@ -298,11 +309,11 @@ export class ServerUpstreams implements Connections {
     const { clients, server, table, pool } = this.options
     const { isolation } = this.main.status
     let client: ClientSession | OperatingError | null = null
-    if (origin !== null && (isolation !== 'shared' || sessionStateMethods.has(call.method)))
+    if (origin !== null && (isolation !== 'shared' || this.answering !== null || sessionStateMethods.has(call.method)))
       client = clients.find(origin.session) ?? (await this.#seek(origin.session))
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError) return { kind: 'rejected', error: client }
-    const owner = ownerOf(this.options, isolation, call, client)
+    const owner = this.answering ? this.answering.prepareFor(call) : ownerOf(this.options, isolation, call, client)
     if (owner === null) return this.#callMain(call, sending)
     if (table.find(owner.key, this) === undefined)
       for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
@@ -343,7 +354,9 @@ export class ServerUpstreams implements Connections {
   async #ownList(call: Call): Promise<Outcome> {
     const kind = allLists.find((each) => each === jsonScalarAt(call.params, 'list')) ?? 'tools'
     const connection = this.options.table.find(this.users.keyOf(call), this)?.loop.connection
-    const list = connection ? await this.lists.differing(connection, kind).catch(operatingErrorOf) : null
+    const list = connection
+      ? await this.lists.differing(connection, kind).catch(operatingErrorOf)
+      : ((await this.answeringLists?.list(call, kind)) ?? null)
     if (list instanceof OperatingError) return { kind: 'rejected', error: list }
     return { kind: 'result', result: asJsonText(list === null ? '{}' : `{"${kind}":${list}}`) }
   }
@@ -427,6 +440,7 @@ export class ServerUpstreams implements Connections {
     const { offer } = this.main.status
     this.#offer = offer && this.#filters.listing.offered(offer)
     this.#writing = null
+    this.answeringLists?.outdate()
     this.options.onStatus(this.status)
   }
 

@@ -1,6 +1,7 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import { isLogLevel, type LogLevel } from '../../../model/log-level.ts'
+import { isQuestion } from '../../../model/server/questions.ts'
 import {
   editJson,
   jsonMember,
@@ -17,7 +18,13 @@ import { paramOf, type ServerNotification, type ServerRequest } from '../../prot
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { isUnknownTask, lostTask } from '../connection/lost-state.ts'
 import { allLists, listsChangedBy } from '../listings/listings.ts'
-import type { Party } from '../connection/pending-request.ts'
+import {
+  blamesMissingCapability,
+  RefusedQuestions,
+  refusedQuestionNote,
+  unknownRecipient,
+  withFailureNote,
+} from '../connection/refused-questions.ts'
 import type { InFlightCall } from '../connection/requests.ts'
 import { SharedLevels } from '../connection/shared-levels.ts'
 import { SharedSubscriptions, type Subscriber } from '../connection/shared-subscriptions.ts'
@@ -25,6 +32,15 @@ import type { Sending } from './connection-loop.ts'
 import { declares } from './isolation-of.ts'
 import type { LikelyClient } from './likely-client.ts'
 import type { Sessions, SessionsOptions } from './single-session.ts'
+
+/** What is known about the users of a connection other than the main one. */
+export type OwnConnection = {
+  readonly likely: LikelyClient
+  /** Whether all calls so far have come from one user. Without authentication, that means from one client. */
+  hasOneUser(): boolean
+  /** Set for an answering process, and called for each of its questions. */
+  readonly onQuestion?: (() => void) | undefined
+}
 
 /**
  * The sessions that share one connection. A session receives only messages that provably belong to it: a
@@ -36,7 +52,8 @@ export class SharedSessions implements Sessions {
   /** Set once a message of a call was dropped, because it could have belonged to another client. */
   problem: string | null = null
   readonly #options: SessionsOptions
-  readonly #likely: LikelyClient | undefined
+  readonly #own: OwnConnection | undefined
+  readonly #refusedQuestions = new RefusedQuestions()
   readonly #levels = new SharedLevels()
   readonly #subscriptions: SharedSubscriptions
   /**
@@ -54,12 +71,18 @@ export class SharedSessions implements Sessions {
   #connection: McpConnection | null = null
   #canLog = false
 
-  constructor(options: SessionsOptions, likely?: LikelyClient) {
+  constructor(options: SessionsOptions, own?: OwnConnection) {
     const { clock, limits } = options
     this.#options = options
-    this.#likely = likely
+    this.#own = own
     this.#subscriptions = new SharedSubscriptions(limits.subscriptionsMax)
     this.#elicitations = new ElicitationOwners({ clock, max: limits.taskOwnersMax, keptMs: limits.elicitationsKeptMs })
+  }
+
+  /** Undefined unless a wrong guess could only reach the same caller. */
+  get #likely(): LikelyClient | undefined {
+    const own = this.#own
+    return own?.onQuestion !== undefined && !own.hasOneUser() ? undefined : own?.likely
   }
 
   get hasSubscribers(): boolean {
@@ -97,8 +120,24 @@ export class SharedSessions implements Sessions {
       case 'tasks/list':
         return this.#listTasks(call, session, sending)
       default:
-        return this.#options.send(call, sending)
+        return this.#mayNeedNote(call, session) ? this.#sendWithNote(call, sending) : this.#options.send(call, sending)
     }
+  }
+
+  /** Whether the call's client could answer a question that this connection may have to refuse. */
+  #mayNeedNote({ modernHeaders }: Call, session: SessionId): boolean {
+    const { clients, cannotAskNote } = this.#options
+    if (this.#own?.onQuestion !== undefined) return true
+    const client = cannotAskNote === undefined || modernHeaders !== undefined ? undefined : clients.find(session)
+    return client !== undefined && clients.answerAbilitiesOf(client) !== null
+  }
+
+  async #sendWithNote(call: Call, sending: Sending): Promise<Outcome> {
+    const { server, cannotAskNote } = this.#options
+    const outcome = await this.#options.send(call, sending)
+    const isAffected =
+      this.#refusedQuestions.take(sending.listener) || (cannotAskNote !== undefined && blamesMissingCapability(outcome))
+    return isAffected ? withFailureNote(outcome, call, cannotAskNote ?? refusedQuestionNote(server.name)) : outcome
   }
 
   /** Subscribes according to the session's record, unless local state is authoritative for the session. */
@@ -139,10 +178,13 @@ export class SharedSessions implements Sessions {
         break
       }
       case 'notifications/message': {
-        // On the GET stream, a message may be about any session's call, so nobody receives it.
         const call = on ?? (this.#likely ? connection.likelyCall() : connection.callOfLogMessage())
-        if (call === null) break
-        if (this.#passesLevel(call.party, notification)) call.onEvent(text)
+        // Outside a call, a message may be about any earlier call, so only a process's sole user may see it.
+        const latest = this.#own?.hasOneUser() === true ? this.#likely?.latest : undefined
+        if (call !== null) {
+          if (this.#passesLevel(call.party.origin?.session, notification)) call.onEvent(text)
+        } else if (latest === undefined) break
+        else if (this.#passesLevel(latest, notification)) this.#options.notifySession(latest, text)
         return
       }
       case 'notifications/tasks/status': {
@@ -174,13 +216,14 @@ export class SharedSessions implements Sessions {
     causes: readonly InFlightCall[] = on === null ? connection.callsInFlight() : [on],
   ): void {
     const { clients, serverRequests } = this.#options
+    if (isQuestion(request.method)) this.#own?.onQuestion?.()
     const guess = this.#likely?.ask(request.method, causes)
     const cause = on ?? guess?.call ?? null
     const near = guess === undefined ? on?.party.origin?.session : guess.session
     const session = serverRequests.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
-    if (session === undefined || client === undefined) return connection.refuse(request)
-    if (session !== guess?.session && !clients.asks(client)) return connection.refuse(request)
+    if (session === undefined || client === undefined) return this.#refuse(connection, request, causes)
+    if (session !== guess?.session && !clients.asks(client)) return this.#refuse(connection, request, causes)
     const call = session === near ? cause : null
     this.#elicitations.asked(request, session)
     serverRequests.ask(request, {
@@ -197,6 +240,12 @@ export class SharedSessions implements Sessions {
         return call === null || others.length === 0 ? undefined : () => this.asked(connection, request, on, others)
       },
     })
+  }
+
+  #refuse(connection: McpConnection, request: ServerRequest, causes: readonly InFlightCall[]): void {
+    if (!isQuestion(request.method)) return connection.refuse(request)
+    this.#refusedQuestions.add(causes)
+    connection.refuse(request, this.#own?.onQuestion === undefined ? undefined : unknownRecipient)
   }
 
   refused({ origin }: Call, error: JsonText): void {
@@ -237,10 +286,10 @@ export class SharedSessions implements Sessions {
     void this.#syncLevel()
   }
 
-  #passesLevel({ origin }: Party, notification: ServerNotification): boolean {
-    if (origin === null) return true
+  #passesLevel(session: SessionId | undefined, notification: ServerNotification): boolean {
+    if (session === undefined) return true
     const level = paramOf(notification, 'level')
-    return !isLogLevel(level) || this.#levels.passes(origin.session, level, this.#level !== null)
+    return !isLogLevel(level) || this.#levels.passes(session, level, this.#level !== null)
   }
 
   /**

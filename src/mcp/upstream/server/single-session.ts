@@ -29,6 +29,8 @@ export type SessionsOptions = Pick<
 > & {
   send(call: Call, sending: Sending): Promise<Outcome>
   listsChanged(kinds: readonly ListKind[]): void
+  /** Set if the connection is the only one of a server that cannot ask. It explains the failures that this causes. */
+  readonly cannotAskNote?: string | undefined
 }
 
 /**

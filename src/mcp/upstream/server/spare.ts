@@ -45,8 +45,7 @@ export class Spare {
     const { processes, server, table } = this.#host.options
     const spare = owner.home === undefined ? undefined : this.process
     if (spare?.isActive !== true || processes?.has(server.name, owner.key) === true) return undefined
-    table.delete(spare)
-    table.add(Object.assign(spare, { owner, key: owner.key }))
+    table.reassign(spare, owner)
     this.replenish(spare)
     return spare
   }

@@ -4,6 +4,7 @@
  */
 import { readingsOf } from '../../../../mcp/upstream/listings/listing-filter.ts'
 import { isPersonal } from '../../../../model/server/credential-references.ts'
+import { cannotAsk } from '../../../../model/server/questions.ts'
 import type { ReachKey } from '../../../../model/server/server-keys.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import { hasSandboxPerPrincipal } from '../../../../model/server/step-directory.ts'
@@ -45,7 +46,8 @@ const effectsOf: Readonly<Record<Exclude<ReachKey, 'disabled'>, (change: AccessC
   enforceCapabilities: offersMore,
   capabilities: offersMore,
   isolation: (change) => sharesProcesses(change) ?? sharesFiles(change),
-  'placement.exclusive': sharesProcesses,
+  'placement.exclusive': (change) => sharesProcesses(change) ?? stopsAsking(change),
+  questions: stopsAsking,
   protocol: (change) => mayShareSessions(change, change.before.policy.protocol !== change.after.policy.protocol),
   type: (change) => mayShareSessions(change, isSse(change.before) !== isSse(change.after)),
   pinning: ({ before, after }) =>
@@ -76,6 +78,12 @@ function offersMore({ before: { policy: before }, after: { policy: after } }: Ac
 function sharesProcesses({ before, after }: AccessChange): Effect {
   return separationOf(after.policy) < separationOf(before.policy)
     ? 'stop keeping its users apart, and let them share a process'
+    : undefined
+}
+
+function stopsAsking({ before, after }: AccessChange): Effect {
+  return cannotAsk(after.policy) && !cannotAsk(before.policy)
+    ? 'stop it from asking its users for confirmation'
     : undefined
 }
 

@@ -1,0 +1,466 @@
+/** A server's questions and log messages reach the right user, with each form that `server add` writes. */
+import { describe, expect, it } from 'vitest'
+import { simulate, type Cluster } from '../world/cluster.ts'
+import { McpClient } from '../world/mcp-client.ts'
+
+const elicitation = { elicitation: {} }
+const question = 'elicitation/create'
+const logMessage = 'notifications/message'
+
+/** `deleted` gets each file that a tool has deleted. */
+function files(deleted: string[]) {
+  return async (process) => {
+    if (process.link.env?.LOCKS && process.machine.children.size > 1)
+      throw new Error('EADDRINUSE: address already in use')
+    await process.sleep(Number(process.link.env?.START_MS ?? 100))
+    const confirm = async (file: string) => {
+      const { result, error } = await process.ask(question, { message: `Delete ${file}?` })
+      // Such a server takes "Method not found" for a client that cannot answer.
+      if (error !== undefined && error.code !== -32_601) throw new Error(error.message)
+      return error !== undefined || result.action === 'accept'
+    }
+    const tools = {
+      pid: () => `${process.machine.id} ${process.pid}`,
+      capabilities: () => JSON.stringify([process.clientCapabilities.elicitation, process.clientCapabilities.sampling]),
+      wait: ({ ms }) => process.sleep(ms).then(() => 'waited'),
+      async remove({ file, afterMs = 0 }) {
+        await process.sleep(afterMs)
+        if (process.clientCapabilities.elicitation && !(await confirm(file))) return 'kept'
+        deleted.push(file)
+        return 'deleted'
+      },
+      async insist({ method = question, isRpcError = false }) {
+        const { result, error } = await process.ask(method, { message: 'Sure?' })
+        if (error !== undefined && isRpcError) return { rpcError: error }
+        if (error !== undefined) throw new Error(error.message)
+        return JSON.stringify(result)
+      },
+      checkFirst() {
+        throw new Error('Client does not support form elicitation.')
+      },
+      shrug: () => process.ask(question, { message: 'Sure?' }).then(() => 'done anyway'),
+      askLater({ file }) {
+        void process.sleep(500).then(() => confirm(file).catch(() => false))
+        return 'later'
+      },
+      logLater({ text }) {
+        const log = (level: string) => process.send({ method: logMessage, params: { level, data: `${level} ${text}` } })
+        void process.sleep(500).then(() => ['info', 'error'].forEach(log))
+        return 'later'
+      },
+      summarize: () => 'summary',
+    }
+    const subscribed = new Set()
+    const tasks = new Set()
+    process.subscribed = subscribed
+    process.touch = (uri) => subscribed.has(uri) && process.send({ method: updated, params: { uri } })
+    const listed = () =>
+      Object.keys(tools).filter((name) => name !== 'summarize' || process.clientCapabilities.sampling)
+    return {
+      tools: { ...tools, begin: () => (tasks.add('t1'), { task: { taskId: 't1', status: 'working' } }) },
+      capabilities: { tools: {}, logging: {}, resources: { subscribe: true } },
+      methods: {
+        'tools/list': () => ({ tools: listed().map((name) => ({ name, inputSchema: { type: 'object' } })) }),
+        'resources/list': () => ({ resources: [] }),
+        'resources/templates/list': () => ({ resourceTemplates: [] }),
+        'resources/subscribe': ({ uri }) => (subscribed.add(uri), {}),
+        'resources/unsubscribe': ({ uri }) => (subscribed.delete(uri), {}),
+        'tasks/get': ({ taskId }) => ({ taskId, status: tasks.has(taskId) ? 'working' : 'failed' }),
+        'logging/setLevel': () => ({}),
+      },
+    }
+  }
+}
+
+const updated = 'notifications/resources/updated'
+
+class Office {
+  readonly deleted: string[] = []
+  readonly #keys = new Map<string, string | null>()
+  cluster: Cluster
+  hasAuthentication = true
+
+  async keyOf(name: string): Promise<string | null> {
+    if (!this.hasAuthentication) return null
+    if (!this.#keys.has(name)) {
+      const { key } = await this.cluster.admin('POST /keys', { name, roles: ['client'] })
+      await this.cluster.must(key, 'PUT /credentials/token?personal=true', { value: `token-of-${name}` })
+      await this.cluster.time.sleep(200)
+      this.#keys.set(name, key)
+    }
+    return this.#keys.get(name)
+  }
+
+  async connect(name: string, options = {}): Promise<McpClient> {
+    const key = await this.keyOf(name)
+    return McpClient.connect(this.cluster, { key, capabilities: elicitation, path: '/mcp/files', ...options })
+  }
+
+  /** Two users who have both called the server. */
+  async two(options = {}): Promise<McpClient[]> {
+    const clients = [await this.connect('ann', options), await this.connect('bob', options)]
+    for (const client of clients) await client.call('pid')
+    return clients
+  }
+
+  async add(entry: object): Promise<void> {
+    await this.cluster.admin('POST /servers', {
+      name: 'files',
+      command: 'files',
+      rollout: { healthyMs: 200 },
+      ...entry,
+    })
+    await this.cluster.serverWhen('files', ({ isServing }) => isServing)
+    await this.cluster.time.sleep(500)
+  }
+
+  show() {
+    return this.cluster.admin('GET /servers/files')
+  }
+
+  get processes() {
+    return this.cluster.processesOf('files')
+  }
+}
+
+const stateless = { state: 'stateless' }
+
+function scenario(entry: object, play: (office: Office) => Promise<void>, config = {}) {
+  const office = new Office()
+  const script = files(office.deleted)
+  return simulate({ config, scripts: { files: script, 'files.test': script } }, async (cluster) => {
+    Object.assign(office, { cluster, hasAuthentication: !('auth' in config) })
+    await office.add(entry)
+    await play(office)
+  })
+}
+
+describe.each(['legacy', 'modern'])('a stateless server, with %s clients', (era) => {
+  it('asks its only user, who keeps the process', () =>
+    scenario(stateless, async (office) => {
+      const ann = await office.connect('ann', { era })
+      const pid = await ann.call('pid')
+      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+      expect(ann.texts(question)).toEqual(['Delete a?'])
+      const bob = await office.connect('bob', { era, answer: () => ({ action: 'accept' }) })
+      expect(await bob.call('remove', { file: 'b' })).toBe('deleted')
+      expect([await ann.call('pid'), bob.texts(question), office.deleted]).toEqual([pid, ['Delete b?'], ['b']])
+      expect(await bob.call('pid')).not.toBe(pid)
+    }))
+
+  it('refuses the first question after two users have shared the process, and then asks each', () =>
+    scenario(stateless, async (office) => {
+      const [ann, bob] = await office.two({ era })
+      expect((await office.show()).notes).toEqual([])
+      expect(await ann.call('remove', { file: 'a' })).toMatch(/^failed: .*\nNote: .*partly run\. Later calls can ask/)
+      const answers = await Promise.all([ann.call('remove', { file: 'a' }), bob.call('remove', { file: 'b' })])
+      expect([answers, office.deleted]).toEqual([['kept', 'kept'], []])
+      expect([ann.texts(question), bob.texts(question)]).toEqual([['Delete a?'], ['Delete b?']])
+      expect((await office.show()).notes).toEqual([expect.stringContaining('has asked a question')])
+    }))
+
+  it('passes on a request for sampling', () =>
+    scenario(stateless, async (office) => {
+      const ann = await office.connect('ann', { era, capabilities: { sampling: {} }, answer: () => ({ model: 'm' }) })
+      expect(await ann.call('insist', { method: 'sampling/createMessage' })).toBe('{"model":"m"}')
+    }))
+
+  it('keeps users apart without authentication', () =>
+    scenario(
+      stateless,
+      async (office) => {
+        const [ann, bob] = [await office.connect('ann'), await office.connect('bob', { era })]
+        await bob.call('pid')
+        expect(await ann.call('remove', { file: 'a' })).toMatch(/^failed/)
+        await ann.call('askLater', { file: 'a' })
+        await bob.call('wait', { ms: 1000 })
+        expect([ann.texts(question), bob.texts(question)]).toEqual([['Delete a?'], []])
+      },
+      { auth: {} },
+    ))
+})
+
+describe('a stateless server', () => {
+  it('serves callers that cannot answer as before, also after it has asked', () =>
+    scenario(stateless, async (office) => {
+      await (await office.connect('ann')).call('remove', { file: 'a' })
+      const rootsOnly = await office.connect('ann', { capabilities: { roots: {} } })
+      expect(await rootsOnly.call('remove', { file: 'b' })).toBe('deleted')
+      expect(await rootsOnly.call('insist')).toBe('failed: Method not found')
+      await office.cluster.admin('PUT /workflows/w', {
+        steps: { s: { tool: 'files__remove', arguments: { file: 'c' } } },
+      })
+      await office.cluster.must(await office.keyOf('ann'), 'POST /workflows/w/runs', {})
+      await office.cluster.waitFor('the run', () => office.deleted.includes('c'))
+    }))
+
+  it('has two processes for many users if it never asks, and stops the second when it is idle', () =>
+    scenario(stateless, async (office) => {
+      await (await office.connect('cy', { capabilities: {} })).call('pid')
+      const pids = new Set()
+      for (let user = 0; user < 10; user += 1) pids.add(await (await office.connect(`user${user}`)).call('pid'))
+      expect([pids.size, office.processes.length]).toEqual([1, 2])
+      await office.cluster.time.sleep(310_000)
+      expect(office.processes.map(({ clientCapabilities }) => clientCapabilities.elicitation)).toEqual([undefined])
+    }))
+
+  it('is told exactly what each client can answer', () =>
+    scenario(stateless, async (office) => {
+      const told = async (capabilities) => (await office.connect('ann', { capabilities })).call('capabilities')
+      expect(await told({ elicitation: {} })).toBe('[{"form":{}},null]')
+      expect(await told({ sampling: { tools: {}, other: {} } })).toBe('[null,{"tools":{}}]')
+      expect(await told({ elicitation: { url: {} }, sampling: {} })).toBe('[{"url":{}},{}]')
+    }))
+
+  it('never gives the question of a cancelled call to the next user', () =>
+    scenario(stateless, async (office) => {
+      const [ann, bob] = [await office.connect('ann'), await office.connect('bob')]
+      await ann.call('pid')
+      void ann.call('remove', { file: 'a', afterMs: 1000 })
+      await office.cluster.time.sleep(200)
+      await ann.notify('notifications/cancelled', { requestId: ann.lastId })
+      await office.cluster.time.sleep(200)
+      expect(await bob.call('wait', { ms: 2000 })).toBe('waited')
+      expect([bob.received, office.deleted]).toEqual([[], []])
+    }))
+
+  it.each(['askLater', 'logLater'])('never gives what %s sends after its call to another user', (tool) =>
+    scenario(stateless, async (office) => {
+      const [ann, bob] = [await office.connect('ann'), await office.connect('bob')]
+      await ann.call(tool, { file: 'a', text: 'a' })
+      await bob.call('wait', { ms: 1000 })
+      await ann.call(tool, { file: 'a', text: 'a' })
+      await bob.call('pid')
+      await office.cluster.time.sleep(1000)
+      expect(bob.received).toEqual([])
+    }),
+  )
+
+  it("does not give a log message to the next holder of a key's name", () =>
+    scenario({ isolation: 'shared' }, async (office) => {
+      await (await office.connect('ann')).call('logLater', { text: 'a' })
+      await office.cluster.admin('DELETE /keys/ann')
+      const { key } = await office.cluster.admin('POST /keys', { name: 'ann', roles: ['client'] })
+      const next = await McpClient.connect(office.cluster, { key, path: '/mcp/files' })
+      await next.call('wait', { ms: 1000 })
+      expect(next.received).toEqual([])
+    }))
+
+  it('adds its note to an error, and never changes a successful result', async () => {
+    await scenario(stateless, async (office) => {
+      const [ann] = await office.two()
+      expect(await ann.call('insist', { isRpcError: true })).toMatch(/^failed: Quorate cannot tell .*\nNote: /)
+    })
+    await scenario(stateless, async (office) => {
+      const [ann] = await office.two()
+      expect(await ann.call('shrug')).toBe('done anyway')
+    })
+  })
+
+  it('still asks each user after its node was killed, and after all nodes have restarted', () =>
+    scenario(stateless, async (office) => {
+      const { cluster } = office
+      await (await office.connect('ann')).call('remove', { file: 'a' })
+      await cluster.time.sleep(500)
+      const [{ machine: host }] = office.processes
+      const asksBoth = async () => {
+        await cluster.waitFor('a process', () => office.processes.length > 0, 120_000)
+        await cluster.serverWhen('files', ({ isServing }) => isServing)
+        await cluster.time.sleep(2000)
+        for (const client of await office.two()) expect(await client.call('remove', { file: 'a' })).toBe('kept')
+      }
+      host.kill()
+      await asksBoth()
+      for (const machine of cluster.machines) machine.kill()
+      await cluster.start()
+      await asksBoth()
+    }))
+
+  it('is shared again after it was removed and added', () =>
+    scenario(stateless, async (office) => {
+      await (await office.connect('ann')).call('remove', { file: 'a' })
+      await office.cluster.admin('DELETE /servers/files')
+      await office.cluster.time.sleep(1000)
+      await office.add(stateless)
+      const [ann, bob] = await office.two()
+      expect(await ann.call('pid')).toBe(await bob.call('pid'))
+    }))
+
+  it("reports no lost state after a user's process has stopped", () =>
+    scenario(stateless, async (office) => {
+      const ann = await office.connect('ann')
+      await ann.call('remove', { file: 'a' })
+      const pid = await ann.call('pid')
+      await office.cluster.time.sleep(310_000)
+      const next = await ann.call('pid')
+      expect(next).toMatch(/^n\d \d+$/)
+      expect(next).not.toBe(pid)
+    }))
+
+  it('fails a call whose process cannot start, and names the key', () =>
+    scenario({ ...stateless, env: { LOCKS: '1' } }, async (office) => {
+      await (await office.connect('cy', { capabilities: {} })).call('pid')
+      const ann = await office.connect('ann')
+      expect(await ann.call('remove', { file: 'a' })).toMatch(/^failed: .*"questions: false"/)
+      expect(office.deleted).toEqual([])
+    }))
+
+  it("asks on the account's own process if it has a personal credential", () =>
+    scenario({ ...stateless, env: { TOKEN: '${personal:token}' } }, async (office) => {
+      const [ann, bob] = await office.two()
+      const answers = await Promise.all([ann.call('remove', { file: 'a' }), bob.call('remove', { file: 'b' })])
+      expect([answers, ann.texts(question), bob.texts(question)]).toEqual([
+        ['kept', 'kept'],
+        ['Delete a?'],
+        ['Delete b?'],
+      ])
+      expect(office.processes.map(({ link }) => link.env.TOKEN)).toEqual(['token-of-ann', 'token-of-bob'])
+      expect(await (await office.connect('ann', { capabilities: {} })).call('remove', { file: 'c' })).toBe('deleted')
+    }))
+
+  it('keeps tasks and subscriptions when users get their own processes', () =>
+    scenario(stateless, async (office) => {
+      const [ann] = await office.two()
+      await ann.request('resources/subscribe', { uri: 'file:///a' })
+      await ann.request('tools/call', { name: 'begin', task: {} })
+      await ann.call('remove', { file: 'a' })
+      await ann.call('pid')
+      expect((await ann.request('tasks/get', { taskId: 't1' })).result.status).toBe('working')
+      for (const process of office.processes) process.touch('file:///a')
+      await office.cluster.time.sleep(500)
+      expect(ann.received.filter(({ method }) => method === updated)).toHaveLength(1)
+    }))
+
+  it("keeps a subscriber out of the process that becomes another user's", () =>
+    scenario(stateless, async (office) => {
+      const bob = await office.connect('bob')
+      await bob.request('resources/subscribe', { uri: 'file:///b' })
+      const [{ machine }] = office.processes
+      machine.kill()
+      await office.cluster.start()
+      await office.cluster.waitFor('the subscription', () => office.processes.some((each) => each.subscribed?.size > 0))
+      const ann = await office.connect('ann')
+      await ann.call('remove', { file: 'a' })
+      await ann.call('askLater', { file: 'a' })
+      await bob.request('resources/unsubscribe', { uri: 'file:///b' })
+      await office.cluster.time.sleep(1000)
+      expect(ann.texts(question)).toEqual(['Delete a?', 'Delete a?'])
+    }))
+
+  it.each(['an update', 'a drain'])('makes no call wait for a start during %s', (change) =>
+    scenario({ ...stateless, env: { START_MS: '3000' } }, async (office) => {
+      const { cluster } = office
+      const [{ machine: host }] = office.processes
+      const ann = await office.connect('ann', { machine: cluster.machines.find((each) => each !== host) })
+      await ann.call('remove', { file: 'a' })
+      const pids = new Set([await ann.call('pid')])
+      if (change === 'a drain') await cluster.admin(`POST /nodes/${host.id}/drain`, {})
+      else await cluster.admin('PATCH /servers/files', { env: { TAG: '2' } })
+      for (let count = 0; count < 400 && pids.size < 2; count += 1) {
+        const began = cluster.time.elapsed
+        pids.add(await ann.call('pid'))
+        expect(cluster.time.elapsed - began).toBeLessThan(3000)
+        await cluster.time.sleep(1000)
+      }
+      expect([...pids]).toEqual([expect.stringMatching(/^n\d \d+$/), expect.stringMatching(/^n\d \d+$/)])
+    }),
+  )
+})
+
+it('lets a shared URL ask if its entry has the key', () =>
+  scenario(
+    { command: undefined, url: 'http://files.test/mcp', isolation: 'shared', questions: true },
+    async (office) => {
+      expect(await (await office.connect('ann')).call('remove', { file: 'a' })).toBe('kept')
+    },
+  ))
+
+describe('a server that cannot ask', () => {
+  it.each([
+    ['use --user-volumes', { state: 'unknown', volume: true }],
+    ['remove placement.exclusive', { state: 'unknown', placement: { exclusive: true } }],
+    ['remove placement.exclusive', { isolation: 'shared', questions: true, placement: { exclusive: true } }],
+    ['set questions: true', { state: 'unknown', isolation: 'shared' }],
+    ['set questions: true', { command: undefined, url: 'http://files.test/mcp', isolation: 'shared' }],
+  ])('says so, and advises to %s: %j', (remedy, entry) =>
+    scenario(entry, async (office) => {
+      const note = new RegExp(`cannot ask its users .*; ${remedy}, or .* approval policy`)
+      const { notes, warnings } = await office.show()
+      expect(notes).toEqual([expect.stringMatching(note)])
+      expect(warnings.join()).not.toContain('cannot ask')
+      const ann = await office.connect('ann')
+      expect(await ann.call('insist')).toMatch(note)
+      expect(await ann.call('checkFirst')).toMatch(note)
+      expect(await ann.call('remove', { file: 'a' })).toBe('deleted')
+      expect(await (await office.connect('bob', { capabilities: {} })).call('insist')).toBe('failed: Method not found')
+      expect(office.processes.length).toBeLessThanOrEqual(1)
+    }),
+  )
+})
+
+describe('a tool that is listed only to a client with sampling', () => {
+  const options = { capabilities: { sampling: {} }, path: '/mcp' }
+
+  it.each([
+    ['no flag', { state: 'unknown' }, {}],
+    ['no flag and no authentication', { state: 'unknown' }, { auth: {} }],
+    ['--user-volumes', { state: 'unknown', volume: { per: 'principal' }, isolation: 'principal' }, {}],
+    ['--stateless', stateless, {}],
+  ])('is listed and callable at once with %s', (_form, entry, config) =>
+    scenario(
+      entry,
+      async (office) => {
+        for (const era of ['legacy', 'modern']) {
+          expect(await (await office.connect('ann', { ...options, era })).toolNames()).toContain('files__summarize')
+          expect(await (await office.connect('bob', { ...options, era })).call('files__summarize')).toBe('summary')
+        }
+      },
+      config,
+    ),
+  )
+
+  it('is announced if the process starts slowly, and is listed later without another start', () =>
+    scenario({ ...stateless, env: { START_MS: '3000' } }, async (office) => {
+      const ann = await office.connect('ann', options)
+      expect(await ann.toolNames()).not.toContain('files__summarize')
+      await office.cluster.waitFor('the change', () => ann.texts('notifications/tools/list_changed').length > 0)
+      await office.cluster.time.sleep(330_000)
+      expect(await (await office.connect('bob', options)).toolNames()).toContain('files__summarize')
+      expect(await (await office.connect('bob', { path: '/mcp' })).toolNames()).not.toContain('files__summarize')
+      expect(office.processes.map(({ clientCapabilities }) => clientCapabilities.sampling)).toEqual([undefined])
+    }))
+})
+
+describe('a log message between calls', () => {
+  it("reaches the client of the process's user at its level, and nobody else", () =>
+    scenario({ state: 'stateful' }, async (office) => {
+      const [ann, bob] = await office.two({ capabilities: {} })
+      await ann.request('logging/setLevel', { level: 'warning' })
+      await ann.call('logLater', { text: 'of ann' })
+      await bob.call('wait', { ms: 1000 })
+      expect([ann.texts(logMessage), bob.received]).toEqual([['error of ann'], []])
+    }))
+
+  it('is dropped if several sessions without authentication have shared the process', () =>
+    scenario(
+      { isolation: 'principal' },
+      async (office) => {
+        const [ann, bob] = await office.two()
+        await ann.call('logLater', { text: 'of ann' })
+        await bob.call('pid')
+        await office.cluster.time.sleep(1000)
+        expect(bob.received).toEqual([])
+      },
+      { auth: {} },
+    ))
+})
+
+it('writes no key and refuses one below its feature level', () =>
+  scenario(
+    stateless,
+    async (office) => {
+      expect((await office.cluster.admin('GET /servers/files/entry')).entry).not.toHaveProperty('questions')
+      await expect(office.cluster.admin('PATCH /servers/files', { questions: true })).rejects.toThrow(/level 12/)
+    },
+    { cluster: { featureLevelMax: 11 } },
+  ))
