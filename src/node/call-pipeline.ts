@@ -47,6 +47,7 @@ type StageProviders = {
   readonly sendReceipts: Stage<Receive>
   readonly serveBuiltinTools: Stage<Receive>
   readonly storeVolumeChanges: Stage<Execute>
+  readonly recordToolOutcomes: Stage<Execute>
   readonly noteAuthors: Stage<Invoke>
   readonly watchManaged: Stage<Invoke>
 }
@@ -176,6 +177,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     storeVolumeChanges,
     // After admission, so that time in the queue is not attributed to the server.
     servers.measurements.measure,
+    // After the stages that replace an answer, so that only the server's own count.
+    providers.recordToolOutcomes,
     traceAttempts(parts),
     // A server cannot tell principals apart, so the node hides each principal's tasks and subscriptions.
     checkTaskOwnership(),

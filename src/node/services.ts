@@ -55,7 +55,7 @@ import { startHistory } from './observability/history.ts'
 import type { Network } from './network.ts'
 import { wireStoredLimits } from './cluster/stored-limits.ts'
 import { wireConsequences } from './cluster/consequences.ts'
-import { wireApiOutages } from './servers/api-outages.ts'
+import { wireApiOutages, wireFailingCalls } from './servers/outages.ts'
 import { wireApiDocuments } from './servers/api-documents.ts'
 import { makeBase } from './base.ts'
 
@@ -200,6 +200,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     sendReceipts,
     serveBuiltinTools,
     storeVolumeChanges,
+    recordToolOutcomes: wireFailingCalls(parts),
     noteAuthors,
     watchManaged,
   })

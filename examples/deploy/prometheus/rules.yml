@@ -53,6 +53,21 @@ groups:
         annotations:
           summary: 'Over 5% of the calls to {{ $labels.server }} are refused or get no response'
 
+      # An error can be a caller's mistake, so this rule needs several of them, and no success at all. A result with
+      # isError is a failure. Rates are estimates, so "no success" is "less than half of one".
+      - alert: QuorateAllCallsFailing
+        expr: >-
+          sum by (job, server) (increase(quorate_calls_total{outcome=~"result|error"}[5m])) >= 5
+          unless
+          sum by (job, server) (
+            increase(quorate_calls_total{outcome="result"}[5m])
+            or -increase(quorate_tool_errors_total[5m])
+          ) >= 0.5
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Every call to {{ $labels.server }} fails; run quorate call list --server {{ $labels.server }} --outcome failed'
+
       - alert: QuorateServerDown
         expr: >-
           max by (job, server) (quorate_server_serving) == 0
@@ -70,7 +85,7 @@ groups:
           summary: 'The configuration file of a node is invalid or needs a restart; run quorate status'
 
       - alert: QuorateWarning
-        expr: max by (job, rule) (quorate_alerts_firing{rule=~"backup_failed|high_latency|resource_exhaustion|run_stuck|run_failed|webhook_run_failed|delivery_lost|schedule_skipped|items_failed|keys_failed|compensation_failed|volume_full|volume_failing"}) > 0
+        expr: max by (job, rule) (quorate_alerts_firing{rule=~"backup_failed|server_calls_failing|high_latency|resource_exhaustion|run_stuck|run_failed|webhook_run_failed|delivery_lost|schedule_skipped|items_failed|keys_failed|compensation_failed|volume_full|volume_failing"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -14,6 +14,7 @@ import { mebibytes } from '../../std/text/bytes.ts'
 import { counted } from '../../std/text/plural.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'
 import { harmless, oneLine, say, warn, type Terminal } from './terminal.ts'
+import { describeFailingCalls } from '../../model/server/failing-calls.ts'
 
 type Row = Readonly<Record<string, unknown>>
 type Pair = readonly [string, string]
@@ -44,6 +45,7 @@ export function printServer(terminal: Terminal, server: Row): void {
   printPairs(terminal, [
     ...flatten('problem', typeof server['problem'] === 'string' ? oneLine(server['problem']) : null),
     ...fields.map((field): Pair => [field, fieldText(withShownState(terminal, server), field)]),
+    ...failingCallPairs(server),
     ...flatten('version', server['version']),
     ...rolloutPairs(objectOf(server['rollout'])),
     ...listOf(server, 'replicas').flatMap((replica): Pair[] => {
@@ -136,6 +138,13 @@ export function warnOfRefusals(terminal: Terminal, server: Row): void {
 function refusalText(refusal: Row): string {
   const failed = Number(refusal['failedCalls'])
   return fieldText(refusal, 'message') + (failed === 0 ? '' : ` (${counted(failed, 'failed call')})`)
+}
+
+function failingCallPairs(server: Row): Pair[] {
+  // An older node does not send the field.
+  if ((server['callsFailingSince'] ?? null) === null) return []
+  const { message, advice } = describeFailingCalls(fieldText(server, 'name'))
+  return [['warning', `${message}. ${advice}`]]
 }
 
 function rolloutPairs(rollout: Row): Pair[] {

@@ -70,6 +70,7 @@ const rules = z.strictObject({
   node_down: z.strictObject(commonKeys(10_000)).prefault({}),
   link_down: z.strictObject(commonKeys(30_000)).prefault({}),
   server_down: z.strictObject(commonKeys(10_000)).prefault({}),
+  server_calls_failing: z.strictObject(commonKeys(0)).prefault({}),
   data_at_risk: z.strictObject(commonKeys(30_000)).prefault({}),
   high_latency: highLatency.prefault({}),
   resource_exhaustion: resourceExhaustion.prefault({}),

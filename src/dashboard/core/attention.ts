@@ -70,6 +70,7 @@ const alertSections: Readonly<Record<Alert['rule'], string>> = {
   clock_skew: 'nodes',
   resource_exhaustion: 'nodes',
   server_down: 'servers',
+  server_calls_failing: 'servers',
   high_latency: 'servers',
   processes_evicted: 'servers',
   volume_full: 'servers',

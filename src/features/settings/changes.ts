@@ -81,12 +81,17 @@ async function requireKnownRules(
 ): Promise<void> {
   const alerts = sections.find(({ section }) => section === 'alerts')?.written
   const rules = isObject(alerts) ? alerts['rules'] : undefined
-  const rule = workflowRules.find((name) => isObject(rules) && name in rules)
-  if (rule !== undefined) await stored.state.requireLevel(levelOf.workflowRecords, `alerts.rules.${rule}`, timeoutMs)
-  if (isObject(rules) && 'link_down' in rules)
-    await stored.state.requireLevel(levelOf.linkRelays, 'alerts.rules.link_down', timeoutMs)
-  if (isObject(rules) && 'backup_failed' in rules)
-    await stored.state.requireLevel(levelOf.backupAlert, 'alerts.rules.backup_failed', timeoutMs)
+  if (!isObject(rules)) return
+  for (const [rule, level] of Object.entries(ruleLevels))
+    if (rule in rules) await stored.state.requireLevel(level, `alerts.rules.${rule}`, timeoutMs)
+}
+
+/** An older node could not read stored settings that name one of these rules. */
+const ruleLevels: Readonly<Record<string, number>> = {
+  ...Object.fromEntries(workflowRules.map((rule) => [rule, levelOf.workflowRecords])),
+  link_down: levelOf.linkRelays,
+  backup_failed: levelOf.backupAlert,
+  server_calls_failing: levelOf.failingCalls,
 }
 
 function differencesOf(

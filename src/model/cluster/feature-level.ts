@@ -286,6 +286,8 @@ export const levelOf = {
   histories: 12,
   /** `questions` in a server's entry, and the record of the shared servers that have asked one. */
   questions: 12,
+  /** Nodes gossip that a server's calls all fail, and stored settings may name the alert `server_calls_failing`. */
+  failingCalls: 12,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -4,6 +4,7 @@ export const verdictRules: ReadonlySet<string> = new Set([
   'node_down',
   'link_down',
   'server_down',
+  'server_calls_failing',
   'data_at_risk',
   'volume_failing',
   'volume_full',

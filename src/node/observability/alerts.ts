@@ -3,6 +3,7 @@ import path from 'node:path'
 import type { AlertsConfig } from '../../config/sections/alerts.ts'
 import { Alerts } from '../../features/observability/alerts/alerts.ts'
 import {
+  callsFailing,
   highLatency,
   linksDown,
   nodeOverloaded,
@@ -26,7 +27,7 @@ import type { Webhook } from '../../features/observability/alerts/webhook.ts'
 import type { Usage } from '../../features/observability/history/process-usage.ts'
 import { pendingApprovals } from '../../features/security/approvals/core/notifications.ts'
 import { certificateWarnings, expiringCertificates } from '../../features/security/tls/expiry.ts'
-import { troubledServers } from '../../features/servers/management/views.ts'
+import { failingServers, troubledServers } from '../../features/servers/management/views.ts'
 import {
   userVolumeConditions,
   volumesFailing,
@@ -102,6 +103,7 @@ export function startAlerts(
     const down = new Set(open.filter(({ rule }) => rule === 'server_down').map(({ subject }) => subject))
     return [
       ...outages.conditions(troubledServers(views), down),
+      ...callsFailing(failingServers(views)),
       ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
       ...volumesFailing(volumeViews()),
       ...userVolumeConditions(

@@ -11,7 +11,7 @@ import { diskFinding } from '../../features/observability/status/core/findings.t
 import { serverFacts, startingServers } from '../../features/observability/status/core/server-facts.ts'
 import type { NodeStatus } from '../../features/observability/status/node-status.ts'
 import { accessState } from '../../features/security/access/state.ts'
-import { impairedServers, type ServerViewParts } from '../../features/servers/management/views.ts'
+import { failingServers, impairedServers, type ServerViewParts } from '../../features/servers/management/views.ts'
 import { volumesState } from '../../features/servers/volumes/state.ts'
 import { isMachineKey } from '../../model/identity/machine-key.ts'
 import { hasSharedVolume } from '../../model/server/volume.ts'
@@ -48,6 +48,7 @@ export function healthFacts(
     leaderTolerance: autopilot?.failureTolerance ?? null,
     ...factsOfServers(servers, alerts, parts.clock.now()),
     failingVolumes: failingVolumes(parts, servers),
+    failingServers: failingServers(servers),
     alerts: alerts.filter((alert) => !isAboutLostData(parts, alert)),
     featureLevel: { current: parts.cluster.state.featureLevel, supported: commonLevel(reachableLevels) },
   }

@@ -1,4 +1,6 @@
-import { apiOutage, outageSubject } from '../../features/servers/apis/outages.ts'
+import { apiOutage } from '../../features/servers/apis/outages.ts'
+import { failingSubjects } from '../../features/servers/outages/failing-calls.ts'
+import { outageSubject } from '../../features/servers/outages/reports.ts'
 import { openBreakers } from '../../features/servers/routing/breaker-gossip.ts'
 import { sharingWarnings } from '../../config/check-server.ts'
 import { allServersOf } from '../../config/servers.ts'
@@ -189,6 +191,7 @@ export function serverViewParts(
   const { node, catalog, peers, calls, clock } = parts
   const { registry, placement, replicas } = parts.servers
   const { placements, absences } = placement.tables
+  const observer = { gossip: peers.gossip, self: node }
   const reachable = (other: NodeId): boolean => other === node || peers.reachable(other)
   return {
     node,
@@ -200,8 +203,9 @@ export function serverViewParts(
     outageOf(server) {
       const entry = registry.entries.get(server)
       if (!entry?.policy.api) return undefined
-      return apiOutage(peers.gossip, node, outageSubject(server, entry.revision), clock.now())
+      return apiOutage(observer, outageSubject(server, entry.revision), clock.now())
     },
+    failingSubjects: () => failingSubjects(observer, clock.now()),
     absenceOf(other) {
       if (reachable(other)) return isClosed(parts, other) ? 'drained' : null
       return peers.gossip.members().some((each) => each.node === other && each.status === 'left') ? 'stopped' : null

@@ -10,6 +10,7 @@ import { adminKey } from '../world/cluster.ts'
 import { isExempt } from './exemptions.ts'
 import { falseVerdicts, MachineRecord, type Truth } from './health.ts'
 import { isLossNotice } from './promises.ts'
+import type { History } from '../history.ts'
 
 /** How long a status may lag behind the truth. */
 const lagMs = 20_000
@@ -84,7 +85,10 @@ function checkServer(stage: Stage, view, explainedAt: Map<string, number>): void
   }
 }
 
-function checkClaims(stage: Stage, { node, alerts = [], warnings = [], links = [] }): void {
+function checkClaims(stage: Stage, { node, alerts = [], warnings = [], links = [], verdict }): void {
+  for (const { subject, message } of verdict?.problems ?? [])
+    if (/recent tool calls/.test(message) && !mayFailAllCalls(stage, subject, stage.cluster.time.elapsed))
+      stage.cluster.violate('false-alert', `${node} warns: ${String(message)}`)
   for (const { from, to, message } of links)
     if (!mayBeListedAsCut(stage, from, to)) stage.cluster.violate('false-alert', `${node} says: ${String(message)}`)
   for (const alert of alerts)
@@ -109,7 +113,8 @@ const after =
   (...kinds: string[]) =>
   ({ troubles }: Stage): boolean =>
     troubles.hasBegun(kinds)
-const callsOf = ({ calls }: Stage, server: string) => calls.filter(({ client }) => server.startsWith(client.server))
+const callsOf = ({ calls }: Pick<History, 'calls'>, server: string) =>
+  calls.filter(({ client }) => server.startsWith(client.server))
 const lacksProgram = ({ plan }: Stage): boolean => plan.servers.some(({ start }) => start === 'one-machine')
 const hasRevoked = ({ calls }: Stage): boolean => calls.some(({ client }) => client.person.revokedAt !== undefined)
 
@@ -131,6 +136,21 @@ function mayBeDown(stage: Stage, server: string): boolean {
   return hasSlowGaps || callsOf(stage, server).some((call) => isServerFailure(stage, call))
 }
 
+/**
+ * Five calls must have failed over a minute, and none of the nodes that hear each other may have had a success since.
+ * A client sees the outcome of a call later than its server's node does, so the minute is measured generously.
+ */
+export function mayFailAllCalls(history: History, server: string, now: number): boolean {
+  const calls = callsOf(history, server).filter(({ tool }) => tool !== 'repeat')
+  const isKnownSuccess = ({ error, process, began, ended }): boolean =>
+    error === undefined &&
+    process?.server === server &&
+    ended < now - lagMs &&
+    !history.troubles.between(began, now, outages)
+  const failed = calls.slice(calls.findLastIndex(isKnownSuccess) + 1).filter(({ error }) => error !== undefined)
+  return failed.length >= 5 && now - Math.min(...failed.map(({ began }) => began)) >= 60_000
+}
+
 /** If the node that admits a new member dies before it answers, that member is listed before it runs. */
 function wasJoinDelayed({ cluster, troubles }: Stage, id: string): boolean {
   const timeOf = (name: string) => cluster.lines.find(({ node, event }) => node === id && event === name)?.at
@@ -147,6 +167,7 @@ const alertCauses = {
   data_at_risk: after(...outages, 'members'),
   clock_skew: after('clock'),
   server_down: mayBeDown,
+  server_calls_failing: (stage, server) => mayFailAllCalls(stage, server, stage.cluster.time.elapsed),
   high_latency: (stage, server) =>
     stage.troubles.hasBegun([...outages, 'greed']) ||
     callsOf(stage, server).some(({ began, ended }) => ended - began > 4000),

@@ -68,6 +68,7 @@ export function ServerTable({ servers, empty }: { servers: readonly Server[]; em
         Status: (server) => (
           <>
             <Badge state={serverState(server)} />
+            {Boolean(server.callsFailingSince) && <small class="block">All recent calls have failed</small>}
             {server.refusals[0] && <small class="block">{server.refusals[0].message.replace(/; .*/, '')}</small>}
           </>
         ),

@@ -39,6 +39,13 @@ export function ServerPage({ id: name }: { id: string }): VNode {
                 Not serving: {server.problem}
               </Notice>
             )}
+            {Boolean(server.callsFailingSince) && (
+              <Notice tone="warn">
+                This server runs, but all its recent tool calls have failed. Something that it needs may be down, or its
+                callers may send bad arguments.{' '}
+                <a href={link('calls', '', { server: name, outcome: 'failed' })}>See the failed calls</a>
+              </Notice>
+            )}
             {server.install && <InstallNotice install={server.install} />}
             <RolloutNotice server={server} />
             <RefusalNotice server={server} />

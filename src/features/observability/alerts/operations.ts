@@ -26,6 +26,7 @@ const rule = z.enum([
   'link_down',
   ...workflowRules,
   'backup_failed',
+  'server_calls_failing',
 ])
 
 export const alertSchema = z.object({

@@ -83,6 +83,9 @@ const server = z.object({
   health: serverHealth.describe(
     'The best health of any replica, or `degraded` while its sandbox makes calls fail or hides a path that its entry names.',
   ),
+  callsFailingSince: timestamp
+    .nullable()
+    .describe('Set while all recent tool calls have failed, although the server runs: about when that began.'),
   refusals: z.array(refusal).describe('What the sandbox of the running version has refused: up to 32, or 3 in a list.'),
   desiredReplicas: z.int().nullable().describe('Null if every eligible node runs the server.'),
   pending: z

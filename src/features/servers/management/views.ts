@@ -12,6 +12,7 @@ import type { ServerView } from './operations.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { Absence } from '../placement/state.ts'
+import { outageSubject } from '../outages/reports.ts'
 
 /** The servers of the cluster as this node sees them, sorted by name. */
 export function serverViews(
@@ -38,6 +39,17 @@ export function impairedServers(parts: ServerViewParts): ObservedServer[] {
     const replicas = parts.routingOf(name)
     return replicas.length > 0 && replicas.every(isSound) && !parts.placementOf(name)?.pending
   })
+}
+
+/** The servers whose calls all fail, although they run and are healthy. */
+export function failingServers(parts: ServerViewParts): { server: string; since: number }[] {
+  const subjects = parts.failingSubjects()
+  if (subjects.size === 0) return []
+  const isReported = (name: ServerName): boolean =>
+    subjects.has(outageSubject(name, parts.registry.entries.get(name)?.revision))
+  return serverViews(parts, isReported).flatMap(({ name, callsFailingSince }) =>
+    callsFailingSince === null ? [] : [{ server: name, since: callsFailingSince }],
+  )
 }
 
 function serversUnless(parts: ServerViewParts, isFine: (name: ServerName) => boolean): ObservedServer[] {
@@ -90,6 +102,10 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const statuses = replicas.filter(({ node }) => !movedFrom.includes(node)).map(statusForServer)
   const status = statusOrder.find((each) => statuses.includes(each)) ?? 'pending'
   const isServing = replicas.some((replica) => replica.isServing)
+  const serverHealth = healthOrder.find((each) => replicas.some((replica) => replica.health === each)) ?? 'unknown'
+  // Any other server has a problem of its own, which says more.
+  const seemsFine = isServing && serverHealth !== 'unhealthy' && entry?.disabled === false
+  const failingSince = seemsFine ? parts.failingSubjects().get(outageSubject(name, entry.revision)) : undefined
   const isFormer = (node: string): boolean => isUnassigned(node, placement, entry)
   const desired = entry?.rollout?.status === 'running' ? (entry.update?.next ?? entry) : entry
   return {
@@ -105,7 +121,8 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
     hidden: hidden.map(({ path, list, name: there, own, shown }) => ({ path, list, name: there, own, shown })),
     source: entry?.source ?? 'file',
     disabled: entry?.disabled ?? false,
-    health: healthOrder.find((each) => replicas.some((replica) => replica.health === each)) ?? 'unknown',
+    health: serverHealth,
+    callsFailingSince: failingSince ?? null,
     refusals: [],
     desiredReplicas: desired?.placement.replicas ?? null,
     pending,
@@ -159,6 +176,8 @@ export type ServerViewParts = {
   readonly openBreakers: (server: ServerName, node: NodeId) => readonly NodeId[]
   /** Set if an HTTP API counts as down, although its replicas take calls. */
   readonly outageOf: (server: ServerName) => ApiOutage | undefined
+  /** The subjects whose calls all fail, each with the time of its first report. */
+  readonly failingSubjects: () => ReadonlyMap<string, number>
   /** Set if the node has ended its calls on purpose. */
   readonly absenceOf: (node: NodeId) => 'drained' | 'stopped' | null
   /** True for this node too. */

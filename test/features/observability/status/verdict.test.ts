@@ -40,6 +40,7 @@ function verdictOf(members: object = {}, changes: object = {}) {
     startingServers: [],
     failingVolumes: [],
     oldApiFailures: [],
+    failingServers: [],
     alerts: [],
     featureLevel: { current: 10, supported: 10 },
     ...changes,

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
-import { apiOutage, OutageReporter } from '../../../../src/features/servers/apis/outages.ts'
+import { apiOutage, apiOutageRule } from '../../../../src/features/servers/apis/outages.ts'
+import { OutageReporter } from '../../../../src/features/servers/outages/reporter.ts'
 
 /** Two nodes whose gossip arrives at once. */
 function twoNodes() {
@@ -12,15 +13,21 @@ function twoNodes() {
       state.set(key, value)
       reporters[1 - self].review()
     }
-    return new OutageReporter({ gossip: { ...gossip, setState }, self, now: () => now, isEnabled: () => true })
+    return new OutageReporter(apiOutageRule, {
+      gossip: { ...gossip, setState },
+      self,
+      now: () => now,
+      isEnabled: () => true,
+    })
   })
   /** Whether the API counts as down some minutes after this call. */
   function call(node: number, failure: string | null, minutes: number): boolean {
-    reporters[node].record('s', failure)
+    if (failure === null) reporters[node].succeeded('s')
+    else reporters[node].failed('s', failure)
     now += minutes * 60_000
-    return apiOutage(gossip, 0, 's', now) !== undefined
+    return apiOutage({ gossip, self: 0 }, 's', now) !== undefined
   }
-  return { call, members }
+  return { call, members, states }
 }
 
 it.each([5, 60, 1440])('reports one outage to a schedule that calls every %d minutes', (minutes) => {
@@ -48,4 +55,13 @@ it('does not revive a report when the node that disproved it dies', () => {
   call(1, null, 1)
   members[1].status = 'dead'
   expect([10, 1, 1].map((pause) => call(0, '502', pause))).toEqual([false, false, true])
+})
+
+it('gossips the tuples that earlier releases read', () => {
+  const { call, states } = twoNodes()
+  const gossiped = () => JSON.parse(states[0].get('apis.outages'))
+  for (let count = 0; count < 3; count++) call(0, '502', 1)
+  expect(gossiped()).toEqual([['s', 1, 120_001 + 26 * 3_600_000, '502']])
+  call(0, null, 1)
+  expect(gossiped()).toEqual([['s', 180_001]])
 })

@@ -18,6 +18,7 @@ const partsOf = (state) => ({
   absenceOf: () => null,
   openBreakers: () => [],
   outageOf: () => undefined,
+  failingSubjects: () => new Map(),
 })
 
 describe('the view of a server', () => {

@@ -8,6 +8,7 @@ import { percentile, type Cell } from '../../history/core/frame.ts'
 import type { ServerView } from '../../../servers/management/operations.ts'
 import { mebibytes } from '../../../../std/text/bytes.ts'
 import type { Condition } from './tracker.ts'
+import { describeFailingCalls } from '../../../../model/server/failing-calls.ts'
 
 export function noQuorum(seen: QuorumObservation): Condition[] {
   if (seen.hasLeader) return []
@@ -97,6 +98,15 @@ export class ServerOutages {
     this.#waiting = new Set(waiting.map(({ name }) => name))
     return conditions
   }
+}
+
+export function callsFailing(servers: readonly { server: string; since: number }[]): Condition[] {
+  return servers.map(({ server, since }) => ({
+    rule: 'server_calls_failing',
+    subject: server,
+    message: describeFailingCalls(server).message,
+    since,
+  }))
 }
 
 export function highLatency(

@@ -90,6 +90,8 @@ export type HealthFacts = {
   readonly failingVolumes: readonly VolumeFacts[]
   /** The HTTP APIs whose last calls have failed, but so long ago that they may have recovered. */
   readonly oldApiFailures: readonly ApiFailureFacts[]
+  /** The servers whose calls all fail, although they run. */
+  readonly failingServers: readonly { readonly server: string; readonly since: number }[]
   /** The firing alerts whose condition still holds. */
   readonly alerts: readonly Pick<Alert, 'rule' | 'subject' | 'message' | 'since'>[]
   /** `supported` is the highest level that the reachable members support and allow. */

@@ -8,6 +8,7 @@ import type { Alert } from '../../alerts/operations.ts'
 import type { Problem } from '../operations.ts'
 import type { HealthFacts, MemberFacts } from './facts.ts'
 import { hasMajority } from './quorum.ts'
+import { describeFailingCalls } from '../../../../model/server/failing-calls.ts'
 
 /** The members that are down come first, and of those the longest outage. */
 export function memberProblems(facts: HealthFacts): Problem[] {
@@ -211,6 +212,14 @@ export function apiProblems({ oldApiFailures, now }: HealthFacts): Problem[] {
   })
 }
 
+/** Only a warning, because the callers may be at fault. */
+export function failingCallProblems({ failingServers }: HealthFacts): Problem[] {
+  return failingServers.map(({ server, since }) => {
+    const { message, advice } = describeFailingCalls(server)
+    return warning('server', server, { message: sentence(message), advice }, since)
+  })
+}
+
 type AlertProblem = (subject: string, message: string, since: number) => Problem
 
 /**
@@ -226,6 +235,7 @@ const alertProblems: Record<Alert['rule'], AlertProblem | 'direct' | 'beside'> =
   node_down: 'direct',
   link_down: 'direct',
   server_down: 'direct',
+  server_calls_failing: 'direct',
   // Critical, because a healthy verdict would invite the operator to remove the node that has the last copy.
   data_at_risk: fromAlert(critical, 'node', (id) => `Check the disk of ${id}.`),
   // A shared volume that refuses writes is evaluated directly. That leaves users' volumes, and those that are nearly full.

@@ -15,6 +15,7 @@ import {
   apiProblems,
   checkProblems,
   closedProblems,
+  failingCallProblems,
   linkProblems,
   memberProblems,
   outageEffects,
@@ -41,7 +42,13 @@ export function healthVerdict(facts: HealthFacts): Verdict {
     ...catchingUp(facts),
     // A node that is still reading the log would report the servers of the past.
     ...(facts.isCaughtUp
-      ? [...serverProblems(facts), ...volumeProblems(facts), ...apiProblems(facts), ...problemsOfAlerts(facts)]
+      ? [
+          ...failingCallProblems(facts),
+          ...serverProblems(facts),
+          ...volumeProblems(facts),
+          ...apiProblems(facts),
+          ...problemsOfAlerts(facts),
+        ]
       : []),
     ...portProblems(facts),
     ...outageEffects(facts),

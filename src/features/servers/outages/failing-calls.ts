@@ -1,0 +1,106 @@
+/**
+ * Finds the servers whose tool calls all fail, although they run and pass their health checks: a database is down, or a
+ * token has expired. No form of error tells such an outage from a caller's mistake. So this is only ever a warning, and
+ * does not affect health, routing or a rollout.
+ *
+ * The node that runs the server records the outcomes. So calls that a node refuses do not count, and neither does a
+ * policy or a fallback that replaces an answer.
+ */
+import type { Outcome } from '../../../mcp/calls/call.ts'
+import type { Execute } from '../../../mcp/calls/stages.ts'
+import { isCausedByCaller, isLostStateRefusal } from '../../../mcp/calls/verdict.ts'
+import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
+import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
+import { errorCodeOf } from '../../../mcp/protocol/server-messages.ts'
+import type { JsonText } from '../../../std/json/json-text.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { OutageReporter } from './reporter.ts'
+import { standingReports, type Observer, type OutageRule } from './reports.ts'
+
+export const failingCallsRule: OutageRule = {
+  gossipKey: 'servers.failing',
+  failuresMin: 5,
+  durationMinMs: 60_000,
+  successKeptMs: 60_000,
+  addsUp: true,
+  lapseMs: 15 * 60_000,
+}
+
+/** A report counts once the other nodes have had this long to disprove it. */
+const disputeMs = 10_000
+
+/** For each subject whose calls all fail, the time of its first report. */
+export function failingSubjects(observer: Observer, now: number): Map<string, number> {
+  const { failuresMin, durationMinMs, lapseMs } = failingCallsRule
+  const sums = new Map<string, Sum>()
+  for (const { subject, since, expiresAt, share } of standingReports(failingCallsRule, observer, now)) {
+    if (share === undefined || now - share.reportedAt < disputeMs) continue
+    const sum = sums.get(subject) ?? noFailures
+    sums.set(subject, {
+      failures: sum.failures + share.failures,
+      firstAt: Math.min(sum.firstAt, since),
+      lastAt: Math.max(sum.lastAt, expiresAt - lapseMs),
+      reportedAt: Math.min(sum.reportedAt, share.reportedAt),
+    })
+  }
+  const outages = [...sums].filter(
+    ([, sum]) => sum.failures >= failuresMin && sum.lastAt - sum.firstAt >= durationMinMs,
+  )
+  return new Map(outages.map(([subject, { reportedAt }]) => [subject, reportedAt]))
+}
+
+/** The failures of one subject on all nodes. */
+type Sum = Readonly<Record<'failures' | 'firstAt' | 'lastAt' | 'reportedAt', number>>
+const noFailures: Sum = { failures: 0, firstAt: Infinity, lastAt: -Infinity, reportedAt: Infinity }
+
+/** `subjectOf` is undefined for a server that the registry lacks. An error's text is not passed on: it may be private. */
+export function recordToolOutcomes(
+  reporter: Pick<OutageReporter, 'succeeded' | 'failed'>,
+  subjectOf: (server: string) => string | undefined,
+): Stage<Execute> {
+  return (next) => (call, listener, cancelled) => {
+    const subject = call.method === 'tools/call' ? subjectOf(call.server) : undefined
+    if (subject === undefined) return next(call, listener, cancelled)
+    return next(call, listener, cancelled).then((outcome) => {
+      const evidence = evidenceOf(outcome)
+      if (evidence === 'success') reporter.succeeded(subject)
+      else if (evidence === 'failure') reporter.failed(subject)
+      return outcome
+    })
+  }
+}
+
+/** What the outcome of a tool call says about the server. */
+export function evidenceOf(outcome: Outcome): 'success' | 'failure' | 'none' {
+  switch (outcome.kind) {
+    case 'result':
+      if (!isToolError(outcome)) return 'success'
+      return wrappedMistake.test(resultOutline(outcome)) ? 'none' : 'failure'
+    case 'error':
+      return isMistake(outcome.error) ? 'none' : 'failure'
+    case 'rejected': {
+      // Only this code means that the server has refused, with an HTTP status.
+      const { code, said } = outcome.error
+      return code === 'server-failed' && (said === undefined || !isMistake(said)) ? 'failure' : 'none'
+    }
+    case 'unknown': {
+      const wasEndedByNode = isLostStateRefusal(outcome) || outcome.error.details?.['wasStopped'] === true
+      return wasEndedByNode || isCausedByCaller(outcome) ? 'none' : 'failure'
+    }
+    case 'not-sent':
+    case 'cancelled':
+    case 'left':
+      return 'none'
+  }
+}
+
+const mistakeCodes: ReadonlySet<unknown> = new Set([
+  rpcCodes.invalidRequest,
+  rpcCodes.methodNotFound,
+  rpcCodes.invalidParams,
+])
+
+const isMistake = (error: JsonText): boolean => mistakeCodes.has(errorCodeOf(error))
+
+/** The TypeScript SDK turns those errors into a result with `isError`. */
+const wrappedMistake = /"text"\s*:\s*"MCP error -3260[0-2]:/

@@ -1,0 +1,42 @@
+/** Wires the reports on HTTP APIs that are down, and on servers whose calls all fail. */
+import { apiOutageRule } from '../../features/servers/apis/outages.ts'
+import type { ServerFeatures } from '../../features/servers/local-servers.ts'
+import { failingCallsRule, recordToolOutcomes } from '../../features/servers/outages/failing-calls.ts'
+import { OutageReporter } from '../../features/servers/outages/reporter.ts'
+import { outageSubject, type OutageRule } from '../../features/servers/outages/reports.ts'
+import type { Execute } from '../../mcp/calls/stages.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
+import type { Stage } from '../../std/stage.ts'
+import type { Parts } from '../parts.ts'
+
+type OutageParts = Parts<'peers' | 'cluster' | 'servers'>
+
+export function wireApiOutages(parts: OutageParts): ServerFeatures['onApiContact'] {
+  const reporter = startReporter(parts, apiOutageRule, levelOf.apiOutages)
+  return (server, failure) => {
+    const subject = outageSubject(server, parts.servers.registry.entries.get(server)?.revision)
+    if (failure === null) reporter.succeeded(subject)
+    else reporter.failed(subject, failure)
+  }
+}
+
+export function wireFailingCalls(parts: OutageParts): Stage<Execute> {
+  const reporter = startReporter(parts, failingCallsRule, levelOf.failingCalls)
+  return recordToolOutcomes(reporter, (server) => {
+    const entry = parts.servers.registry.entries.get(server)
+    return entry && outageSubject(server, entry.revision)
+  })
+}
+
+function startReporter({ node, peers, cluster, clock }: OutageParts, rule: OutageRule, level: number): OutageReporter {
+  const reporter = new OutageReporter(rule, {
+    gossip: peers.gossip,
+    self: node,
+    now: () => clock.now(),
+    isEnabled: () => cluster.state.featureLevel >= level,
+  })
+  peers.gossip.onChange(({ key }) => {
+    if (key === rule.gossipKey) reporter.review()
+  })
+  return reporter
+}
