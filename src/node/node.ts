@@ -5,7 +5,7 @@ import { realClock } from '../std/clock.ts'
 import type { Clock } from '../std/clock.ts'
 import { Random } from '../std/random.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { OperatingError } from '../model/operating-error.ts'
+import { OperatingError } from '../model/operating-error.ts'
 import type { Model } from '../features/clients/query/model.ts'
 import type { Config } from '../config/schema.ts'
 import { startConsensusThread } from '../cluster/consensus/thread.ts'
@@ -14,6 +14,7 @@ import { makeLog } from '../std/log/pino-log.ts'
 import { listenAddress, openConsensus, type ConsensusHandleOptions } from './cluster/consensus.ts'
 import { HttpListener } from '../api/http/http-listener.ts'
 import { settleMembership } from '../features/cluster/membership/joining/membership.ts'
+import { RefusedFile } from '../features/cluster/membership/joining/refused-file.ts'
 import type { ConfigSource, Reloaded } from '../features/cluster/reload/reloader.ts'
 import { Stops } from './shutdown.ts'
 import type { ServerFeatures } from '../features/servers/local-servers.ts'
@@ -37,11 +38,15 @@ export async function startNode(
   ports = realPorts(config, options),
 ): Promise<RunningNode> {
   const stops = new Stops(ports.log)
+  const refused = new RefusedFile(config, ports.disk.files, ports.log)
+  await refused.check()
+  stops.add('refused-file', () => refused.sync())
   try {
-    return await startParts(config, options, { ...ports, stops })
+    return await startParts(config, options, { ...ports, stops, refused })
   } catch (error) {
+    const reported = error instanceof OperatingError ? refused.record(error) : error
     await stops.run()
-    throw error
+    throw reported
   }
 }
 
@@ -132,7 +137,8 @@ async function startParts(
     programs,
     startConsensus,
     stops,
-  }: NodePorts & { readonly stops: Stops },
+    refused,
+  }: NodePorts & { readonly stops: Stops; readonly refused: RefusedFile },
 ): Promise<RunningNode> {
   const { version, isNameGiven, stopAsked, onFatal } = options
   let epochMs = (): number | null => null
@@ -143,8 +149,9 @@ async function startParts(
   const failure = new AbortController()
   const failed = onceOnly((error) => {
     if (isExpected(error)) return
-    failure.abort(error)
-    onFatal(error)
+    const reported = refused.record(error)
+    failure.abort(reported)
+    onFatal(reported)
   })
 
   const certificate = readServerCertificate(configured.tls)

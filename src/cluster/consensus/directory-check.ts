@@ -26,7 +26,7 @@ export function refuseReplaced(hello: PeerHello, known: KnownMembers | null): Op
   if (!hasLog(hello) || !isOtherDirectory(hello, known)) return null
   return new OperatingError(
     'removed',
-    `node ${hello.node} was replaced, and this is not the data directory of its replacement; keep this machine off, or let it join as a new node with an empty data directory`,
+    `node ${hello.node} was replaced, by an operator or by a start with an empty data directory, and this is its old data directory; to take it back, run "quorate raft remove ${hello.node}" and "quorate raft add-learner ${hello.node}"`,
   )
 }
 

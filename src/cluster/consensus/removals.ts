@@ -85,10 +85,12 @@ export function removedError(node: NodeId): OperatingError {
   )
 }
 
+/** The node cannot tell an operator's replacement from its own start without its disk, so the message covers both. */
 function replacedError(node: NodeId): OperatingError {
   return new OperatingError(
     'removed',
-    `node ${node} was replaced, and this is its old data directory, which is unchanged; keep this machine off; to use it as a new node, run "quorate token create" on a member and start it with that token, another node.id and an empty node.dataDir, or add --replace to the join command if it prints one`,
+    `node ${node} was replaced, by an operator or by a start with an empty data directory, and this is its old data directory, which is unchanged; to take it back, stop any other ${node}, and run "quorate raft remove ${node}" and "quorate raft add-learner ${node}" on a member; to use this machine as a new node, run "quorate token create" on a member and start it with that token, another node.id and an empty node.dataDir, or add --replace to the join command if it prints one`,
+    { details: { isIdTaken: true } },
   )
 }
 

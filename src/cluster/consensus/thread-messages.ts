@@ -64,7 +64,12 @@ export type Taken = { readonly count: number; readonly bytes: number }
 /** Like a CommandBlock, for consecutive entries. Each has four numbers: length, term, kind and time. */
 export type EntryBlock = CommandBlock & { readonly firstIndex: Index }
 
-export type PlainError = { readonly code: ErrorCode; readonly message: string; readonly cause: string | null }
+export type PlainError = {
+  readonly code: ErrorCode
+  readonly message: string
+  readonly cause: string | null
+  readonly details?: OperatingError['details']
+}
 
 /** Blocks are small because any one command keeps its whole block in memory, even if the others are refused. */
 export function packCommands(commands: readonly Command[]): CommandBlock[] {
@@ -122,11 +127,14 @@ export function toPlainError(error: unknown): PlainError {
   if (!(error instanceof OperatingError))
     return { code: 'internal', message: 'the consensus thread failed', cause: describeError(error) }
   const cause = error.cause === undefined ? null : describeError(error.cause)
-  return { code: error.code, message: error.message, cause }
+  return { code: error.code, message: error.message, cause, ...(error.details && { details: error.details }) }
 }
 
-export function fromPlainError({ code, message, cause }: PlainError): OperatingError {
-  return new OperatingError(code, message, cause === null ? {} : { cause: new Error(cause) })
+export function fromPlainError({ code, message, cause, details }: PlainError): OperatingError {
+  return new OperatingError(code, message, {
+    ...(cause !== null && { cause: new Error(cause) }),
+    ...(details && { details }),
+  })
 }
 
 const commandBlockBytesMax = 64 * 1024

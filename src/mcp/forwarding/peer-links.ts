@@ -47,6 +47,7 @@ export class PeerLinks {
         else calls.receive(node, type, payload)
       },
       gone: (node) => events.gossip.gone(node),
+      denied: (_peer, _clusterId, isReplaced) => isReplaced === true && events.replaced?.(),
       refused: ({ address, peer, error, fatal }) => {
         log[fatal ? 'error' : 'warn']('peer-refused', {
           address,
@@ -114,6 +115,8 @@ export type PeerLinksEvents = {
   closed(node: NodeId): void
   /** The peer is authenticated but shares no wire version with this node. */
   incompatible(peer: NodeId, error: OperatingError): void
+  /** A peer has refused this node, because another data directory has its id. */
+  replaced?(): void
   /** This node must stop: another live process has its id, it restarted without its data, or it needs a new generation. */
   failed(error: OperatingError): void
 }

@@ -336,7 +336,7 @@ function label(role: HandshakeRole, what: 'proof' | 'refusal'): string {
  * cluster yields to one with a cluster. Otherwise the higher generation yields, because a copied data directory
  * continues the count of its original.
  */
-function yieldsTo(own: PeerHello, peer: PeerHello): boolean {
+export function yieldsTo(own: PeerHello, peer: PeerHello): boolean {
   if ((own.clusterId === null) !== (peer.clusterId === null)) return own.clusterId === null
   if (own.generation !== peer.generation) return own.generation > peer.generation
   return own.boot > peer.boot

@@ -42,7 +42,8 @@ export class OpenLanes {
     if (connection.isClosed) return
     const older = [...(this.#open.get(peer.node)?.values() ?? [])].filter((open) => open.peer?.boot !== peer.boot)
     const namesake = older.find((open) => open.peer !== null && isNamesakeOfLinked(peer, open.peer))?.peer
-    if (namesake) return this.#meetNamesake(connection, peer, { namesake, older })
+    if (namesake && !this.#options.refuseBeside?.(peer))
+      return this.#meetNamesake(connection, peer, { namesake, older })
     if (older.length > 0) return this.#probeOlder(connection, peer, older)
     if (this.#options.reservations.defers(peer, () => this.decide(connection, peer))) return
     if (this.#givesWay(connection, peer)) return connection.giveWay()
@@ -141,7 +142,7 @@ export class OpenLanes {
         waiting -= 1
         if (waiting > 0 || connection.isClosed) return
         if (!alive) return this.decide(connection, peer)
-        connection.refuse(duplicateError(peer.node))
+        connection.refuse(this.#options.refuseBeside?.(peer) ?? duplicateError(peer.node))
       })
     }
   }
@@ -177,6 +178,7 @@ export type Contender = Pick<
 export type OpenLanesOptions = {
   readonly node: NodeId
   readonly admit: AdmitPeer
+  readonly refuseBeside?: AdmitPeer | undefined
   readonly probeTimeoutMs: number
   readonly reservations: IdReservations
   readonly closed: (node: NodeId, lane: string) => void

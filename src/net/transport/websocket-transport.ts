@@ -85,6 +85,7 @@ export class WebSocketTransport implements Transport {
     this.#lanes = new OpenLanes({
       reservations,
       admit: options.admit,
+      refuseBeside: options.refuseBeside,
       node: options.hello().node,
       probeTimeoutMs: Math.min(options.livenessMs, probeTimeoutMsMax),
       closed: (peer, lane) => this.#events?.closed(peer, lane),
@@ -406,6 +407,8 @@ export type WebSocketTransportOptions = Secrets<ClusterSecret> & {
   /** Whether the cluster may still have nodes without TLS. Default: no. */
   readonly dialsPlaintext?: () => boolean
   readonly admit: AdmitPeer
+  /** A refusal that applies only while another process with the peer's id is connected, and answers a ping. */
+  readonly refuseBeside?: AdmitPeer
   /** Without it, the transport neither uses nor serves relays. */
   readonly relayPolicy?: RelayPolicy
   /** The plain POST endpoint, if any. */

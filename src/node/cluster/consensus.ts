@@ -20,6 +20,7 @@ import type { Index } from '../../cluster/raft/entry.ts'
 import { CatalogSource } from '../../features/servers/registry/catalog-source.ts'
 import { Cluster } from '../../features/cluster-state/cluster.ts'
 import { refuseUnfinished } from '../../features/cluster/membership/joining/data-dir.ts'
+import { withProofOfCopy } from '../../features/cluster/membership/joining/second-process.ts'
 import { Leadership } from '../../features/cluster/leadership/leadership.ts'
 import { Snapshots } from '../../state/snapshots.ts'
 import { StateChecks } from '../../state/state-checks.ts'
@@ -63,6 +64,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   const starting = deferred<ConsensusStarted>()
   let started: ConsensusStarted | null = null
   let status = startingStatus
+  let hadLink = false
   let proposals = 0
   const regained = deferred<void>()
   let hasRegained = false
@@ -151,11 +153,12 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
         const newLeader = next.raft !== null && next.raft.leader !== null && next.raft.leader !== status.raft?.leader
         status = next
         if (next.raft !== null) cluster.observeLeadership(next.raft)
+        hadLink ||= next.reached.length > 0
         if (newLeader) news()
         tell(statusListeners)
       },
       log: (level, event, fields) => log[level](event, fields),
-      failed,
+      failed: (error) => failed(started ? withProofOfCopy(error, { ...started, raft: status.raft, hadLink }) : error),
     },
   )
   starting.resolve(started)

@@ -2,7 +2,7 @@ import type { ProcessUsage } from '../../features/observability/history/process-
 import type { Dispatch } from '../../mcp/calls/dispatch.ts'
 import { startAutopilot, startLeaderMover } from './autopilot.ts'
 import { wireDrainRequests } from './draining.ts'
-import { Directory } from '../../features/cluster/membership/directory/directory.ts'
+import { Directory, mayRegister } from '../../features/cluster/membership/directory/directory.ts'
 import { DirectoryRecords } from '../../features/cluster/membership/directory/directory-records.ts'
 import { NamingDifferences } from '../../features/cluster/node-reports/naming-differences.ts'
 import { NodeCommands } from '../../features/cluster/membership/changes/node-commands.ts'
@@ -77,12 +77,19 @@ export function wireMembership(
   const publisher = new Publisher({
     ...reconciling,
     member: { node, generation, ...member },
+    mayRegister() {
+      const { raft } = consensus.status()
+      // A new directory that is still receiving the log may see a configuration in which its id was another's.
+      const knowsMembers = raft !== null && (consensus.hadState || !raft.isRecovering)
+      return knowsMembers && mayRegister(raft.configuration, consensus.started)
+    },
     servers: {
       has: (name) => servers.runner.isPublished(name),
       allowed: (name, offer) => servers.upstreams.allowed(name, offer),
     },
   })
   consensus.onNews(() => publisher.trigger())
+  consensus.onStatus(() => publisher.retryRegistration())
   // Reconcile once, in case updates arrived before we subscribed.
   directory.trigger()
   publisher.trigger()

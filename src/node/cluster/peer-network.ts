@@ -33,6 +33,11 @@ import { listenAddress } from './consensus.ts'
 import type { ConsensusHandle } from './consensus.ts'
 import { joinAnswerMs, Joins, type JoinsOptions } from '../../features/cluster/membership/joining/joins.ts'
 import { refuseRemoved, refuseStaleGeneration } from '../../features/cluster/membership/joining/returning-nodes.ts'
+import {
+  DuplicateStop,
+  emptyBesideError,
+  refuseEmptyBeside,
+} from '../../features/cluster/membership/joining/second-process.ts'
 import { DialReports } from '../../features/cluster/node-reports/dial-reports.ts'
 import { LinkReports } from '../../features/cluster/node-reports/link-reports.ts'
 import { PeerAddresses } from '../../features/cluster/membership/directory/peer-addresses.ts'
@@ -158,6 +163,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     ...parseSecrets(secrets.texts),
     dialsPlaintext: () => levels.current < levelOf.peerTls,
     admit,
+    refuseBeside: (hello) => refuseEmptyBeside(hello, linked.get(hello.node), consensus.status().raft),
     relayPolicy: {
       isEnabled: cluster.relay,
       featureLevel: () => levels.current,
@@ -210,6 +216,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const links = new PeerLinks({ transport, calls: lane, join: cluster.join, log })
   const listeners: (() => void)[] = []
   const mismatch = new VersionMismatch(failed)
+  const duplicateStop = new DuplicateStop(clock, failed)
   const bound = await links.open({
     gossip: {
       opened(hello) {
@@ -224,6 +231,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
       gone: (peer) => gossip?.gone(peer),
     },
     opened(hello) {
+      duplicateStop.linked()
       mismatch.linked(hello.node)
       linked.set(hello.node, hello)
       levels.peerConnected(hello.node, hello)
@@ -234,9 +242,13 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
       levels.peerDisconnected(peer)
     },
     incompatible: (peer, error) => mismatch.met(peer, error),
+    replaced() {
+      if ((consensus.status().raft?.commitIndex ?? 0) === 0) failed(emptyBesideError(node))
+    },
     failed(error) {
       if (error.code === 'stale-generation') thread.renewGeneration()
-      failed(error)
+      if (error.code === 'duplicate-node') duplicateStop.refused(error)
+      else failed(error)
     },
   })
   addresses = { ...addresses, peer: advertise.peer ?? formatAddress(bound) }
@@ -352,6 +364,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
       await driver.leave(leaveMs)
       driver.stop()
       await links.close()
+      duplicateStop.cancel()
     },
   }
 }

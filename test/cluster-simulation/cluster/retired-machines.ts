@@ -1,6 +1,6 @@
 /** Replaces machines in a simulated cluster, and keeps the old ones with their disks, so that a test can start them again. */
 import { expect } from 'vitest'
-import { adminKey, leaderOf, runningMachines } from '../world/cluster.ts'
+import { adminKey, clusterSecret, leaderOf, runningMachines } from '../world/cluster.ts'
 
 /** The simulated relays know a node by its machine's name, and here several machines have one node id. */
 export const withoutRelays = { cluster: { relay: false } }
@@ -64,6 +64,47 @@ export async function expectToldToStop(cluster, machine): Promise<void> {
   const ending = await cluster.waitFor(`${machine.id} to stop`, () => !machine.isRunning && machine.ending)
   expect(ending).toMatchObject({ code: 'removed', message: expect.stringContaining('was replaced') })
   expect(machine.log.entries).toEqual(entries)
+}
+
+/** A copy of the data directory of a machine, as it is now. The returned function writes it to a stopped machine. */
+export function imageOf(machine): (target) => void {
+  const { log, snapshots, disk, dataDir } = machine
+  const [logImage, snapshotImage] = [structuredClone({ ...log, held: false }), structuredClone({ ...snapshots })]
+  const files = [...disk.system.walk(dataDir)].map(([name, { kind, content }]) => ({
+    name,
+    bytes: kind === 'file' ? Buffer.from(content) : null,
+  }))
+  return (target) => {
+    target.wipe()
+    Object.assign(target.log, structuredClone(logImage))
+    Object.assign(target.snapshots, structuredClone(snapshotImage))
+    for (const { name, bytes } of files)
+      if (bytes === null) target.disk.system.mkdir(`${target.dataDir}/${name}`)
+      else target.disk.system.put(`${target.dataDir}/${name}`, bytes, 0o600)
+    target.disk.system.syncAll()
+  }
+}
+
+/** A machine with an empty disk, the cluster secret and this node id. It is not among the cluster's machines. */
+export function strangerAs(cluster, id: string) {
+  const machine = cluster.addMachine({ secret: clusterSecret })
+  cluster.machines.pop()
+  machine.config.node.id = id
+  return machine
+}
+
+export const refusedFileOf = (machine): string => `${machine.dataDir}/refused`
+
+export const staysStopped = (machine): boolean => Boolean(machine.disk.system.find(refusedFileOf(machine)))
+
+/** Starts the machine, and starts it again five seconds after each failure, as systemd does. Returns how to end that. */
+export function supervise(cluster, machine): () => Promise<void> {
+  let isOn = true
+  const loop = async () => {
+    for (const wanted = () => isOn; wanted(); await cluster.time.sleep(5000)) void machine.start()
+  }
+  const done = loop()
+  return () => ((isOn = false), done)
 }
 
 /** From now on, only a machine that belongs to the cluster breaks a promise by stopping. */

@@ -5,12 +5,13 @@
  */
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
-import { displaces, isNamesakeOfLinked } from '../../../src/net/identity/namesakes.ts'
+import { areNamesakes, displaces, isNamesakeOfLinked } from '../../../src/net/identity/namesakes.ts'
 import { Dialer } from '../../../src/net/transport/dialer.ts'
+import { duplicateError, DuplicateRefusals } from '../../../src/net/transport/duplicates.ts'
 import { RefusalReports } from '../../../src/net/transport/refusal-reports.ts'
 import type { Transport, TransportEvents } from '../../../src/net/transport/transport.ts'
 import type { WebSocketTransportOptions } from '../../../src/net/transport/websocket-transport.ts'
-import { fatalCodes } from '../../../src/net/identity/handshake.ts'
+import { fatalCodes, yieldsTo } from '../../../src/net/identity/handshake.ts'
 import { wireVersions } from '../../../src/net/wire/handshake-codec.ts'
 import { payloadBytesMax } from '../../../src/net/wire/limits.ts'
 import { Relays } from '../../../src/net/transport/relay/relays.ts'
@@ -56,6 +57,7 @@ export class SimulatedTransport implements Transport {
   readonly #reached = new WeakMap<Dialer, string | null>()
   readonly #gone = new Set<string>()
   readonly #refusals = new RefusalReports()
+  readonly #duplicateRefusals: DuplicateRefusals
   #events: TransportEvents
   #isClosed = false
 
@@ -64,6 +66,7 @@ export class SimulatedTransport implements Transport {
     this.#host = host
     this.#process = host.process
     this.options = options
+    this.#duplicateRefusals = new DuplicateRefusals(options.clock, options.backoff.maxMs + options.handshakeTimeoutMs)
     let tickets = 0
     this.relays = new Relays({
       self: host.id as never,
@@ -168,6 +171,7 @@ export class SimulatedTransport implements Transport {
     if (this.#isClosed) return
     this.#isClosed = true
     this.relays.stop()
+    this.#duplicateRefusals.stop()
     for (const dialer of this.#dialers.values()) dialer.stop()
     if (this.#events !== undefined) this.#network.listeners.delete(formatAddress(this.options.listen))
     this.#network.watchers.delete(this.#onNetwork)
@@ -345,12 +349,25 @@ export class SimulatedTransport implements Transport {
   /** Runs the admission of both ends, and tells them of a refusal. */
   #refusal(address: string, target: SimulatedTransport): OperatingError | null {
     const [own, peer] = [this.options.hello(), target.options.hello()]
-    const byUs = clusterError(own, peer) ?? this.options.admit(peer)
-    const error = byUs ?? target.options.admit(own)
+    const byUs = clusterError(own, peer) ?? this.#refuseDuplicate(peer) ?? this.options.admit(peer)
+    const error = byUs ?? target.#refuseDuplicate(own) ?? target.options.admit(own)
     if (error === null) return null
     this.#refused({ address, role: 'dialer', error }, peer, byUs === null)
     target.#refused({ address: formatAddress(this.options.listen), role: 'acceptor', error }, own, byUs !== null)
     return error
+  }
+
+  /** As in `Handshake` for a peer with this node's id, and as in `OpenLanes` for one with the id of a connected process. */
+  #refuseDuplicate(peer): OperatingError | null {
+    const own = this.options.hello()
+    if (own.node === peer.node) return !areNamesakes(own, peer) && yieldsTo(peer, own) ? duplicateError(own.node) : null
+    const answering = [...this.#ends.values()].find(
+      ({ hello, other }) =>
+        hello.node === peer.node && hello.boot !== peer.boot && other.isOpen && this.#hears(other.owner),
+    )
+    if (answering === undefined) return null
+    const refusal = this.options.refuseBeside?.(peer)
+    return refusal ?? (isNamesakeOfLinked(peer, answering.hello) ? null : duplicateError(peer.node))
   }
 
   #open(target: SimulatedTransport, lane: string, dialer: Dialer | null, tunnel: Tunnel | null) {
@@ -398,6 +415,7 @@ export class SimulatedTransport implements Transport {
     }
     this.#ends.set(`${peer} ${lane}`, end)
     this.#gone.delete(peer)
+    this.#duplicateRefusals.admitted(peer as never)
     this.relays.review()
     return end
   }
@@ -405,10 +423,14 @@ export class SimulatedTransport implements Transport {
   #refused({ address, role, error }, { node, clusterId }, isByPeer: boolean): void {
     if (isByPeer && ['denied', 'removed'].includes(error.code))
       this.#events.denied?.(node, clusterId, error.code === 'removed')
-    const fatal = isByPeer && fatalCodes.has(error.code)
     const from = role === 'dialer' ? address : node
-    const report = this.#refusals.report({ from, address, role, peer: node, error, fatal })
-    if (report !== null) this.#events.refused(report)
+    const emit = (fatal: boolean): void => {
+      const report = this.#refusals.report({ from, address, role, peer: node, error, fatal })
+      if (report !== null) this.#events.refused(report)
+    }
+    const isCalledDuplicate = isByPeer && error.code === 'duplicate-node' && node !== this.options.hello().node
+    if (isCalledDuplicate) emit(!this.#duplicateRefusals.tolerates(node, () => emit(true)))
+    else emit(isByPeer && fatalCodes.has(error.code))
   }
 }
 

@@ -76,11 +76,9 @@ export async function startService(terminal: Terminal): Promise<void> {
       `the service was already running; to load a new version or unit: sudo systemctl restart ${name}`,
     )
   const since = Date.now()
-  if (
-    !(await succeeds('systemctl', ['start', name], { signal: terminal.interrupted })) &&
-    !terminal.interrupted.aborted
-  )
-    throw await serviceFailure(since)
+  await succeeds('systemctl', ['start', name], { signal: terminal.interrupted })
+  // systemctl also reports success if the unit's condition has kept a refused node from starting.
+  if (!terminal.interrupted.aborted) await checkStillRunning(since)
 }
 
 /** Throws if the node has exited. `since` is the time from which the journal may say why. */

@@ -19,6 +19,7 @@ export class Publisher {
   readonly #reconciler: CommandReconciler
   /** The servers whose first record the last pass held back. */
   #held = new Set<ServerName>()
+  #awaitsRegistration = false
 
   constructor(options: PublisherOptions) {
     this.#options = options
@@ -51,6 +52,10 @@ export class Publisher {
     this.#reconciler.trigger()
   }
 
+  retryRegistration(): void {
+    if (this.#awaitsRegistration) this.trigger()
+  }
+
   /**
    * Marks this node as down, waiting at most `timeoutMs` (0 skips it), and stops proposing. Earlier proposals are
    * applied first.
@@ -68,8 +73,11 @@ export class Publisher {
     const { state, member, servers } = this.#options
     const { node } = member
     const agreed = state.members().find((other) => other.node === node)
+    const isRegistered = sameValue(agreed, member)
+    this.#awaitsRegistration = !isRegistered && this.#options.mayRegister?.() === false
+    if (this.#awaitsRegistration) return []
     // Propose it alone: the records of earlier generations are all visible only once it is applied.
-    if (!sameValue(agreed, member)) return [{ kind: 'member-set', member }]
+    if (!isRegistered) return [{ kind: 'member-set', member }]
     for (const server of this.#replicas.keys()) if (!servers.has(server)) this.#replicas.delete(server)
     const published = state.replicasByServer()
     const gone = [...published.values()]
@@ -117,6 +125,8 @@ export class Publisher {
 
 export type PublisherOptions = {
   readonly member: Member
+  /** Nothing is published while it returns false. Call `retryRegistration` when that may have changed. */
+  readonly mayRegister?: () => boolean
   readonly state: StateReader
   /** The servers configured here, whether or not they are published yet, and the filter for their listings. */
   readonly servers: { has(server: ServerName): boolean; allowed(server: ServerName, offer: Offer): Offer }

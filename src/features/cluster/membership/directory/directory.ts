@@ -5,6 +5,7 @@ import type { NodeId } from '../../../../model/ids.ts'
 import type { RaftStatus } from '../../../../cluster/raft/effects.ts'
 import { isDeadToBoth } from '../../../../cluster/autopilot/health.ts'
 import type { MemberStatus } from '../../../../cluster/gossip/messages.ts'
+import { directoryOf, type Configuration } from '../../../../cluster/raft/configuration.ts'
 import { isMember } from '../../../../cluster/raft/quorum.ts'
 import type { Command } from '../../../cluster-state/command.ts'
 import type { CommandResult } from '../../../../state/machine/result.ts'
@@ -57,7 +58,12 @@ export class Directory {
     const members = state.members()
     const isUnknown = (node: NodeId): boolean =>
       learners.includes(node) && !members.some((member) => member.node === node)
-    const newcomers = linked().filter(({ node }) => isUnknown(node))
+    const hasOnlyAddress = (node: NodeId): boolean =>
+      learners.includes(node) && members.some((member) => member.node === node && member.generation === 0)
+    const newcomers = linked().flatMap((hello) => {
+      if (!mayRegister(status.configuration, hello)) return isUnknown(hello.node) ? { ...hello, generation: 0 } : []
+      return isUnknown(hello.node) || hasOnlyAddress(hello.node) ? hello : []
+    })
     for (const { node } of [...members, ...newcomers]) this.#announced.delete(node)
     const told = [...this.#announced].filter(([node]) => isUnknown(node))
     return [
@@ -97,6 +103,18 @@ export class Directory {
       .filter(({ node }) => (before.get(node) ?? raft) !== raft)
       .map(({ node, generation }) => ({ kind: 'member-down', node, generation }))
   }
+}
+
+/**
+ * Whether the member directory may list the generation of this process. Until the data directory of a learner is recorded,
+ * two of them can compete for its place. A listed generation never falls, so that of the loser could lock out the winner.
+ */
+export function mayRegister(
+  configuration: Configuration,
+  { node, directory }: Pick<PeerHello, 'node' | 'directory'>,
+): boolean {
+  if (!configuration.learners.includes(node) || configuration.directories === undefined) return true
+  return directoryOf(configuration, node) === directory
 }
 
 export type DirectoryOptions = {
