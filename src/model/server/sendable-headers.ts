@@ -1,3 +1,4 @@
+/** Checks that HTTP can carry the headers of a server's entry. */
 import { OperatingError } from '../operating-error.ts'
 import type { ConfiguredServer } from './configured-server.ts'
 
