@@ -128,6 +128,7 @@ const featureImports: Record<string, readonly string[]> = {
 // A folder of features/servers/ imports only from those before it. The files beside the folders assemble them.
 const serverFolders = [
   'registry',
+  'outages',
   'apis',
   'bindings',
   'placement',
