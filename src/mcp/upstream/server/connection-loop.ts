@@ -12,7 +12,7 @@ import { ProcessLifecycle, type Event, type Restart } from '../../../process/lif
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
+import { asJsonText, jsonMember, type JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
@@ -36,7 +36,6 @@ import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 import type { Pool } from '../../../process/pool.ts'
 import type { Start } from '../../../process/start-turns.ts'
 import { describeStatus, withErrorStatus, type ErrorStatus } from '../../../model/requested-wait.ts'
-import { patched } from '../../protocol/modern.ts'
 
 /** What all loops of one server have in common. */
 export type LoopSettings = Omit<ConnectionOptions, 'server' | 'identity' | 'audience' | 'openLink' | 'ended'> &
@@ -376,7 +375,10 @@ export class ConnectionLoop {
   #adviceFor({ reason, cause, isReady, hadSiblings }: Attempt): string {
     const { server, hasSiblings } = this.#options
     const sharing = `set "isolation: shared"${server.questions === true ? ' and "questions: false"' : ''}`
-    if (cause === 'conflict' && hasSiblings()) return `; if it allows only one process at a time, ${sharing}`
+    // A process with a user's own account may be refused for that account, and cannot be shared.
+    const isRefusedProcess = cause === 'refused' && server.link.kind === 'stdio' && server.account === undefined
+    if ((cause === 'conflict' || isRefusedProcess) && hasSiblings())
+      return `; if it allows only one process at a time, ${sharing}`
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
     if (isReady || !hadSiblings || hasOtherCause || (server.isolation === 'shared' && server.questions !== true))
       return ''
@@ -456,8 +458,11 @@ function refusedWith(problem: string, response: ErrorStatus): OperatingError {
 /** A client gets the server's own error in place of the node's, so that error must carry the advice too. */
 function withAdvice(said: JsonText | undefined, advice: string): JsonText | undefined {
   if (said === undefined || advice === '') return said
-  const message = jsonScalarAt(said, 'message')
-  return typeof message === 'string' ? patched(said, { message: toJsonText(message + advice) }) : said
+  const range = jsonMember(said, 'message')
+  if (range === undefined || said[range.start] !== '"') return said
+  // The rest of the error stays byte for byte.
+  const closingQuote = range.end - 1
+  return asJsonText(said.slice(0, closingQuote) + JSON.stringify(advice).slice(1, -1) + said.slice(closingQuote))
 }
 
 /** `said` is the server's own error. It was addressed to this client alone, so it can be passed on. */

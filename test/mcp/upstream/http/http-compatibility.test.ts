@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { redirectTarget } from '../../../../src/mcp/upstream/http/http-redirect.ts'
 import { waitFor } from '../../../wait.ts'
 import { answerInitialize, answerResult, listen, readMessage, sendEvent } from '../raw-http-server.ts'
-import { addSession, httpServer, messageOf, resultOf, startUpstreams } from '../upstreams-under-test.ts'
+import { addSession, httpServer, messageOf, resultOf, startUpstreams, stdioServer } from '../upstreams-under-test.ts'
 
 /** A plain server. `quirk` sees each request first, and returns a truthy value if it has answered. */
 async function serve(quirk = () => false, host) {
@@ -215,6 +215,23 @@ describe('a server that refuses a second connection', () => {
       /only one connection at a time, set "isolation: shared", and make it exclusive/,
     ),
   )
+
+  it('as a second process gets that advice too', async () => {
+    const script = `require('readline').createInterface({ input: process.stdin }).on('line', (line) => {
+      const { id, params } = JSON.parse(line)
+      const result = { protocolVersion: '2025-06-18', capabilities: {}, tools: [] }
+      const answer = params?.clientInfo?.name === 'client a' ? ${JSON.stringify(alreadyInitialized)} : { result }
+      if (id !== undefined) console.log(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
+    })`
+    const server = stdioServer('s')
+    const link = { ...server.link, args: ['-e', script] }
+    const test = await startUpstreams([{ ...server, link, isolation: 'session' }])
+    onTestFinished(() => test.stop())
+    await waitFor('ready', () => test.statuses.find(({ status }) => status === 'ready'))
+    await test.call('s', 'x', {}, { session: addSession(test, 'first') })
+    const { error } = await test.call('s', 'x', {}, { session: addSession(test, 'a') })
+    expect(JSON.parse(error.said).message).toMatch(/already initialized; .* one process .* "isolation: shared"/)
+  })
 
   it.each([401, 403])('with status %i gets no such advice', async (status) =>
     expect(await failureOf((res) => res.writeHead(status).end())).not.toContain('isolation'),

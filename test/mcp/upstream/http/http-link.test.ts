@@ -491,6 +491,7 @@ describe('an HTTP error whose body is a JSON-RPC error', () => {
 
 describe('a refused per-session initialize', () => {
   const said = '{"code":-32601,"message":"Only for clients with roots","data":{"x":1.0}, "more":[]}'
+  const advice = String.raw`if it allows only one connection at a time, set \"isolation: shared\", and make it exclusive with one replica`
 
   it.each([
     ['as its answer', 200, '"ID"'],
@@ -513,7 +514,7 @@ describe('a refused per-session initialize', () => {
     for (let call = 1; call <= 2; call += 1)
       expect(await test.call('http', 'x', {}, { session })).toMatchObject({
         kind: 'not-sent',
-        error: { code: 'server-unavailable', retry: 'elsewhere', said },
+        error: { code: 'server-unavailable', retry: 'elsewhere', said: said.replace('roots', `roots; ${advice}`) },
       })
     expect(requested).toBe(1)
   })
