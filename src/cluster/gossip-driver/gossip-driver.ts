@@ -46,7 +46,7 @@ export class GossipDriver {
     this.#options = options
     this.#refusals = new LogThrottle(clock)
     const timing = gossipTiming({ tickMs, probeIntervalMs, probeTimeoutMs })
-    this.#core = new Gossip({ ...timing, id: node, generation, address, seed })
+    this.#core = new Gossip({ ...timing, id: node, generation, address, seed, firstVersion: seed % 2 ** 24 })
     const addressOf = (peer: NodeId): string | undefined => this.#core.addressOf(peer)
     this.#links = new GossipLinks({ transport, clock, addressOf, waitMs: probeTimeoutMs })
   }

@@ -89,7 +89,7 @@ export class Core {
     this.id = id
     this.generation = generation
     this.random = new Random(seed)
-    this.own = new OwnValues(generation)
+    this.own = new OwnValues(generation, options.firstVersion)
     // Random offsets desynchronize nodes that start together, and keep acks to an earlier process from matching.
     this.nextProbeTick = 1 + this.random.below(probeTicks)
     this.nextDigestTick = 1 + this.random.below(digestTicks)

@@ -124,6 +124,8 @@ export type GossipOptions = GossipTiming & {
   /** `HOST:PORT` of this node's peer listener. */
   readonly address: string
   readonly seed: number
+  /** A random start for the versions of the own key-values, so that two processes of one generation share none. */
+  readonly firstVersion?: number
 }
 
 export type GossipTiming = {

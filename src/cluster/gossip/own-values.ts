@@ -19,8 +19,19 @@ export class OwnValues {
   /** Oldest first, with the tick of each deletion. */
   #tombstones: { readonly key: string; readonly version: number; readonly tick: number }[] = []
 
-  constructor(generation: number) {
+  constructor(generation: number, firstVersion = 0) {
     this.values = new OwnerValues(generation)
+    this.#restartAt(firstVersion)
+  }
+
+  /**
+   * Call with the versions that a peer has of these values. They are ahead only if another process has had this
+   * generation, which a clone or a restored image repeats. The peers would keep its values for good, so this skips past them.
+   */
+  overtake({ state, gauges }: { readonly state: number; readonly gauges: number }): void {
+    const { values } = this
+    if (state > values.stateVersion && Number.isSafeInteger(2 * state)) this.#restartAt(state + 1)
+    if (gauges > values.gaugesVersion && Number.isSafeInteger(2 * gauges)) values.gaugesVersion = gauges + 1
   }
 
   /** Excludes tombstones. */
@@ -65,6 +76,13 @@ export class OwnValues {
   /** Drops the tombstones of keys that were deleted before the tick. */
   forgetBefore(tick: number): void {
     while ((this.#tombstones[0]?.tick ?? Infinity) < tick) this.#forgetOldest()
+  }
+
+  /** A replica with an earlier version then gets the full state, in place of what it has. */
+  #restartAt(version: number): void {
+    this.values.stateVersion = version
+    this.values.forget(version)
+    this.#tombstones = []
   }
 
   #write(key: string, value: string | null): void {

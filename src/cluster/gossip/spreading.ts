@@ -34,6 +34,7 @@ export function speedUpDigests(core: Core): void {
 
 /** Responds with what the requester lacks, and requests what it has in addition. Sends nothing if both agree. */
 export function onDigestRequest(core: Core, from: NodeId, digest: readonly DigestEntry[]): void {
+  for (const entry of digest) if (entry.owner === core.id && isKnown(core, entry)) core.own.overtake(entry)
   const missing = new Missing()
   const wanted = digest.filter((entry) => isKnown(core, entry) && missing.compare(entry, valuesOf(core, entry)))
   const deltas = missing.deltas((bound) => core.random.below(bound))
