@@ -32,6 +32,8 @@ export type BlobStoreOptions = LoopPorts & {
   readonly sendsContent: () => boolean
   /** Called about twice a second while this node lacks blobs, and once more afterwards. */
   readonly onMissing?: (missing: MissingBlobs) => void
+  /** Called once after `catchUp`, when this node has every blob that the cluster referred to at that time. */
+  readonly onCaughtUp?: () => void
 }
 
 /** The copies that were under way before `replicate` was called. */
@@ -85,6 +87,11 @@ export class BlobStore {
    */
   register(source: BlobSource): (changed: Iterable<BlobKey>) => void {
     return this.#upkeep.register(source)
+  }
+
+  /** Fetches what this node lacks, as soon as its state is current. Call it once every feature has registered. */
+  catchUp(): void {
+    this.#upkeep.catchUp()
   }
 
   get missing(): MissingBlobs {

@@ -1,5 +1,6 @@
 /**
- * Keeps this node's blob files in line with the replicated state. It runs four loops:
+ * Keeps this node's blob files in line with the replicated state. It runs five loops:
+ * - `catchUp` runs once. The disk may be an old image, so it has every referenced blob checked and fetched at once.
  * - `repair` fetches the blobs that the state refers to and that this node lacks. Those that no node has are lost.
  * - `report` tells `onMissing` how many those are.
  * - `removal` deletes released blobs (those that have lost their reference) after a grace period.
@@ -70,7 +71,7 @@ const scrubBytes = 256 * 1024 * 1024
 export class BlobUpkeep {
   readonly #options: UpkeepOptions
   readonly #sources: BlobSource[] = []
-  readonly #loops: Record<'repair' | 'report' | 'removal' | 'sweep', ReconcileLoop>
+  readonly #loops: Record<'catchUp' | 'repair' | 'report' | 'removal' | 'sweep', ReconcileLoop>
   /** Referenced blobs that may be missing here. */
   readonly #unchecked = new Set<BlobKey>()
   /** Referenced blobs that were found missing. */
@@ -80,12 +81,15 @@ export class BlobUpkeep {
   readonly #pins = new Set<{ readonly keys: ReadonlySet<BlobKey>; readonly groups: ReadonlySet<string> }>()
   /** The keys and groups that the last sweep found unused. */
   #suspects = new Set<string>()
+  /** The blobs that were referenced when this process caught up. Null before that, and once it has them all. */
+  #awaited: readonly BlobKey[] | null = null
   #lastScrubbed: BlobKey = ''
   #isStopped = false
 
   constructor(options: UpkeepOptions) {
     this.#options = options
     this.#loops = {
+      catchUp: new ReconcileLoop(() => this.#catchUp(), options),
       repair: new ReconcileLoop(() => this.#repair(), options),
       report: new ReconcileLoop(() => this.#report(), options),
       removal: new ReconcileLoop(() => this.#removeReleased(), options),
@@ -105,6 +109,10 @@ export class BlobUpkeep {
     }
     changed(source.referenced.keys())
     return changed
+  }
+
+  catchUp(): void {
+    this.#loops.catchUp.trigger()
   }
 
   get missing(): MissingBlobs {
@@ -183,6 +191,24 @@ export class BlobUpkeep {
     this.#loops.removal.trigger(bytesMax === Infinity ? delayMs : trimDelayMs)
   }
 
+  async #catchUp(): Promise<void> {
+    await this.#options.barrier()
+    this.#awaited = this.referenced().map(({ key }) => key)
+    for (const key of this.#awaited) this.#unchecked.add(key)
+    // An attempt from before the barrier may have failed only because the links were still opening.
+    for (const record of this.#missing.values()) record.retryAt = 0
+    this.#loops.repair.runNow()
+  }
+
+  /** Nothing is gained by waiting for a blob that no node has. */
+  #reportCaughtUp(): void {
+    const isSettled = (key: BlobKey): boolean =>
+      !this.#unchecked.has(key) && (!this.#missing.has(key) || this.#missing.get(key)?.loss === 'confirmed')
+    if (this.#awaited?.every(isSettled) !== true) return
+    this.#awaited = null
+    this.#options.onCaughtUp?.()
+  }
+
   /** Finds out what is missing before it fetches anything, so that the count is complete. */
   async #repair(): Promise<void> {
     const { files, clock } = this.#options
@@ -197,6 +223,7 @@ export class BlobUpkeep {
     const due = [...this.#missing].filter(([, { retryAt = 0 }]) => retryAt <= now)
     await pLimit(repairConcurrency).map(due, ([key, record]) => this.#fetchMissing(key, record))
     await this.#confirmLosses()
+    this.#reportCaughtUp()
     if (this.#missing.size > 0) this.#loops.repair.trigger(repairIntervalMs)
   }
 

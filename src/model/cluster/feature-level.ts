@@ -284,6 +284,8 @@ export const levelOf = {
 
   /** Snapshots list the ids of recent terms, and the cluster records the nodes that have another history. */
   histories: 12,
+  /** A node gossips that it has had all blobs since its start. It does so at any level of the cluster. */
+  confirmedBlobs: 12,
   /** `questions` in a server's entry, and the record of the shared servers that have asked one. */
   questions: 12,
   /** Nodes gossip that a server's calls all fail, and stored settings may name the alert `server_calls_failing`. */

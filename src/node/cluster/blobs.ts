@@ -9,7 +9,12 @@ import { BlobStore } from '../../blobs/store.ts'
 import { noConfiguration } from '../../cluster/raft/configuration.ts'
 import { MemberChanges, type ChangeMembers } from '../../features/cluster/membership/changes/member-changes.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
-import { encodeMissing, missingBlobsKey, MissingCopies } from '../../features/cluster/node-reports/missing-copies.ts'
+import {
+  caughtUpKey,
+  encodeMissing,
+  missingBlobsKey,
+  MissingCopies,
+} from '../../features/cluster/node-reports/missing-copies.ts'
 import { lostDataFinding } from '../../features/observability/status/core/findings.ts'
 import type { SelfChecks } from '../../features/observability/status/self-checks.ts'
 import { revokeMachineKey } from '../../features/security/access/machine-keys.ts'
@@ -31,6 +36,7 @@ export type BlobParts = {
 export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfChecks): BlobParts {
   const { node, config, cluster, consensus, metrics, stops, clock, random, log } = base
   const { rpc, gossip } = peers
+  const { boot } = consensus.started
   const members = (): Members => consensus.status().raft?.configuration ?? noConfiguration
   const isReachable = peers.reachable.bind(peers)
   let published = encodeMissing({ count: 0, fetching: 0 })
@@ -49,6 +55,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
       if (text !== published && cluster.state.featureLevel >= levelOf.blobInventory)
         gossip.setState(missingBlobsKey, (published = text))
     },
+    onCaughtUp: () => gossip.setState(caughtUpKey, boot),
     clock,
     random,
     log,
@@ -62,6 +69,8 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
     referencedCount: () => blobs.referencedCount,
     published: (other) => gossip.published(other).state,
     isReachable,
+    processOf: (other) =>
+      other === node ? { boot, ...consensus.levels.support } : peers.linked().find((hello) => hello.node === other),
   })
   metrics.gauge(
     'quorate_blob_copies_missing',
@@ -87,5 +96,9 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
     isStatefulSet: config.cluster.statefulSet !== null,
     clock,
   })
-  return { blobs, missingCopies, changeMembers: changes.change, blobsRegistered: () => registered.resolve(copies) }
+  const blobsRegistered = (): void => {
+    registered.resolve(copies)
+    blobs.catchUp()
+  }
+  return { blobs, missingCopies, changeMembers: changes.change, blobsRegistered }
 }

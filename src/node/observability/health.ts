@@ -45,6 +45,7 @@ export function healthFacts(
     isCaughtUp: parts.catchUp.isDone,
     closed: parts.draining.acceptsCalls ? null : parts.draining.isStopping ? 'stopping' : 'drained',
     failedChecks: quorum.members.flatMap((member) => failedChecks(parts, member, alerts)),
+    fetchingVoters: parts.missingCopies.unconfirmedVoters(),
     leaderTolerance: autopilot?.failureTolerance ?? null,
     ...factsOfServers(servers, alerts, parts.clock.now()),
     failingVolumes: failingVolumes(parts, servers),

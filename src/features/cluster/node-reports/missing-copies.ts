@@ -1,10 +1,14 @@
 /** Which members lack blobs. Each node counts what it lacks, and publishes that through gossip. */
 import type { Members } from '../../../blobs/quorums.ts'
 import type { MissingBlobs } from '../../../blobs/upkeep.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import type { PeerHello } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { counted } from '../../../std/text/plural.ts'
 
 export const missingBlobsKey = 'blobs.missing'
+/** The boot id of a process that has had all blobs. An old image can repeat a generation, but no boot id. */
+export const caughtUpKey = 'blobs.caughtUp'
 /** Why a leaving node cannot be removed yet, or empty. */
 export const leaveBlockerKey = 'blobs.leave'
 
@@ -17,6 +21,8 @@ export type MissingCopiesOptions = {
   readonly referencedCount: () => number
   readonly published: (node: NodeId) => ReadonlyMap<string, string>
   readonly isReachable: (node: NodeId) => boolean
+  /** The process of this node, or of a linked one. */
+  readonly processOf: (node: NodeId) => Pick<PeerHello, 'boot' | 'featureLevel'> | undefined
 }
 
 export type Shortfall = {
@@ -52,6 +58,20 @@ export class MissingCopies {
       const count = isReachable ? this.#reportOf(node).count : isVoter ? referencedCount() : 0
       return { node, count, isVoter, isReachable }
     })
+  }
+
+  /**
+   * The running voters that have not had all blobs since their start. Each blob was written to a majority, but such a voter
+   * may have gone back to an image since, and nobody can tell. Older releases do not report this, and are trusted.
+   */
+  unconfirmedVoters(): NodeId[] {
+    const { members, referencedCount, processOf, published } = this.#options
+    const { voters, votersOutgoing } = members()
+    const unconfirmed = [...new Set([...voters, ...votersOutgoing])].filter((node) => {
+      const { boot, featureLevel = 1 } = processOf(node) ?? {}
+      return featureLevel >= levelOf.confirmedBlobs && published(node).get(caughtUpKey) !== boot
+    })
+    return unconfirmed.length > 0 && referencedCount() > 0 ? unconfirmed : []
   }
 
   /** Whether the node is behind with blobs that it can get. */

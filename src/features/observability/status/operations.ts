@@ -83,7 +83,9 @@ const verdict = z.object({
   failureTolerance: z
     .int()
     .nullable()
-    .describe('How many more nodes may fail before writes stop. Null without a leader.'),
+    .describe(
+      'How many more nodes may fail before writes stop, or stored data may have no copy left. Null without a leader.',
+    ),
   problems: z.array(problem).describe('Up to 100. Critical ones come first, and causes before their consequences.'),
 })
 export type Verdict = View<typeof verdict>

@@ -33,6 +33,7 @@ function verdictOf(members: object = {}, changes: object = {}) {
     })),
     voterSets: [['n1', 'n2', 'n3']],
     leaderTolerance: null,
+    fetchingVoters: [],
     links: [],
     usesRelays: () => true,
     closed: null,

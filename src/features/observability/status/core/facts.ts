@@ -80,6 +80,8 @@ export type HealthFacts = {
   readonly voterSets: readonly (readonly string[])[]
   /** The leader also knows which of the running voters cannot vote, for example with a full disk. */
   readonly leaderTolerance: number | null
+  /** The running voters that have not had all stored data since their start, so they may lack copies that they once had. */
+  readonly fetchingVoters: readonly string[]
   readonly links: readonly LinkFault[]
   readonly usesRelays: RaftLinks['usesRelays']
   /** Only those with a fault. */

@@ -14,10 +14,22 @@ export function hasMajority(facts: QuorumFacts, lost?: string): boolean {
   )
 }
 
-/** The number of further nodes that may fail, whichever they are. */
+/**
+ * The number of further nodes that may fail, whichever they are. Stored data is written to a majority, like the log. So
+ * it survives as many failures as the quorum does, if only those voters count that are known to have kept their copies.
+ */
 export function failureTolerance(facts: HealthFacts): number {
+  return toleranceWithout(facts, facts.fetchingVoters)
+}
+
+/** The number of further nodes that may fail before writes stop. */
+export function quorumTolerance(facts: HealthFacts): number {
+  return toleranceWithout(facts, [])
+}
+
+function toleranceWithout(facts: HealthFacts, uncounted: readonly string[]): number {
   const { members, voterSets, leaderTolerance } = facts
-  const unable = membersWith(facts, ['disk', 'log'])
+  const unable = [...uncounted, ...membersWith(facts, ['disk', 'log'])]
   const running = runningMembers(facts).filter((id) => !unable.includes(id))
   // The leader's figure leaves out drained voters, although they still vote.
   const drained = members.filter(

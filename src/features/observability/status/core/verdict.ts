@@ -25,7 +25,7 @@ import {
   serverProblems,
   volumeProblems,
 } from './problems.ts'
-import { failureTolerance, hasMajority, membersWith } from './quorum.ts'
+import { failureTolerance, hasMajority, membersWith, quorumTolerance } from './quorum.ts'
 import { whyWritesFail } from './writes.ts'
 
 const problemsMax = 100
@@ -82,13 +82,24 @@ function describeStarts({ startingServers: { length }, isCaughtUp }: HealthFacts
     : `${counted(length, 'server')} ${plural(length, 'is', 'are')} still starting.`
 }
 
-function describeHealthy({ self, members }: HealthFacts, tolerance: number, warnings: number): string[] {
+/** Null unless one failure would leave a quorum, but perhaps no copy of some stored data. */
+function describeSingleCopies(facts: HealthFacts): string | null {
+  if (quorumTolerance(facts) === 0) return null
+  const { fetchingVoters: voters } = facts
+  const names = namesInWords(voters, namesShownMax)
+  return `Some stored data may have only one copy, until ${names} ${plural(voters.length, 'has', 'have')} fetched it.`
+}
+
+function describeHealthy(facts: HealthFacts, tolerance: number, warnings: number): string[] {
+  const { self, members } = facts
   const attention =
     warnings === 0 ? '' : `${counted(warnings, 'warning')} ${plural(warnings, 'needs', 'need')} attention.`
   if (members.length === 1) return [`${self} is up, and is the only node.`, attention]
   return [
     `${members.length === 2 ? 'both' : `all ${members.length}`} nodes are up.`,
-    tolerance === 0 ? 'One failure can stop writes.' : `The cluster survives ${counted(tolerance, 'failure')}.`,
+    tolerance === 0
+      ? (describeSingleCopies(facts) ?? 'One failure can stop writes.')
+      : `The cluster survives ${counted(tolerance, 'failure')}.`,
     attention,
   ]
 }
@@ -116,6 +127,6 @@ function describeDegraded(facts: HealthFacts, tolerance: number, critical: reado
 function describeRemainingTolerance(facts: HealthFacts, tolerance: number): string {
   if (!hasMajority(facts)) return `${facts.self} reaches no majority of the voters, so writes may fail.`
   return tolerance === 0
-    ? 'One more failure stops writes.'
+    ? (describeSingleCopies(facts) ?? 'One more failure stops writes.')
     : `The cluster survives ${counted(tolerance, 'more failure')}.`
 }
