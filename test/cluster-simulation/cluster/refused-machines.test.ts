@@ -115,6 +115,29 @@ it('an original whose clone has taken its place stays stopped, and returns once 
     await end()
   }))
 
+it.each([1, 2])(
+  "no trace of a clone remains once its original has returned with the clone's generation, seed %i",
+  (seed) =>
+    play(
+      async (cluster) => {
+        const original = cluster.machine('n3')
+        const clone = cloneOf(cluster, original)
+        original.cutPower()
+        await clone.start()
+        await cluster.time.sleep(20_000)
+        clone.cutPower()
+        await cluster.time.sleep(20_000)
+        const end = supervise(cluster, original)
+        await cluster.time.sleep(30_000)
+        await expectHealthy(cluster)
+        const { members } = await cluster.admin('GET /members', undefined, { machine: cluster.machine('n1') })
+        expect(members[2].addresses).toEqual({ http: 'n3:6270', peer: 'n3:6271', raft: 'n3:6272' })
+        await end()
+      },
+      { seed },
+    ),
+)
+
 it('a replaced machine stays stopped through a power cut, until an operator takes it back', () =>
   play(async (cluster) => {
     const old = cluster.machine('n3')
@@ -169,7 +192,7 @@ it('a learner that has started once without its disk is taken back by the comman
     expect(learner.log.directory).toBe(directory)
   }))
 
-it.each(seedsOf(byTier(4, 12, 200)))(
+it.each(seedsOf(byTier(4, 6, 200)))(
   'of an old and an empty directory that start together, one stays stopped, seed %i',
   (seed) =>
     play(

@@ -1,6 +1,7 @@
 import type { Mutant } from './mutant.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { directoryMutants } from './directory-mutants.ts'
+import { refusalMutants } from './refusal-mutants.ts'
 import { distanceMutants } from './distance-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
@@ -517,4 +518,5 @@ export const mutants: readonly Mutant[] = [
   ...volumeMutants,
   ...outageMutants,
   ...directoryMutants,
+  ...refusalMutants,
 ]

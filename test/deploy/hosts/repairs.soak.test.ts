@@ -1,35 +1,17 @@
 /** The repairs that need another address or another machine, as the guides give them. The tests build on each other. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { expectShown, guideSteps } from '../../guide-output.ts'
-import { bootHost, type Host } from './host.ts'
-
-const hosts: Host[] = []
-const running = new Set<Host>()
-
-/** A machine with the package, and a login shell of an ordinary user who may use sudo. */
-async function newMachine(number: number) {
-  const host = await bootHost(`10.0.0.${number}`)
-  running.add(host)
-  await host.sh(`if [ -e /srv/repairs.tar ]; then tar -C /usr/local -xf /srv/repairs.tar; else
-      npm install -g /srv/current/quorate-*.tgz
-      tar -C /usr/local -cf /srv/repairs.tar bin/quorate lib/node_modules/quorate
-    fi
-    useradd --create-home --shell /bin/bash ada
-    echo "127.0.0.1 $(hostname)" >>/etc/hosts
-    echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada`)
-  hosts[number] = host
-}
-
-const on = (number: number, script: string): Promise<string> =>
-  hosts[number].sh(`runuser --login ada -c 'bash -eo pipefail' 2>&1 <<'END'\n${script}\nEND`)
-const joinCommandIn = (said: string): string => /sudo quorate join \S+ --service/.exec(said)[0]
-const verdictOn = async (number: number): Promise<string> =>
-  JSON.parse(await on(number, 'sudo quorate status --json 2>/dev/null || true')).verdict.state
-async function untilHealthy(number: number): Promise<void> {
-  await expect.poll(() => verdictOn(number)).toBe('healthy')
-}
-const keptOn = async (number: number) => JSON.parse(await on(number, 'sudo quorate kv get kept --json')).value
-const journalOf = (number: number): Promise<string> => hosts[number].sh('journalctl -u quorate -o cat')
+import {
+  hosts,
+  joinCommandIn,
+  journalOf,
+  keptOn,
+  newMachine,
+  on,
+  running,
+  untilHealthy,
+  verdictOn,
+} from './service-machines.ts'
 
 beforeAll(async () => {
   for (const number of [1, 2, 3]) await newMachine(number)

@@ -96,6 +96,7 @@ describe('a node refuses to run', () => {
     const configs = await three()
     const nodes = await Promise.all(configs.map((config) => start(config)))
     await Promise.all(nodes.map((node) => node.waitReady()))
+    await putUntilDone(`${nodes[2]?.url}/v1/kv/before`, 'the copy')
     await cp(path.join(dir, 'n3'), path.join(dir, 'copy'), { recursive: true })
     const [peerPort] = await freePorts(1)
     const twin = await start({
@@ -105,6 +106,7 @@ describe('a node refuses to run', () => {
     })
     expect(await twin.waitExit()).toBe(1)
     expect(twin.said()).toContain('duplicate-node')
+    expect(twin.said()).toContain(`stays stopped until you delete ${path.join(dir, 'copy', 'refused')}`)
     expect((await request(`${nodes[2]?.url}/readyz`)).status).toBe(200)
     expect((await putUntilDone(`${nodes[2]?.url}/v1/kv/still`, 'writable')).status).toBe(200)
   })

@@ -250,6 +250,19 @@ describe('another data directory with the same node id', () => {
     expect(successor.transport.isOpen(a.node, 'ctl')).toBe(true)
   })
 
+  it('gets the refusal of `refuseBeside` only while the first one answers', async () => {
+    const refusal = new OperatingError('removed', 'node twin is running')
+    const a = await station('a', {}, { refuseBeside: ({ commitIndex }) => (commitIndex === 0 ? refusal : null) })
+    const [member, empty] = [await twin('a', 5), await twin('b', 0)]
+    member.transport.dial(a.address)
+    await linked(a, member)
+    empty.transport.dial(a.address)
+    await waitFor('a refusal', () => empty.recorder.refusals.length > 0)
+    expect(empty.recorder.refusals[0]).toMatchObject({ code: 'removed' })
+    await member.transport.close()
+    await linked(a, empty)
+  })
+
   it('is no duplicate when the two connect', async () => {
     const [old, successor] = [await twin('a', 5), await twin('b', 9)]
     old.transport.dial(successor.address)

@@ -23,7 +23,8 @@ export function withProofOfCopy(
   error: OperatingError,
   self: Process & { readonly raft: RaftStatus | null; readonly hadLink: boolean },
 ): OperatingError {
-  if (error.code !== 'duplicate-node' || self.hadLink || !isRecorded(self, self.raft?.configuration)) return error
+  if (error.code !== 'duplicate-node' || self.hadLink) return error
+  if (self.raft === null || self.raft.commitIndex === 0 || !isRecorded(self, self.raft.configuration)) return error
   return idTakenError(
     `another process is running as node ${self.node}, and one of the two has a copy of the other's data directory; if this one is the copy, keep it stopped, or let it join as a new node with an empty data directory; otherwise stop the other one`,
   )
@@ -83,8 +84,8 @@ export class DuplicateStop {
   }
 }
 
-function isRecorded({ node, directory }: Process, configuration: RaftStatus['configuration'] | undefined): boolean {
-  return directory !== undefined && configuration !== undefined && directoryOf(configuration, node) === directory
+function isRecorded({ node, directory }: Process, configuration: RaftStatus['configuration']): boolean {
+  return directory !== undefined && directoryOf(configuration, node) === directory
 }
 
 function idTakenError(message: string): OperatingError {
