@@ -29,7 +29,7 @@ export function cannotAsk(server: Definition): boolean {
  * `isolation: principal`, the catalog itself has those tools.
  */
 export function listsForAnsweringClients(server: Definition): boolean {
-  const isAutomatic = server.isolation === 'auto' && transportOf(server) === 'stdio' && !server.placement.exclusive
+  const isAutomatic = server.isolation === 'auto' && isExternal(server) && !cannotAsk(server)
   return sharesUntilAsked(server) || (server.questions === true && isAutomatic)
 }
 

@@ -455,6 +455,13 @@ describe('a log message between calls', () => {
     ))
 })
 
+it('has one process after its isolation was set to shared by hand', () =>
+  scenario({ state: 'unknown' }, async ({ cluster }) => {
+    await cluster.admin('PATCH /servers/files', { isolation: 'shared' })
+    await cluster.serverWhen('files', ({ updating }) => !updating)
+    expect((await cluster.admin('GET /servers/files/entry')).entry).not.toHaveProperty('questions')
+  }))
+
 it('writes no key and refuses one below its feature level', () =>
   scenario(
     stateless,

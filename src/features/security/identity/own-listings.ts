@@ -133,8 +133,8 @@ export class OwnListings implements OwnListingsPort {
     const client = context[clientKey]
     const pin = typeof client === 'string' ? sessions.pinOf(client, server) : undefined
     // Only the node that has a user's account can list a personal server.
-    if (isPersonal(policy)) return pin ?? principals.pinOf(callerKeys.affinity(context) ?? '', server)
-    return pin ?? (status === 'ready' ? node : null) ?? undefined
+    const ofAccount = isPersonal(policy) ? principals.pinOf(callerKeys.affinity(context) ?? '', server) : undefined
+    return pin ?? ofAccount ?? (status === 'ready' ? node : null) ?? undefined
   }
 
   async #ask(node: NodeId, server: ServerName, list: ListKind, context: Viewing): Promise<void> {

@@ -66,15 +66,14 @@ export class AnsweringListings {
     const host = this.#host
     const process = host.options.table.use(host, owner, false, 'free')
     if (process instanceof OperatingError) return null
-    const lists = await process.during(async () => {
+    const fetchAll = async (): Promise<Lists | null> => {
       await process.loop.open()
       const { connection } = process.loop
       if (connection === null) return null
       const entries = allLists.map(async (kind) => [kind, await host.lists.differing(connection, kind)] as const)
       return Object.fromEntries(await Promise.all(entries))
-    })
+    }
     // Under `isolation: auto`, no call will use it, and it may hold a lock that the client's own process needs.
-    if (host.answering === null) void process.remove()
-    return lists
+    return process.during(fetchAll, () => void (host.answering === null && process.remove()))
   }
 }
