@@ -3,6 +3,7 @@
  * state.
  */
 import { definitionOf, type Stage } from './stage.ts'
+import { eventReader } from './world/mcp-client.ts'
 
 /** A client stops waiting after this long. */
 const patienceMs = 20_000
@@ -18,7 +19,9 @@ export function connect(stage: Stage, client) {
   const paramsOf = (tool, input) => ({ name: path === '/mcp' ? `${server}__${tool}` : tool, arguments: input })
   // The requests of one principal with the same client info are one client.
   const clientInfo = { name: `caller-${index}`, version: '1' }
+  const isAsked = stage.server(server).questions === 'asks'
   let requests = 0
+  let listening: Promise<unknown> | undefined
 
   function enter() {
     const machine = stage.entrance()
@@ -26,16 +29,37 @@ export function connect(stage: Stage, client) {
     return machine
   }
 
-  async function post(method: string, params: object, extra: object) {
+  function send(method: string, message: object | null, extra: object, machine = stage.entrance()) {
     const headers = {
       authorization: `Bearer ${person.tokens[path]}`,
       'content-type': 'application/json',
       accept: 'application/json, text/event-stream',
       ...extra,
     }
-    const body = JSON.stringify({ jsonrpc: '2.0', id: (requests += 1), method, params })
+    const body = message === null ? '' : JSON.stringify({ jsonrpc: '2.0', ...message })
+    const onWritten = isAsked ? eventReader(receive) : undefined
+    return cluster.fetch(path, { method, headers, body, timeoutMs: patienceMs, onWritten }, machine)
+  }
+
+  /** Records a question or a log message, and declines the question. */
+  function receive({ id, method, params }): void {
+    if (method !== 'elicitation/create' && method !== 'notifications/message') return
+    stage.messages.push({ mark: person.mark, text: params.message ?? params.data })
+    if (id === undefined) return
+    const response = { id, result: { action: 'decline' } }
+    cluster.time.after(10, () => void send('POST', response, { 'mcp-session-id': client.session }).catch(() => null))
+  }
+
+  /** Keeps a stream open for the messages that belong to no call. */
+  function listen(): void {
+    listening ??= send('GET', null, { 'mcp-session-id': client.session })
+      .catch(() => null)
+      .finally(() => (listening = undefined))
+  }
+
+  async function post(method: string, params: object, extra: object) {
     try {
-      const response = await cluster.fetch(path, { method: 'POST', headers, body, timeoutMs: patienceMs }, enter())
+      const response = await send('POST', { id: (requests += 1), method, params }, extra, enter())
       const last = response.text.startsWith('{') ? response.text : response.text.match(/(?<=^data: )\{.*$/gm)?.at(-1)
       const message = JSON.parse(last ?? '{}')
       if (message.result === undefined && message.error === undefined) throw new Error('the stream has ended early')
@@ -51,6 +75,7 @@ export function connect(stage: Stage, client) {
       if (answer.error) return outcomeOf(answer)
       client.session = answer.headers['mcp-session-id']
     }
+    if (isAsked) listen()
     // A call that asks for progress gets a stream, and outlives its connection.
     const _meta = { progressToken: kind === 'editor' ? requests : undefined, 'quorate/idempotencyKey': key }
     const answer = await post('tools/call', { ...paramsOf(tool, input), _meta }, { 'mcp-session-id': client.session })

@@ -13,7 +13,7 @@ import { momentsOf } from './moments.ts'
 import { allowed, clientKinds, isRun, serverOptions } from './options.ts'
 import { SeededRandom } from './world/time.ts'
 
-const drawnOptions = Object.keys(serverOptions).filter((name) => name !== 'userVolumes')
+const drawnOptions = Object.keys(serverOptions).filter((name) => !['userVolumes', 'questions'].includes(name))
 /** They cost nothing, so no seed switches them off. */
 const basicOptions = ['isolation', 'lostState', 'users', 'replicas', 'start', 'stop', 'room', 'hint']
 /** Each of these leaves users no process of their own. So most seeds give them only to the second server. */
@@ -45,11 +45,17 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   const settled = isQuiet && { room: 'ample', start: oneIn(4) ? 'quick' : 'slow' }
   // Few servers can have a fallback, so chance alone would give one to too few seeds.
   const fallback = seed % 3 === 0 && { fallback: true }
+  // Likewise, a shared server that asks needs several options and clients at once.
+  const questions = seed % 7 === 3 ? 'asks' : seed % 4 === 0
+  const asking = questions === 'asks' && { isolation: 'shared', transport: 'stdio', volume: false, exclusive: false }
   const servers = [
-    { name: 'a', ...allowed({ ...drawOptions(random, ofFirst), ...settled, userVolumes }, heldAt) },
+    { name: 'a', ...allowed({ ...drawOptions(random, ofFirst), ...settled, userVolumes, questions }, heldAt) },
     {
       name: 'b',
-      ...allowed({ ...drawOptions(random, switchedOn), ...settled, ...fallback, userVolumes: false }, heldAt),
+      ...allowed(
+        { ...drawOptions(random, switchedOn), ...settled, ...fallback, ...asking, userVolumes: false, questions },
+        heldAt,
+      ),
     },
   ]
   const users = drawUsers(random, servers, isCrowd ? random.between(20, 50) : random.pick([3, 3, 4]))
@@ -94,13 +100,16 @@ function drawDistance(random: SeededRandom) {
   return { regions, roundTripMs: random.pick([80, 200]) }
 }
 
-function drawUsers(random: SeededRandom, servers: readonly { name: string }[], count: number) {
+function drawUsers(random: SeededRandom, servers, count: number) {
   const kinds = some(random, 3, [...clientKinds, ...clientKinds.filter((kind) => !isRun(kind))])
   const signIns = random.below(4) === 0 ? ['key', 'grant'] : ['key']
   return Array.from({ length: count }, (_, index) => {
     // Every user calls every server, and the first two have a second client of one.
     const called = [...servers, ...servers.slice(index, index + 1)]
-    const clients = called.map(({ name }) => ({ server: name, kind: random.pick(kinds) }))
+    const clients = called.map(({ name, questions }, place) => {
+      const kind = random.pick(kinds)
+      return { server: name, kind: questions === 'asks' && index < 2 && place < servers.length ? 'editor' : kind }
+    })
     return { name: `user${index}`, signIn: random.pick(signIns), clients }
   })
 }

@@ -48,6 +48,7 @@ export function boxes(stage: Stage) {
       if (input.word) stage.sends.push({ word: input.word, node: machine.id, at: stage.cluster.time.elapsed })
       const isUnlucky = stage.areFlawsOn && random.below(40) === 0
       if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
+      if (input.askedAs) await talkTo(process, input.askedAs, random)
       if (input.waitMs) await process.sleep(input.waitMs)
       const text = `ok @${serial} ${credential.split('secret-of-')[1] ?? ''} ${run(input)}`
       // Events must also meet calls that have had their effect, but not their answer.
@@ -75,6 +76,18 @@ export function boxes(stage: Stage) {
   }
 }
 
+/** Sends log messages and questions that name the caller. Some come after the call has ended, in another user's call. */
+async function talkTo(process: ScriptedProcess, mark: string, random): Promise<void> {
+  const talk = (): Promise<unknown> | undefined => {
+    process.send({ method: 'notifications/message', params: { level: 'error', data: `a log message for ${mark}` } })
+    if (process.clientCapabilities['elicitation'] === undefined || random.below(4) > 0) return undefined
+    const asked = process.ask('elicitation/create', { message: `a question for ${mark}` })
+    return Promise.race([asked, process.sleep(500)])
+  }
+  if (random.below(2) === 0) await talk()
+  else void process.sleep(random.below(3000)).then(talk)
+}
+
 function recordOf(process: ScriptedProcess, definitions: Map<unknown, number>): ProcessRecord {
   const { server, machine, link, options, openedAt, packageRelease } = process
   // The processes of one launched definition share the function that reads its settings.
@@ -88,6 +101,9 @@ function recordOf(process: ScriptedProcess, definitions: Map<unknown, number>): 
     owner: options.server.account,
     volume: link.env?.QUORATE_VOLUME?.split('/').at(-1),
     openedAt,
+    get mayAsk() {
+      return process.clientCapabilities['elicitation'] !== undefined
+    },
     get closedAt() {
       return process.closedAt
     },

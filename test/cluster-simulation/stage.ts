@@ -263,6 +263,7 @@ function entryOf(options, version: string, digest: string) {
     ...programOf(options.code, digest),
     env: { VERSION: version, CREDENTIAL: token },
     isolation,
+    ...(options.questions && { questions: true }),
     ...(lostState !== 'unset' && { lostState }),
     ...(options.room === 'tight' && { isolatedMax: tightRoom }),
     volume: options.userVolumes ? { home: true, per: 'principal' } : volume === 'home' ? { home: true } : volume,

@@ -6,7 +6,7 @@ import { idleMs } from '../options.ts'
 import { isExempt } from './exemptions.ts'
 import { disturbedCalls } from './planned.ts'
 import { safetyChecks } from './safety.ts'
-import { broken, historyOf, notice, Story, type Tale } from './story.ts'
+import { bob, broken, historyOf, notice, Story, type Tale } from './story.ts'
 
 const checks = { ...safetyChecks, planned: (history) => disturbedCalls(history, 0) }
 
@@ -153,6 +153,14 @@ const tales: Partial<Record<keyof typeof checks, Record<string, Tale>>> = {
       story.put(story.start())
       if (!isWrong) story.now += idleMs
       story.call({ error: notice })
+    },
+    'a wait for a start after a first question, on a process that the user had alone'(story, isWrong) {
+      Object.assign(story.server, { isolation: 'shared', questions: 'asks', start: 'slow' })
+      Object.assign(story.client, { kind: 'editor', state: 'shared' })
+      const shared = story.start()
+      if (!isWrong) story.get(shared, { client: { ...story.client, person: bob } })
+      story.get(shared)
+      story.get(story.start(), { ms: 4000 })
     },
     'a repeat that fails in another way than its first call'(story, isWrong) {
       story.trouble('drain', 'n1')

@@ -5,7 +5,16 @@
  */
 import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import type { History } from '../history.ts'
-import { beginsBelow, drainTimeoutMs, idleMs, isRun, slowStartMs, stopsFirst, tightRoom } from '../options.ts'
+import {
+  beginsBelow,
+  drainTimeoutMs,
+  idleMs,
+  isRun,
+  slowStartMs,
+  stopsFirst,
+  tightRoom,
+  usesAnsweringProcess,
+} from '../options.ts'
 import { changes, moves, outages, replacements } from '../troubles.ts'
 import {
   hadCaughtUp,
@@ -388,11 +397,22 @@ export const exemptions = {
             each.process.node === (process ?? each.process).node &&
             each.ended <= began,
         )
-        const isShared = (each): boolean => each.client.state === 'shared'
+        const isAnswering = (each): boolean => usesAnsweringProcess(history.server(client.server), each.client.kind)
+        // Clients that can answer questions share another process than the rest.
+        const isShared = (each): boolean => each.client.state === 'shared' && isAnswering(each) === isAnswering(call)
         if (isShared(call) && earlier.length > 0 && !earlier.some(isShared)) return true
         const keepsAwake = (each): boolean =>
           began - each.began < idleMs && (isShared(call) ? isShared(each) : each.client === client)
         return history.server(client.server).sleep && !earlier.some(keepsAwake)
+      },
+    },
+    'first-question': {
+      // After a shared server's first question, the next call of each user who can answer waits for their own process.
+      statedIn: 'reference/guarantees.md#planned-changes',
+      applies(history, { call: { client }, previous: { process } }) {
+        const isOfOther = (each): boolean => each.process === process && each.client.person !== client.person
+        const server = history.server(client.server)
+        return server.questions === 'asks' && usesAnsweringProcess(server, client.kind) && history.calls.some(isOfOther)
       },
     },
     'no-successor': {

@@ -139,6 +139,16 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
     'the mark of an earlier holder of the name': ({ history }, isWrong) =>
       history.sights.push({ mark: '~bob3~', text: isWrong ? '~bob2~1' : '~bob3~1' }),
   },
+  message: {
+    "a question about another user's call": ({ history }, isWrong) =>
+      history.messages.push({ mark: '~bob~', text: `a question for ${isWrong ? '~ann~' : '~bob~'}` }),
+  },
+  unasked: {
+    'an editor on the main process of a shared server'(story, isWrong) {
+      Object.assign(story.server, { isolation: 'shared', questions: true })
+      story.get(story.start('n1', { mayAsk: !isWrong }), { client: { ...story.client, kind: 'editor' } })
+    },
+  },
   access: {
     'a request past a role': ({ history }, isWrong) =>
       history.forbidden.push({ what: 'GET /keys', status: isWrong ? 200 : 403 }),

@@ -8,6 +8,7 @@ import { forbiddenRequests, lateSends, reusedInvitations, writesPastPolicies } f
 import { falseNotices, silentLosses } from './lost-state.ts'
 import { callsOnDrainedNodes, crowdedNodes, earlyStarts, overlaps, sharedProcesses, splitUsers } from './processes.ts'
 import { leaks, lostWrites, wrongEffects } from './promises.ts'
+import { misdirectedMessages, unaskedClients } from './questions.ts'
 import { writesAppliedTwice, wrongReads, wrongRepeats } from './stored.ts'
 import { passedBadVersions, unwantedReleases } from './versions.ts'
 import { repeatedTicks, stepsOutOfOrder } from './workflows.ts'
@@ -22,6 +23,8 @@ export const safetyChecks = {
   'own-writes': (history) => [...lostWrites(history.calls), ...silentLosses(history)],
   notice: falseNotices,
   leak: ({ sights }) => leaks(sights),
+  message: misdirectedMessages,
+  unasked: unaskedClients,
   access: forbiddenRequests,
   rights: lateSends,
   policy: writesPastPolicies,

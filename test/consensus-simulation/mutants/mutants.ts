@@ -6,6 +6,7 @@ import { distanceMutants } from './distance-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
 import { outageMutants } from './outage-mutants.ts'
+import { questionMutants } from './question-mutants.ts'
 import { rightsMutants } from './rights-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 import { volumeMutants } from './volume-mutants.ts'
@@ -514,6 +515,7 @@ export const mutants: readonly Mutant[] = [
   ...distanceMutants,
   ...clusterMutants,
   ...rightsMutants,
+  ...questionMutants,
   ...healthMutants,
   ...volumeMutants,
   ...outageMutants,
