@@ -21,6 +21,7 @@ import { bridge, freeze } from './release/bridge.ts'
 import { compare, type Benchmark } from './release/comparison.ts'
 import { firstCall, memory, register, start, status } from './release/footprint.ts'
 import { audited, calls, firstWrites, list, remote, steps, sustained, writes } from './release/rates.ts'
+import { stateless } from './release/stateless.ts'
 import { team } from './release/team.ts'
 
 const benchmarks: Record<string, Benchmark> = {
@@ -29,6 +30,7 @@ const benchmarks: Record<string, Benchmark> = {
   firstWrites,
   sustained,
   calls,
+  stateless,
   remote,
   audited,
   team,

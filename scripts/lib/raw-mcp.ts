@@ -18,8 +18,13 @@ export function createAgent(connections: number): Agent {
   return new Agent({ connections, pipelining: 1, headersTimeout: requestMs, bodyTimeout: requestMs })
 }
 
-export async function openSession(url: string, agent: Agent, signal?: AbortSignal): Promise<RawSession> {
-  const params = { protocolVersion: '2025-11-25', capabilities: {}, clientInfo: { name: 'load', version: '1.0.0' } }
+export async function openSession(
+  url: string,
+  agent: Agent,
+  signal?: AbortSignal,
+  capabilities: object = {},
+): Promise<RawSession> {
+  const params = { protocolVersion: '2025-11-25', capabilities, clientInfo: { name: 'load', version: '1.0.0' } }
   const opened = await post({ url, id: null, agent }, { jsonrpc: '2.0', id: 0, method: 'initialize', params }, signal)
   const text = await opened.body.text()
   if (opened.statusCode !== 200) throw new Error(`initialize at ${url}: ${opened.statusCode} ${text.slice(0, 200)}`)

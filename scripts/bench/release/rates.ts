@@ -161,14 +161,18 @@ async function callsThrough(cluster: LocalCluster, node: string, settings: Setti
 /** Clients that send 100 bytes to a tool, each in a session of its own. */
 export function callers(
   { mcpUrl }: LocalNode,
-  { tool, sessions }: { readonly tool: string; readonly sessions: number },
+  {
+    tool,
+    sessions,
+    capabilities,
+  }: { readonly tool: string; readonly sessions: number; readonly capabilities?: object },
   { defer }: Settings,
 ): Promise<Client[]> {
   const agent = createAgent(sessions)
   defer(() => agent.destroy())
   const input = { text: 'x'.repeat(100) }
   const open = async (): Promise<Client> => {
-    const session = await openSession(mcpUrl, agent)
+    const session = await openSession(mcpUrl, agent, undefined, capabilities)
     let id = 0
     return async () => {
       const failure = await callTool(session, { id: (id += 1), name: tool, arguments: input })
@@ -210,7 +214,7 @@ export const list: Benchmark = {
   },
 }
 
-function rateFigures(key: string, label: string): Figure[] {
+export function rateFigures(key: string, label: string): Figure[] {
   return [
     { key: `${key}.rate`, label },
     { key: `${key}.cpuUs`, label: `  CPU of all nodes for each (${key}), µs` },
@@ -218,7 +222,7 @@ function rateFigures(key: string, label: string): Figure[] {
   ]
 }
 
-function loneFigure(operation: string): Figure {
+export function loneFigure(operation: string): Figure {
   return { key: 'lone.us', label: `  A lone ${operation}, µs` }
 }
 
