@@ -37,8 +37,10 @@ export class HttpWire implements Wire {
   readonly #stop = new AbortController()
   #version: string | null = null
   #session: string | null = null
+  readonly #key: string | undefined
 
-  constructor(url: string, events: WireEvents) {
+  constructor(url: string, events: WireEvents, key?: string) {
+    this.#key = key
     this.#url = url
     this.#events = events
   }
@@ -90,6 +92,7 @@ export class HttpWire implements Wire {
       headers: {
         accept: options.method === 'GET' ? 'text/event-stream' : accept,
         ...options.headers,
+        ...(this.#key === undefined ? {} : { authorization: `Bearer ${this.#key}` }),
         ...(this.#version === null ? {} : { 'mcp-protocol-version': this.#version }),
         ...(this.#session === null ? {} : { 'mcp-session-id': this.#session }),
       },

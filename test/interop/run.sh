@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fetches llama.cpp, three small models, Schemathesis and two agent frameworks once, then runs their tests in a network
-# namespace that has no way out.
+# Fetches llama.cpp, three small models, Schemathesis, FastMCP and two agent frameworks once, then runs their tests in a
+# network namespace that has no way out.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export PATH="$PATH:/usr/sbin" INTEROP_DIR=${INTEROP_DIR:-$PWD/node_modules/.cache/quorate-interop}
@@ -17,6 +17,11 @@ if [ ! -d "$INTEROP_DIR/agents/done" ]; then
   python3 -m venv "$INTEROP_DIR/agents"
   "$INTEROP_DIR/agents/bin/pip" install -q openai-agents==0.30.0 'pydantic-ai-slim[mcp,openai]==2.85.0'
   mkdir "$INTEROP_DIR/agents/done"
+fi
+if [ ! -d "$INTEROP_DIR/fastmcp/done" ]; then
+  python3 -m venv "$INTEROP_DIR/fastmcp"
+  "$INTEROP_DIR/fastmcp/bin/pip" install -q fastmcp==4.2.12
+  mkdir "$INTEROP_DIR/fastmcp/done"
 fi
 convert() {
   [ ! -f "$INTEROP_DIR/$1.gguf" ] || return 0

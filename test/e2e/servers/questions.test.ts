@@ -1,0 +1,38 @@
+import { expect, it } from 'vitest'
+import { fixturePath } from '../../fixtures/fixture-process.ts'
+import { expectTwoUsersAsked, withStatelessServer } from './asking-users.ts'
+
+it('lets a stateless server on the TypeScript SDK ask two users, also after its node was killed', () =>
+  expectTwoUsersAsked([process.execPath, fixturePath('careful'), 'legacy']))
+
+it(
+  'writes the key with "server update --stateless", but not with a plain change of the isolation',
+  { tags: ['soak'] },
+  async () => {
+    const { quorate, show } = await withStatelessServer([], [process.execPath, fixturePath('asking')])
+    const questionsAfter = async (...flags: string[]) => {
+      expect(await quorate('server', 'update', 'files', ...flags)).toMatchObject({ code: 0 })
+      return (await show()).definition.questions ?? null
+    }
+    expect(await questionsAfter('--stateful', '--set', 'rollout.healthyMs=100')).toBe(true)
+    expect(await questionsAfter('--set', 'isolation=shared')).toBeNull()
+    expect(await questionsAfter('--stateless')).toBe(true)
+  },
+)
+
+it('gives 50 users a process each only once the server has asked', { tags: ['soak'] }, async () => {
+  const names = Array.from({ length: 50 }, (_, index) => `user${index}`)
+  const { cluster, show, connect } = await withStatelessServer(names, [process.execPath, fixturePath('asking')])
+  const users = await Promise.all(names.map((name, index) => connect(name, cluster.nodes[index % 3])))
+  const processesAfter = async (callers: typeof users, tool: string): Promise<number> => {
+    for (const user of callers) expect(await user.call(tool)).not.toMatch(/^failed/)
+    return (await show()).processes.running
+  }
+  expect(await processesAfter(users, 'log')).toBe(1)
+  expect(await processesAfter([await connect('user0', cluster.nodes[0], { capabilities: {} })], 'log')).toBe(2)
+  // The fixture's tool succeeds even if its question is refused.
+  await users[0].call('ask')
+  // The process that the users have shared stops later, when it is idle.
+  expect(await processesAfter(users, 'ask')).toBe(52)
+  expect(users.map(({ heard }) => heard.filter((text) => text === 'Who are you?').length)).toEqual(names.map(() => 1))
+})

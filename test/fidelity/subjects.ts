@@ -1,0 +1,15 @@
+/** For each scripted scenario that may differ from a direct connection, its subject in the reference's table. */
+export const subjectsOfScenarios: Readonly<Record<string, string>> = {
+  'params as the client wrote them': 'Progress tokens',
+  'a paginated per-session listing': 'Other capabilities of the client',
+  'concurrent server requests with equal ids to several clients': 'The first question',
+  'server requests during a call, and their responses': 'Questions that are sent regardless',
+  'concurrent server requests answered out of order': 'Questions that are sent regardless',
+  'progress on a server request, and a cancelled server request': 'Questions that are sent regardless',
+  'client tasks, from creation to result': 'Questions that are sent regardless',
+  'server messages outside a call': 'Other messages between calls',
+  'notifications of the client': 'Notifications of the client',
+  'cancelled calls': 'Cancelled calls',
+  'cancellation by one of several clients with the same id': 'Cancelled calls',
+  'tasks, from creation to result': 'Unknown tasks',
+}
