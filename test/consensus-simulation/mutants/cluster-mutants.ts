@@ -140,7 +140,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/servers/outages/failing-calls.ts',
     search: "if (evidence === 'success') reporter.succeeded(subject)",
     replace: "if (evidence === 'success') reporter.failed(subject)",
-    within: inSoak('update'),
+    within: 'test/cluster-simulation/servers/failing-calls.test.ts#bad arguments',
   },
   {
     name: 'volume-is-read-without-its-lease',
