@@ -98,6 +98,8 @@ export const impersonalTables: readonly string[] = [
   'placement.placements',
   'placement.absences',
   'outages.down',
+  'histories.starts',
+  'histories.diverged',
   'leader-moves.moves',
   'leader-moves.choices',
   'token-uses.machines',

@@ -1,6 +1,7 @@
 import type { StateModule } from '../state/machine/module.ts'
 import { forcedDrainsState } from './cluster/drain/state.ts'
 import { enrolmentState } from './cluster/enrolment/state.ts'
+import { historiesState } from './cluster/membership/histories/state.ts'
 import { leaderMovesState } from './cluster/membership/state/leader-moves.ts'
 import { outagesState } from './cluster/membership/state/outages.ts'
 import { tokenUsesState } from './cluster/membership/state/token-uses.ts'
@@ -68,6 +69,7 @@ export const stateModules: readonly StateModule[] = [
   placementState,
   forcedDrainsState,
   outagesState,
+  historiesState,
   leaderMovesState,
   tokenUsesState,
   usedSecretsState,

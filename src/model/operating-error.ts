@@ -33,7 +33,7 @@ export const errorCodes = [
   'cancelled', // the caller disconnected or cancelled
   'locked', // another process holds the data directory
   'duplicate-node', // another live process has the same node id
-  'stale-generation', // another machine had this node's id before the node was taken back; it starts the next time
+  'stale-generation', // the node was taken back after another machine had its id, or runs from an old copy; it starts the next time
   'history-diverged', // the node has committed entries that the leader lacks; it has stopped, and kept its data
   'wiped-node', // a known node id connected with an empty data directory
   'wrong-cluster', // the cluster name or id does not match

@@ -26,6 +26,7 @@ const thread: Consensus = {
   saveSnapshot: done,
   markForDeletion: done,
   renewGeneration: done,
+  setRecordedStarts: done,
   stop: () => Promise.resolve(),
 }
 

@@ -19,6 +19,7 @@ import { candidatesAmong, newVoters } from './promotion.ts'
  * - A majority of both the old and the new voters has been healthy for the stabilization time.
  * - It demotes a live voter only if that node has `node.voter: false`.
  * - It never demotes or removes a drained node, because the operator intends to restart it.
+ * - It never removes a member that has stopped with another history.
  * - Promotions never end at an even number of voters, and never make the cluster easier to stop (promotion.ts).
  */
 export class Autopilot {
@@ -222,14 +223,14 @@ class Evaluation {
   }
 
   #removalOfLearner(): Decision | null {
-    const { reports } = this.#observation
+    const { reports, diverged } = this.#observation
     const limitMs = reports === undefined ? deadLearnerMs : this.#options.removeAfterMs
     const isForgotten = (node: NodeId): boolean => {
       const { deadMs } = this.#healthOf(node)
       const downMs = reports === undefined ? deadMs : (reports.downMs.get(node) ?? 0)
       return this.#isGone(node) && downMs >= limitMs && deadMs >= limitMs * watchedShare
     }
-    const node = this.#configuration.learners.find(isForgotten)
+    const node = this.#configuration.learners.find((learner) => isForgotten(learner) && diverged?.has(learner) !== true)
     if (node === undefined) return null
     return this.#safe({ kind: 'remove', node, why: `the learner has been dead for ${seconds(limitMs)}` })
   }

@@ -21,6 +21,8 @@ export type Observation = {
   readonly links?: RaftLinks | undefined
   /** Members that have `node.voter: false`. */
   readonly nonVoters?: ReadonlySet<NodeId>
+  /** Members that have stopped with another history. They may have the only copy of acknowledged writes. */
+  readonly diverged?: ReadonlySet<NodeId>
   /** Absent below feature level 10, where autopilot removes a dead voter, and promotes without trying the links. */
   readonly reports?: Reports | undefined
 }

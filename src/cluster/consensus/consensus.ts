@@ -6,6 +6,8 @@ import type { ProposalContent, RefusalReason } from '../raft/messages.ts'
 import type { RaftStatus, SnapshotMeta } from '../raft/effects.ts'
 import type { Quarantine } from '../storage/log-store.ts'
 import type { ClusterTimeStatus } from './cluster-time.ts'
+import type { OtherHistory } from './history-check.ts'
+import type { RecordedStarts } from './start-check.ts'
 import type { Secrets } from '../../model/cluster/handshake.ts'
 import type { BrokenLink } from '../../model/cluster/links.ts'
 
@@ -36,6 +38,8 @@ export type Consensus = {
   markForDeletion(why: string): void
   /** Calls `LogStore.renewGeneration` when this node stops. */
   renewGeneration(): void
+  /** The latest start of each member, according to the replicated state (start-check.ts). */
+  setRecordedStarts(starts: RecordedStarts): void
   /** Disconnects and refuses peers that do not support this feature level. */
   requireLevel(level: number): void
   /**
@@ -64,7 +68,8 @@ export type ConsensusEvents = {
   /** `event` is a fixed kebab-case name. */
   log(level: 'debug' | 'info' | 'warn' | 'error', event: string, fields: Record<string, unknown>): void
   /**
-   * The node must stop: storage failed, an invariant was violated, or it is wiped or a duplicate. Called at most once.
+   * The node must stop: storage failed, an invariant was violated, or it is wiped, a duplicate or of another
+   * history. Called at most once.
    */
   failed(error: OperatingError): void
 }
@@ -86,6 +91,8 @@ export type ConsensusOptions = {
    * `setFounders` takes the place of `bootstrapExpect`.
    */
   readonly awaitsAdmission?: boolean
+  /** The node takes part in no election until the first call of `setRecordedStarts`. */
+  readonly awaitsRecordedStarts?: boolean
   readonly heartbeatMs: number
   readonly electionTimeoutMs: number
   readonly logBytesMax: number
@@ -129,6 +136,8 @@ export type ConsensusStatus = {
   readonly failingAddresses: readonly string[]
   /** The members of the last configuration that this node knows to be committed, voters first. */
   readonly committedMembers: readonly NodeId[]
+  /** The peers that were last refused because of their history. */
+  readonly otherHistories: readonly OtherHistory[]
   /** A quarantine that is in progress or ended during this process, if any. */
   readonly quarantine: QuarantineStatus | null
   /** Free disk space is down to the reserve. */

@@ -102,3 +102,8 @@ export const successorWaitShare = 0.5
 export const successorWaitMsMax = 2000
 /** The thread is terminated if it has not exited by then. */
 export const stopDeadlineMs = 5000
+
+/** In election timeouts: how long a node that has diverged goes on saying so, and how long a dispute lasts at least. */
+export const historyGraceTimeouts = 3
+/** A dispute about the history ends if its other side is not seen for this long. A refused node dials every 3 s. */
+export const historyDisputeMs = 10_000

@@ -14,6 +14,8 @@ import type { Consensus, ConsensusEvents, ConsensusOptions } from './consensus.t
 import { refuseReplaced } from './directory-check.ts'
 import { DiskSpace } from './disk-space.ts'
 import { BootstrapDriver } from './bootstrap-driver.ts'
+import { historyClaim, HistoryCheck, refuseOtherHistory } from './history-check.ts'
+import type { RecordedStarts } from './start-check.ts'
 import { SuccessorWait } from './successor-wait.ts'
 import * as limits from './limits.ts'
 import { LogWriter } from './log-writer.ts'
@@ -53,6 +55,8 @@ export class ConsensusLoop implements Consensus {
   readonly #disk: DiskSpace
   readonly #stalls: StallWatch
   readonly #quarantine: QuarantineReport
+  readonly #histories: HistoryCheck
+  #recordedStarts: RecordedStarts | null = null
   #raft: RaftDriver | undefined
   #raftStatus: RaftStatus | null = null
   #raftAddress: string
@@ -105,6 +109,15 @@ export class ConsensusLoop implements Consensus {
       log,
     })
     this.#quarantine = new QuarantineReport({ store, isRecovering: recovered.hardState.isRecovering, log })
+    this.#histories = new HistoryCheck({
+      clock,
+      electionTimeoutMs: options.electionTimeoutMs,
+      status: () => this.#raft?.status ?? null,
+      diverged: (index) => this.#raft?.step({ kind: 'diverged', index }),
+      changed: () => this.#report.changed(),
+      failed: (error) => this.#fail(error),
+      log,
+    })
     this.#bootstrap = new BootstrapDriver({
       stored,
       recovered,
@@ -122,7 +135,7 @@ export class ConsensusLoop implements Consensus {
     })
     this.#transport = ports.makeTransport({
       hello: () => this.#hello(),
-      admit: (hello) => refuseOutdated(hello, this.#featureLevel) ?? this.#admit(hello),
+      admit: (hello) => refuseOutdated(hello, this.#featureLevel) ?? this.#admit(hello) ?? this.#checkHistory(hello),
       relayPolicy: {
         isEnabled: options.usesRelays === true,
         featureLevel: () => this.#featureLevel,
@@ -146,6 +159,8 @@ export class ConsensusLoop implements Consensus {
       bootstrapMessage: (from, message) => this.#guard(() => this.#bootstrap.step({ kind: 'message', from, message })),
       clockReading: (from, systemNow) => this.#guard(() => this.#time.received(from, systemNow)),
       watermarks: (from, message) => this.#guard(() => this.#raft?.rollbacks.received(from, message)),
+      recordedStart: (start) => this.#guard(() => this.#raft?.starts.received(start)),
+      otherHistory: (peer) => this.#guard(() => this.#histories.met(peer)),
       denied: (...denial) => this.#guard(() => this.#denied(...denial)),
       fatal: (error) => (awaitsAdmission && error.code === 'wiped-node' ? undefined : this.#fail(error)),
     })
@@ -195,7 +210,8 @@ export class ConsensusLoop implements Consensus {
   }
 
   read(id: number): void {
-    if (this.#ending === undefined && this.#raft !== undefined) this.#raft.step({ kind: 'read', id })
+    const mayRead = this.#ending === undefined && !this.#histories.isDisputed
+    if (mayRead && this.#raft !== undefined) this.#raft.step({ kind: 'read', id })
     else this.#events.readRefused(id)
   }
 
@@ -219,6 +235,11 @@ export class ConsensusLoop implements Consensus {
 
   renewGeneration(): void {
     this.#renewsGeneration = true
+  }
+
+  setRecordedStarts(starts: RecordedStarts): void {
+    this.#recordedStarts = starts
+    this.#guard(() => this.#raft?.setRecordedStarts(starts))
   }
 
   requireLevel(level: number): void {
@@ -245,8 +266,10 @@ export class ConsensusLoop implements Consensus {
     this.#report.changed()
     const { node, clusterId, promised } = peer
     this.#denials.admitted(node)
+    this.#histories.linked(node)
     if (lane === 'ctl') this.#time.peerConnected(node)
     if (lane === 'ctl') this.#raft?.rollbacks.peerConnected(node)
+    if (lane === 'ctl') this.#raft?.starts.peerConnected(peer)
     if (lane === 'ctl') this.#bootstrap.step({ kind: 'peer-opened', peer: node, clusterId, promised })
     if (lane === 'ctl') this.#raft?.step({ kind: 'peer-connected' })
     if (lane === 'bulk') this.#raft?.snapshots.laneOpened(node)
@@ -256,10 +279,13 @@ export class ConsensusLoop implements Consensus {
     this.#dropRefused()
   }
 
-  /** Links stay open while the feature level and the members change. */
+  /** Links stay open while the feature level, the members and the log change. */
   #dropRefused(): void {
+    const own = this.#raftStatus
     this.#links.disconnect(
-      (hello) => (refuseOutdated(hello, this.#featureLevel) ?? refuseReplaced(hello, this.#raftStatus)) !== null,
+      (hello) =>
+        (refuseOutdated(hello, this.#featureLevel) ?? refuseReplaced(hello, own) ?? refuseOtherHistory(hello, own)) !==
+        null,
     )
   }
 
@@ -323,6 +349,7 @@ export class ConsensusLoop implements Consensus {
     this.#successorWait.raftChanged(status)
     this.#stalls.raftChanged(before, status)
     this.#quarantine.raftChanged(status)
+    this.#histories.raftChanged(status)
     this.#raft?.rollbacks.raftChanged(status)
     this.#committedMembers = memberIdsOf(status.committedConfiguration ?? status.configuration)
     this.#transport.relays?.review()
@@ -339,6 +366,8 @@ export class ConsensusLoop implements Consensus {
     this.#raft = new RaftDriver({
       id: this.#stored.nodeId,
       directory: this.#stored.directory,
+      generation: this.#stored.generation,
+      featureLevel: () => this.#featureLevel,
       settings: this.#options,
       recovered,
       ports: this.#ports,
@@ -350,11 +379,16 @@ export class ConsensusLoop implements Consensus {
       events: this.#events,
       changed: (status) => this.#raftChanged(status),
       rolledBack: (why) => this.#quarantine.rolledBack(why),
+      needsGeneration: (error) => {
+        this.renewGeneration()
+        this.#fail(error)
+      },
       advanced: () => this.#report.advanced(),
       guard: (run) => this.#guard(run),
       isEnding: () => this.#ending !== undefined,
       failed: (error) => this.#fail(error),
     })
+    if (this.#recordedStarts !== null) this.#raft.setRecordedStarts(this.#recordedStarts)
     this.#raft.start()
   }
 
@@ -374,6 +408,7 @@ export class ConsensusLoop implements Consensus {
 
   #hello(): PeerHello {
     const { clusterName, version } = this.#options
+    const raft = this.#raft?.status ?? null
     return {
       node: this.#stored.nodeId,
       generation: this.#stored.generation,
@@ -387,7 +422,8 @@ export class ConsensusLoop implements Consensus {
       version,
       featureLevel: supportedFeatureLevel,
       directory: this.#stored.directory,
-      commitIndex: this.#raft?.status.commitIndex ?? 0,
+      commitIndex: raft?.commitIndex ?? 0,
+      history: historyClaim(raft),
     }
   }
 
@@ -405,6 +441,12 @@ export class ConsensusLoop implements Consensus {
     })
   }
 
+  #checkHistory(hello: PeerHello): OperatingError | null {
+    const refusal = refuseOtherHistory(hello, this.#raft?.status ?? null)
+    if (refusal !== null) this.#guard(() => this.#histories.met(hello))
+    return refusal
+  }
+
   #pushStatus(): void {
     this.#raft?.rollbacks.announce(this.#links.reached())
     const configuration = this.#configuration()
@@ -418,6 +460,7 @@ export class ConsensusLoop implements Consensus {
       brokenLinks: this.#transport.relays?.broken() ?? [],
       failingAddresses: this.#transport.failingAddresses?.() ?? [],
       committedMembers: this.#committedMembers,
+      otherHistories: this.#histories.others,
       quarantine: this.#quarantine.status,
       isDiskFull: this.#disk.isFull,
       time: this.#time.status,
@@ -472,6 +515,7 @@ export class ConsensusLoop implements Consensus {
     this.#ticker.stop()
     this.#report.stop()
     this.#disk.end()
+    this.#histories.end()
     const { store, snapshots } = this.#ports
     try {
       await Promise.all([this.#transport.close(), this.#writer.end(), this.#raft?.end(), this.#markingForDeletion])

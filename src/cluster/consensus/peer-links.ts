@@ -16,6 +16,7 @@ import type { SnapshotMessage } from './snapshot-codec.ts'
 import { decodeClockReading, encodeClockReading } from './cluster-time.ts'
 import type { ConsensusEvents } from './consensus.ts'
 import { learnedPeersMax, proposalFrameBytesMax } from './limits.ts'
+import { decodeStart, encodeStart, type Start } from './start-check.ts'
 import type { MutableCounters } from './status-report.ts'
 import type { Command } from './thread-messages.ts'
 import { decodeWatermarks, encodeWatermarks, type WatermarkMessage } from './watermark-codec.ts'
@@ -57,10 +58,14 @@ export class PeerLinks implements TransportEvents {
     return [...this.#peers.keys()].sort()
   }
 
+  /** The handshakes of the peers with at least one open lane. */
+  hellos(): PeerHello[] {
+    return [...this.#peers.values()].map(({ hello }) => hello)
+  }
+
   /** Closes the lanes of these peers. Their redial goes through admission again. */
   disconnect(isUnwanted: (hello: PeerHello) => boolean): void {
-    const unwanted = [...this.#peers.values()].filter(({ hello }) => isUnwanted(hello))
-    for (const { hello } of unwanted) this.#transport.disconnect(hello.node)
+    for (const { node } of this.hellos().filter(isUnwanted)) this.#transport.disconnect(node)
   }
 
   /** Sends the messages in order and in few frames. Returns those that were certainly not sent. */
@@ -86,6 +91,11 @@ export class PeerLinks implements TransportEvents {
   /** Skips a peer that supports only feature level 1, which would reject the frame. */
   sendWatermarks(to: NodeId, message: WatermarkMessage): void {
     if ((this.#peers.get(to)?.level ?? 1) >= levelOf.watermarks) this.#send(to, 'ctl', encodeWatermarks(message))
+  }
+
+  /** Starts are recorded only at a feature level at which every peer knows the frame. */
+  sendRecordedStart(to: NodeId, start: Start): void {
+    this.#send(to, 'ctl', encodeStart(start))
   }
 
   /** Skips a peer that would reject the frame. */
@@ -163,6 +173,12 @@ export class PeerLinks implements TransportEvents {
       else this.#options.watermarks(peer, message)
       return
     }
+    if (type === frameTypes['recorded-start']) {
+      const start = decodeStart(payload)
+      if ('malformed' in start) this.#reject(peer, start.malformed)
+      else this.#options.recordedStart(start)
+      return
+    }
     if (type === frameTypes.clock) {
       const reading = decodeClockReading(payload)
       if (typeof reading === 'number') this.#options.clockReading(peer, reading)
@@ -179,6 +195,10 @@ export class PeerLinks implements TransportEvents {
 
   denied(peer: NodeId, clusterId: ClusterId | null, isReplaced = false): void {
     this.#options.denied(peer, clusterId, isReplaced)
+  }
+
+  otherHistory(peer: PeerHello): void {
+    this.#options.otherHistory(peer)
   }
 
   refused(refusal: Parameters<TransportEvents['refused']>[0]): void {
@@ -251,6 +271,10 @@ export type PeerLinksOptions = {
   readonly bootstrapMessage: (from: NodeId, message: BootstrapMessage) => void
   readonly clockReading: (from: NodeId, systemNow: number) => void
   readonly watermarks: (from: NodeId, message: WatermarkMessage) => void
+  /** A peer says that this is the latest start of this node. */
+  readonly recordedStart: (start: Start) => void
+  /** The peer has refused this node, because their histories differ. */
+  readonly otherHistory: (peer: PeerHello) => void
   /** A chunk's bytes are a view of its frame, which nothing else references. */
   readonly snapshotMessage: (from: NodeId, message: SnapshotMessage) => void
   /** The peer's host reports that its process has exited. */
@@ -297,6 +321,7 @@ function isSameAppend(a: AppendRequest, b: AppendRequest): boolean {
     a.prevIndex === b.prevIndex &&
     a.prevTerm === b.prevTerm &&
     a.commit === b.commit &&
+    a.terms === b.terms &&
     a.entries.length === b.entries.length &&
     a.entries[0] === b.entries[0] &&
     a.entries.at(-1) === b.entries.at(-1)
@@ -314,6 +339,7 @@ const laneOf: Record<MessageKind, keyof typeof raftLanes> = {
   'append-rejected': 'ctl',
   'heartbeat-request': 'ctl',
   'heartbeat-response': 'ctl',
+  'history-request': 'ctl',
   propose: 'log',
   'propose-refused': 'ctl',
   'read-request': 'ctl',

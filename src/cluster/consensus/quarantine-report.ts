@@ -1,5 +1,5 @@
 import type { RaftStatus } from '../raft/effects.ts'
-import { otherVoters, tallyVotes } from '../raft/quorum.ts'
+import { isVoter, otherVoters, tallyVotes } from '../raft/quorum.ts'
 import type { LogStore, Quarantine } from '../storage/log-store.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { ConsensusEvents, QuarantineStatus } from './consensus.ts'
@@ -19,6 +19,7 @@ export class QuarantineReport {
   /** The cause of the loss that Raft is about to report. */
   #cause: string | null = null
   #peers: ReadonlySet<NodeId> = new Set()
+  #hasSeenStatus = false
 
   constructor(options: QuarantineReportOptions) {
     const { store, isRecovering, log } = options
@@ -49,10 +50,21 @@ export class QuarantineReport {
   }
 
   raftChanged(status: RaftStatus): void {
+    if (!this.#hasSeenStatus) this.#resume(status)
+    this.#hasSeenStatus = true
     if (status.isRecovering && !this.#isRecovering) this.#lost(status)
     else if (!status.isRecovering && this.#isRecovering) this.#recovered(status)
     this.#checkRemedy(status)
     this.#checkPeers(status)
+  }
+
+  /** The disk keeps only the fact of a loss that no file showed. A node that is still joining is no voter. */
+  #resume({ id, configuration, isRecovering }: RaftStatus): void {
+    if (!isRecovering || this.status !== null || !isVoter(configuration, id)) return
+    const why =
+      'before its last start, this node found that its data directory is an old copy or has lost synced writes'
+    this.#found = { why, lostUpTo: 0, verified: null }
+    this.#log('error', 'quarantined', { ...this.#found })
   }
 
   #lost({ term, leader, lastIndex }: RaftStatus): void {

@@ -1,7 +1,9 @@
+import { decodeTermStarts, encodeTermStarts } from '../../model/cluster/term-starts.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import { entryKinds } from '../raft/entry.ts'
 import type { Entry, Index, Term } from '../raft/entry.ts'
 import type { ConfigurationChange } from '../raft/configuration.ts'
+import type { LeaderClaim } from '../raft/histories.ts'
 import type { Message, MessageBody, ProposalContent, RefusalReason } from '../raft/messages.ts'
 import { isDirectoryId, isNodeId } from '../../model/ids.ts'
 import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
@@ -67,13 +69,19 @@ function fieldsOf(message: Message): readonly PackedValue[] {
     case 'vote-response':
       return [message.granted]
     case 'append-request':
-      return [message.prevIndex, message.prevTerm, message.commit, packEntries(message.prevIndex, message.entries)]
+      return [
+        message.prevIndex,
+        message.prevTerm,
+        message.commit,
+        packEntries(message.prevIndex, message.entries),
+        ...packClaim(message),
+      ]
     case 'append-accepted':
       return [message.match]
     case 'append-rejected':
       return [message.prevIndex, message.hintIndex, message.hintTerm]
     case 'heartbeat-request':
-      return [message.commit, message.read, message.match]
+      return [message.commit, message.read, message.match, ...packClaim(message)]
     case 'heartbeat-response':
       if (message.syncTicks !== undefined)
         return [message.read, message.isDiskFull, message.honorsLease === true, message.syncTicks]
@@ -86,10 +94,11 @@ function fieldsOf(message: Message): readonly PackedValue[] {
     case 'read-refused':
       return [message.id]
     case 'read-response':
-      return [message.id, message.index]
+      return [message.id, message.index, ...packClaim(message)]
     case 'snapshot-installed':
       return [message.index]
     case 'timeout-now':
+    case 'history-request':
       return []
     case 'recovery-request':
       return message.isEmpty === true ? [message.nonce, true] : [message.nonce]
@@ -102,7 +111,7 @@ function fieldsOf(message: Message): readonly PackedValue[] {
 
 /** Returns null if malformed. Trailing fields come from newer versions and are ignored. */
 function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBody | null {
-  const [, a, b, c, d] = fields
+  const [, a, b, c, d, e, f] = fields
   switch (type) {
     case frameTypes['pre-vote-request']:
       return isIndex(a) && isIndex(b) ? { kind: 'pre-vote-request', lastIndex: a, lastTerm: b } : null
@@ -116,7 +125,7 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     case frameTypes['append-request']: {
       if (!isIndex(a) || !isIndex(b) || !isIndex(c) || !Array.isArray(d) || b > term) return null
       const entries = unpackEntries({ prevIndex: a, prevTerm: b, term, packed: d })
-      return entries && { kind: 'append-request', prevIndex: a, prevTerm: b, commit: c, entries }
+      return entries && { kind: 'append-request', prevIndex: a, prevTerm: b, commit: c, entries, ...unpackClaim(e, f) }
     }
     case frameTypes['append-accepted']:
       return isIndex(a) ? { kind: 'append-accepted', match: a } : null
@@ -124,7 +133,10 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
       if (!isIndex(a) || !isIndex(b) || !isIndex(c)) return null
       return { kind: 'append-rejected', prevIndex: a, hintIndex: b, hintTerm: c }
     case frameTypes['heartbeat-request']:
-      return isIndex(a) && isIndex(b) && isIndex(c) ? { kind: 'heartbeat-request', commit: a, read: b, match: c } : null
+      if (!isIndex(a) || !isIndex(b) || !isIndex(c)) return null
+      return { kind: 'heartbeat-request', commit: a, read: b, match: c, ...unpackClaim(d, e) }
+    case frameTypes['history-request']:
+      return { kind: 'history-request' }
     case frameTypes['heartbeat-response']:
       // A missing disk flag means that the disk has space.
       if (!isIndex(a) || !(b === undefined || typeof b === 'boolean')) return null
@@ -146,7 +158,7 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     case frameTypes['read-refused']:
       return isIndex(a) ? { kind: 'read-refused', id: a } : null
     case frameTypes['read-response']:
-      return isIndex(a) && isIndex(b) ? { kind: 'read-response', id: a, index: b } : null
+      return isIndex(a) && isIndex(b) ? { kind: 'read-response', id: a, index: b, ...unpackClaim(c, d) } : null
     case frameTypes['snapshot-installed']:
       return isIndex(a) ? { kind: 'snapshot-installed', index: a } : null
     case frameTypes['timeout-now']:
@@ -158,6 +170,18 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     default:
       return null
   }
+}
+
+function packClaim({ termId, terms }: LeaderClaim): readonly PackedValue[] {
+  if (termId === undefined) return []
+  return terms === undefined ? [termId] : [termId, encodeTermStarts(terms)]
+}
+
+/** A list that is invalid, or is not that of this id, counts as missing. */
+function unpackClaim(termId: unknown, list: unknown): Omit<LeaderClaim, 'from'> {
+  if (!isIndex(termId)) return {}
+  const terms = decodeTermStarts(list)
+  return terms?.at(-1)?.id === termId ? { termId, terms } : { termId }
 }
 
 function packEntries(prevIndex: Index, entries: readonly Entry[]): readonly PackedValue[] {

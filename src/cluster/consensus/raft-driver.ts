@@ -3,6 +3,7 @@ import { entryBytes, type Index } from '../raft/entry.ts'
 import type { Message } from '../raft/messages.ts'
 import { Raft } from '../raft/raft.ts'
 import type { DirectoryId, NodeId } from '../../model/ids.ts'
+import type { OperatingError } from '../../model/operating-error.ts'
 import type { Timer } from '../../std/clock.ts'
 import type { ConsensusEvents, ConsensusOptions } from './consensus.ts'
 import type { DiskSpace } from './disk-space.ts'
@@ -16,6 +17,7 @@ import { RollbackDetector } from './rollback-detector.ts'
 import { RoundPacer } from './round-pacer.ts'
 import { Scrub } from './scrub.ts'
 import { Snapshots } from './snapshots.ts'
+import { StartCheck, type RecordedStarts } from './start-check.ts'
 import type { MutableCounters } from './status-report.ts'
 import type { Ticker } from './ticker.ts'
 
@@ -27,6 +29,7 @@ import type { Ticker } from './ticker.ts'
 export class RaftDriver {
   readonly snapshots: Snapshots
   readonly rollbacks: RollbackDetector
+  readonly starts: StartCheck
   readonly #options: RaftDriverOptions
   readonly #raft: Raft
   readonly #pacer: RoundPacer
@@ -60,6 +63,7 @@ export class RaftDriver {
       counters,
       hasSpaceFor: (bytes) => disk.hasSpaceFor(bytes),
       electionTicks: given.electionTicks,
+      featureLevel: options.featureLevel,
       snapshotEntries: settings.snapshotEntries,
       logBytesMax: settings.logBytesMax,
       events,
@@ -79,6 +83,14 @@ export class RaftDriver {
         options.rolledBack(why)
         this.step({ kind: 'rolled-back' })
       },
+    })
+    this.starts = new StartCheck({
+      self: { node: id, directory: options.directory, generation: options.generation, boot: ports.boot },
+      awaitsRecords: settings.awaitsRecordedStarts === true,
+      isRecovering: recovered.hardState.isRecovering,
+      send: (to, start) => links.sendRecordedStart(to, start),
+      detected: (why) => this.rollbacks.report(why),
+      needsGeneration: options.needsGeneration,
     })
     this.#scrub = new Scrub({
       store: ports.store,
@@ -120,6 +132,11 @@ export class RaftDriver {
     for (const { seq } of persists) this.step({ kind: 'persisted', seq })
     this.#send(persists.flatMap(({ then }) => then))
     this.snapshots.durable(persists)
+    this.starts.durable(persists)
+  }
+
+  setRecordedStarts(recorded: RecordedStarts): void {
+    this.#send(this.starts.setRecorded(recorded, this.#options.links.hellos()))
   }
 
   diskChanged(): void {
@@ -198,13 +215,15 @@ export class RaftDriver {
   #send(messages: readonly Message[]): void {
     const { links, isEnding } = this.#options
     if (isEnding()) return
-    for (const message of links.send(messages)) this.step({ kind: 'unsent', message })
+    for (const message of links.send(this.starts.holdVotes(messages))) this.step({ kind: 'unsent', message })
   }
 }
 
 export type RaftDriverOptions = {
   readonly id: NodeId
   readonly directory: DirectoryId
+  readonly generation: number
+  readonly featureLevel: () => number
   readonly settings: ConsensusOptions
   readonly recovered: Recovered
   readonly ports: ConsensusPorts
@@ -217,6 +236,7 @@ export type RaftDriverOptions = {
   /** Raft's status changed. */
   readonly changed: (status: RaftStatus) => void
   readonly rolledBack: (why: string) => void
+  readonly needsGeneration: (error: OperatingError) => void
   /** The log advanced. */
   readonly advanced: () => void
   /** Runs the callback, and fails the node if it throws. */

@@ -58,12 +58,18 @@ export class RollbackDetector {
     }
   }
 
+  /** This node has started without data that it once had. */
+  report(why: string): void {
+    if (this.#hasBegunRecovery) return
+    this.#hasBegunRecovery = true
+    this.#options.detected(why)
+  }
+
   /** Compares with the log at startup, because replication may have refilled it since. */
   #check(witness: NodeId, watermark: Watermark): void {
-    const { initial, boot, detected } = this.#options
-    if (this.#hasBegunRecovery || watermark.boot === boot || watermark.index <= initial.lastIndex) return
-    this.#hasBegunRecovery = true
-    detected(
+    const { initial, boot } = this.#options
+    if (watermark.boot === boot || watermark.index <= initial.lastIndex) return
+    this.report(
       `the data directory is an old copy or has lost synced writes: its log ended at entry ${initial.lastIndex}, but ${witness} remembers that this node had entry ${watermark.index}`,
     )
   }

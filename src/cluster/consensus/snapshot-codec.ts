@@ -1,3 +1,4 @@
+import { decodeTermStarts, encodeTermStarts } from '../../model/cluster/term-starts.ts'
 import { decodeConfiguration, encodeConfiguration } from '../raft/configuration.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Term } from '../raft/entry.ts'
@@ -19,6 +20,8 @@ export type SnapshotMessage =
       readonly transfer: number
       /** The leader's term. */
       readonly term: Term
+      /** The id of that term (raft/histories.ts). Releases before feature level 12 send none. */
+      readonly termId?: number | undefined
       readonly snapshot: SnapshotMeta
       /** Size of the stored snapshot, in bytes. */
       readonly size: number
@@ -41,9 +44,16 @@ export function encodeSnapshotMessage(message: SnapshotMessage): { type: number;
   const { transfer } = message
   switch (message.kind) {
     case 'snapshot-offer': {
-      const { index, term, time, configuration } = message.snapshot
-      const snapshot = [index, term, time, encodeConfiguration(configuration)]
-      return { type, payload: pack([transfer, message.term, snapshot, message.size]) }
+      const { index, term, time, configuration, terms } = message.snapshot
+      const snapshot = [
+        index,
+        term,
+        time,
+        encodeConfiguration(configuration),
+        ...(terms ? [encodeTermStarts(terms)] : []),
+      ]
+      const termId = message.termId === undefined ? [] : [message.termId]
+      return { type, payload: pack([transfer, message.term, snapshot, message.size, ...termId]) }
     }
     case 'snapshot-resume':
       return { type, payload: pack([transfer, message.offset]) }
@@ -67,13 +77,13 @@ export function decodeSnapshotMessage(type: number, payload: Uint8Array): Snapsh
 const whyCharsMax = 1000
 
 function messageOf(type: number, fields: readonly unknown[]): SnapshotMessage | null {
-  const [transfer, a, b, c] = fields
+  const [transfer, a, b, c, d] = fields
   if (!isIndex(transfer)) return null
   switch (type) {
     case frameTypes['snapshot-offer']: {
       const snapshot = snapshotOf(b)
       if (!isIndex(a) || snapshot === null || !isSize(c) || c === 0 || snapshot.term > a) return null
-      return { kind: 'snapshot-offer', transfer, term: a, snapshot, size: c }
+      return { kind: 'snapshot-offer', transfer, term: a, snapshot, size: c, ...(isIndex(d) && { termId: d }) }
     }
     case frameTypes['snapshot-resume']:
       return isSize(a) ? { kind: 'snapshot-resume', transfer, offset: a } : null
@@ -91,11 +101,12 @@ function messageOf(type: number, fields: readonly unknown[]): SnapshotMessage | 
 
 function snapshotOf(value: unknown): SnapshotMeta | null {
   if (!Array.isArray(value)) return null
-  const [index, term, time, bytes] = value as readonly unknown[]
+  const [index, term, time, bytes, list] = value as readonly unknown[]
   if (!isIndex(index) || !isIndex(term) || !isIndex(time) || index < 1 || term < 1) return null
   if (!(bytes instanceof Uint8Array)) return null
   const configuration = decodeConfiguration(copyBytes(bytes))
-  return configuration === undefined ? null : { index, term, time, configuration }
+  const terms = decodeTermStarts(list)
+  return configuration === undefined ? null : { index, term, time, configuration, ...(terms && { terms }) }
 }
 
 function isSize(value: unknown): value is number {

@@ -1,4 +1,4 @@
-import type { SnapshotMeta } from '../raft/effects.ts'
+import type { ReceivedSnapshot } from '../raft/effects.ts'
 import type { Index, Term } from '../raft/entry.ts'
 import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -11,11 +11,14 @@ import type { MutableCounters } from './status-report.ts'
  * Receives a leader's snapshot. It writes and acknowledges one chunk at a time, resuming from what is on disk, and
  * keeps about `windowBytesMax` of further chunks in memory at most. It notifies Raft once the whole snapshot is
  * durable. A new offer replaces the transfer in progress, and discards a different partial snapshot.
+ *
+ * A snapshot on the disk may be adopted at the next start. So an offer waits until Raft has found that its sender is of
+ * this node's history (raft/histories.ts).
  */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions
   #inbound: Inbound | null = null
-  /** An offer that arrived while the store was busy. */
+  /** An offer that waits for the store, or for Raft. */
   #next: { readonly from: NodeId; readonly offer: Offer } | null = null
   #busy: Promise<void> | undefined
 
@@ -24,12 +27,13 @@ export class SnapshotReceiver {
   }
 
   offered(from: NodeId, offer: Offer): void {
-    const { send, term } = this.#options
+    const { send, term, hasCompared } = this.#options
     if (offer.term < term()) {
       send(from, { kind: 'snapshot-refuse', transfer: offer.transfer, why: `term ${offer.term} is over` })
-    } else if (this.#busy !== undefined) {
+    } else if (this.#busy !== undefined || !hasCompared(offer.termId)) {
       this.#next = { from, offer }
     } else {
+      this.#next = null
       this.#begin(from, offer)
     }
   }
@@ -41,6 +45,13 @@ export class SnapshotReceiver {
     inbound.nextOffset += bytes.length
     inbound.queued.push(bytes)
     if (this.#busy === undefined) this.#writeNext()
+  }
+
+  /** Takes up an offer that has been waiting. */
+  resume(): void {
+    const next = this.#next
+    this.#next = null
+    if (next !== null) this.offered(next.from, next.offer)
   }
 
   async end(): Promise<void> {
@@ -97,19 +108,17 @@ export class SnapshotReceiver {
   #complete({ from, offer }: Inbound): void {
     const { send, received, log } = this.#options
     this.#inbound = null
-    const { transfer, term, snapshot, size } = offer
+    const { transfer, term, termId, snapshot, size } = offer
     log('info', 'snapshot-received', { peer: from, index: snapshot.index, bytes: size })
     send(from, { kind: 'snapshot-end', transfer })
-    received({ from, term, snapshot })
+    received({ from, term, termId, snapshot })
   }
 
   #work(work: () => Promise<void>): void {
     this.#busy = work().then(
       () => {
         this.#busy = undefined
-        const next = this.#next
-        this.#next = null
-        if (next !== null) this.offered(next.from, next.offer)
+        this.resume()
         if (this.#busy === undefined) this.#writeNext()
       },
       (error: unknown) => this.#options.failed(error),
@@ -122,7 +131,8 @@ export type SnapshotReceiverOptions = {
   readonly send: (to: NodeId, message: SnapshotMessage) => void
   readonly term: () => Term
   readonly commitIndex: () => Index
-  readonly received: (received: { from: NodeId; term: Term; snapshot: SnapshotMeta }) => void
+  readonly hasCompared: (termId: number | undefined) => boolean
+  readonly received: (received: ReceivedSnapshot) => void
   /** Whether the disk has space for this many bytes. */
   readonly hasSpaceFor: (bytes: number) => boolean
   readonly failed: (error: unknown) => void

@@ -31,11 +31,12 @@ export class SnapshotSender {
     return [...this.#outbound.values()].map(({ snapshot }) => snapshot)
   }
 
-  send(peer: NodeId, term: Term, snapshot: SnapshotMeta): void {
+  send(peer: NodeId, term: Term, snapshot: SnapshotMeta, termId?: number): void {
     this.#drop(peer)
     const outbound: Outbound = {
       peer,
       term,
+      termId,
       snapshot,
       size: 0,
       transfer: 0,
@@ -114,11 +115,11 @@ export class SnapshotSender {
   }
 
   #offer(outbound: Outbound): void {
-    const { peer, term, snapshot, size } = outbound
+    const { peer, term, termId, snapshot, size } = outbound
     this.#endFlow(outbound)
     outbound.transfer = this.#transfers += 1
     outbound.messageAtTick = this.#ticks
-    this.#options.send(peer, { kind: 'snapshot-offer', transfer: outbound.transfer, term, snapshot, size })
+    this.#options.send(peer, { kind: 'snapshot-offer', transfer: outbound.transfer, term, termId, snapshot, size })
   }
 
   #resume(outbound: Outbound, offset: number): void {
@@ -214,6 +215,7 @@ export type SnapshotSenderOptions = {
 type Outbound = {
   readonly peer: NodeId
   readonly term: Term
+  readonly termId: number | undefined
   readonly snapshot: SnapshotMeta
   /** Size of the stored snapshot, or 0 until it has been read. */
   size: number

@@ -1,3 +1,4 @@
+import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Persist, RaftEvent, SnapshotMeta } from '../raft/effects.ts'
 import { entryBytes } from '../raft/entry.ts'
@@ -67,6 +68,7 @@ export class Snapshots {
       send,
       term: () => raft.status().term,
       commitIndex: () => raft.status().commitIndex,
+      hasCompared: (termId) => raft.hasCompared(termId),
       received: (received) => step({ kind: 'snapshot-received', ...received }),
       hasSpaceFor,
       failed,
@@ -101,15 +103,15 @@ export class Snapshots {
   }
 
   send(peer: NodeId, { term, snapshot }: { term: number; snapshot: SnapshotMeta }): void {
-    this.#sender.send(peer, term, snapshot)
+    this.#sender.send(peer, term, snapshot, this.#options.raft.status().terms.at(-1)?.id ?? undefined)
   }
 
   save({ index, bytes }: { index: Index; bytes: Uint8Array }): void {
     if (this.#state === 'saving') return
     this.#state = 'waiting'
-    const { raft, events, hasSpaceFor } = this.#options
+    const { events, hasSpaceFor } = this.#options
     const damaged = this.#damaged?.snapshot ?? null
-    const snapshot = raft.snapshotMeta(index) ?? (damaged?.index === index ? damaged : null)
+    const snapshot = this.#newMeta(index) ?? (damaged?.index === index ? damaged : null)
     if (snapshot === null) return this.#requestIfDue()
     if (!hasSpaceFor(bytes.length)) {
       this.#bytesWithoutSpace = bytes.length
@@ -142,6 +144,7 @@ export class Snapshots {
 
   tick(): void {
     this.#sender.tick()
+    this.#receiver.resume()
     this.#prune()
     if (this.#bytesWithoutSpace !== null) this.#requestIfDue()
   }
@@ -151,6 +154,15 @@ export class Snapshots {
     this.#ended = true
     this.#sender.end()
     await Promise.all([this.#feed.end(), this.#receiver.end(), this.#saving, this.#pruning])
+  }
+
+  /** An earlier release would take the list of terms in the log's snapshot record for damage. */
+  #newMeta(index: Index): SnapshotMeta | null {
+    const { raft, featureLevel } = this.#options
+    const meta = raft.snapshotMeta(index)
+    if (meta === null || featureLevel() >= levelOf.histories) return meta
+    const { terms: _, ...released } = meta
+    return released
   }
 
   #requestIfDue(): void {
@@ -220,6 +232,8 @@ export type SnapshotsOptions = Pick<ConsensusOptions, 'snapshotEntries' | 'logBy
   /** Whether the disk has space for a file of this size. */
   readonly hasSpaceFor: (bytes: number) => boolean
   readonly electionTicks: number
+  /** The cluster's feature level. */
+  readonly featureLevel: () => number
   readonly events: Pick<ConsensusEvents, 'restore' | 'committed' | 'snapshotWanted' | 'log'>
   readonly send: (to: NodeId, message: SnapshotMessage) => void
   readonly queuesChunks: SnapshotSenderOptions['queuesChunks']

@@ -8,6 +8,7 @@ import type { NodeId, ProposalId } from '../../model/ids.ts'
 import { OperatingError, describeError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import type { ConsensusEvents, ConsensusStarted, ConsensusStatus } from './consensus.ts'
+import type { RecordedStarts } from './start-check.ts'
 import type { Secrets } from '../../model/cluster/handshake.ts'
 
 /**
@@ -28,6 +29,7 @@ export type ToThread =
   | { readonly kind: 'set-secrets'; readonly secrets: Secrets<string> }
   | { readonly kind: 'mark-for-deletion'; readonly why: string }
   | { readonly kind: 'renew-generation' }
+  | { readonly kind: 'set-recorded-starts'; readonly starts: RecordedStarts }
   | { readonly kind: 'release-memory' }
   | { readonly kind: 'stop' }
 

@@ -1,3 +1,4 @@
+import type { RecordedStarts } from './start-check.ts'
 import { Worker } from 'node:worker_threads'
 import { unreachable } from '../../std/assert.ts'
 import { deferred } from '../../std/deferred.ts'
@@ -124,6 +125,10 @@ class ConsensusThread implements Consensus {
 
   renewGeneration(): void {
     if (this.#state === 'running') this.#post({ kind: 'renew-generation' })
+  }
+
+  setRecordedStarts(starts: RecordedStarts): void {
+    if (this.#state === 'running') this.#post({ kind: 'set-recorded-starts', starts })
   }
 
   learnPeer(node: NodeId, raftAddress: string): void {

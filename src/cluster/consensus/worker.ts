@@ -92,6 +92,8 @@ function receive(consensus: Consensus, message: ToThread): void {
       return consensus.markForDeletion(message.why)
     case 'renew-generation':
       return consensus.renewGeneration()
+    case 'set-recorded-starts':
+      return consensus.setRecordedStarts(message.starts)
     case 'release-memory':
       void releaseMemory()
       return undefined

@@ -1,4 +1,5 @@
 /** The mutable state of one Raft node, which the rest of this folder shares. Start at raft.ts for the design. */
+import type { TermStarts } from '../../model/cluster/term-starts.ts'
 import { assert } from '../../std/assert.ts'
 import { Random } from '../../std/random.ts'
 import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
@@ -46,6 +47,10 @@ export class Core {
   isRecovering: boolean
   /** Set while recovering under a known leader. */
   recovery: Recovery | null = null
+  /** The last leader that this node has compared its log with (histories.ts). */
+  compared: { readonly termId: number; readonly terms: TermStarts } | null = null
+  /** Set for good once this node has diverged (histories.ts). */
+  divergedAt: Index | undefined = undefined
   /** Free disk space is down to the reserve (full-disk.ts). */
   isDiskFull = false
   /** While the disk is full, the bytes that this node still accepts as a follower. */
@@ -108,6 +113,7 @@ export class Core {
   refused: RaftEffects['refused'][number][] = []
 
   readonly #random: Random
+  readonly #termIds: Random
 
   constructor(options: RaftOptions) {
     const { id, hardState, snapshot, entries, seed, electionTicks, heartbeatTicks } = options
@@ -127,6 +133,7 @@ export class Core {
     assert(this.term >= this.log.lastTerm, 'the stored term is not below the log')
     assert(this.commitIndex <= this.log.lastIndex, 'the stored commit index is not above the log')
     this.#random = new Random(seed)
+    this.#termIds = new Random(~seed)
     this.electionTimeout = this.drawElectionTimeout()
     // Start at a random id, so that a response to an earlier process cannot match a request of this one (R9).
     this.reads = new PendingReads(1 + this.#random.below(2 ** 32) * 2 ** 20)
@@ -138,6 +145,7 @@ export class Core {
    */
   get isVoter(): boolean {
     const { log } = this
+    if (this.divergedAt !== undefined) return false
     if (this.isRecovering || !mayBe(log.configuration, this.id, this.options.directory)) return false
     if (isVoter(log.configuration, this.id)) return true
     const isUncommitted = log.configurationIndex > this.commitIndex
@@ -238,6 +246,16 @@ export class Core {
   /** A random value that is unique among this node's requests, across restarts. */
   drawNonce(): number {
     return this.#random.below(2 ** 32) * 2 ** 20 + this.#random.below(2 ** 20)
+  }
+
+  /** 48 random bits (term-list.ts). */
+  drawTermId(): number {
+    return this.#termIds.uint32() * 2 ** 16 + this.#termIds.below(2 ** 16)
+  }
+
+  /** Leader only: the id of its term. */
+  get termId(): number | undefined {
+    return this.log.terms.at(-1)?.id ?? undefined
   }
 
   /** Sends without waiting for the disk. Use it only for messages that depend on no state that is not yet durable. */

@@ -42,7 +42,7 @@ import { onTargetUnreachable } from './transfer.ts'
  * was made, as in releases before feature level 11. The first record must then name the successor, which is why the
  * caller checks generations (features/cluster/membership/directory/directory-records.ts).
  *
- * An old copy of a directory has the right id. consensus/rollback-detector.ts covers that case as far as it can.
+ * An old copy of a directory has the right id. consensus/start-check.ts and histories.ts cover that case.
  */
 
 /** The leader's check of a message's sender. Returns false if the message must be dropped. */

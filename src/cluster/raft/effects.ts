@@ -1,6 +1,7 @@
 /**
  * The interface of the Raft core: the events that its driver feeds in, and the effects that the driver must perform.
  */
+import type { TermStarts } from '../../model/cluster/term-starts.ts'
 import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { Configuration } from './configuration.ts'
 import type { Entry, HardState, Index, Term } from './entry.ts'
@@ -31,7 +32,7 @@ export type RaftEvent =
   /** A local snapshot is durable, so the log up to it may be compacted. */
   | { readonly kind: 'snapshotted'; readonly snapshot: SnapshotMeta }
   /** A leader's snapshot is complete, verified and durable, but not yet installed. */
-  | { readonly kind: 'snapshot-received'; readonly from: NodeId; readonly term: Term; readonly snapshot: SnapshotMeta }
+  | ({ readonly kind: 'snapshot-received' } & ReceivedSnapshot)
   /** Sending a snapshot to the peer failed. */
   | { readonly kind: 'snapshot-failed'; readonly peer: NodeId }
   /** A message from `send` or `Persist.then` certainly did not leave this node. */
@@ -43,6 +44,8 @@ export type RaftEvent =
   | { readonly kind: 'disk-full'; readonly isFull: boolean; readonly spareBytes: number }
   /** A peer has shown that this node started without entries that it once had synced. */
   | { readonly kind: 'rolled-back' }
+  /** A peer has shown that the cluster went on without this node's committed entries from `index` on (histories.ts). */
+  | { readonly kind: 'diverged'; readonly index: Index }
   /** A connection to a peer opened. A hint that an election may now succeed. */
   | { readonly kind: 'peer-connected' }
   /** The connection to the peer broke, so messages in flight may be lost. */
@@ -57,6 +60,16 @@ export type SnapshotMeta = {
   /** Log time of the entry at `index`. */
   readonly time: number
   readonly configuration: Configuration
+  /** The newest terms up to `index` (histories.ts). Stored from feature level 12 on. */
+  readonly terms?: TermStarts
+}
+
+/** `term` and `termId` are those of the leader that has sent it. */
+export type ReceivedSnapshot = {
+  readonly from: NodeId
+  readonly term: Term
+  readonly termId?: number | undefined
+  readonly snapshot: SnapshotMeta
 }
 
 /** One atomic write (R3): install or compact, truncate, append and hard state. */
@@ -98,7 +111,7 @@ export type RaftEffects = {
   readonly refused: readonly { readonly id: ProposalId; readonly why: RefusalReason }[]
   /**
    * Set if the role, term, leader, configuration or its commitment, a recovery state or the log's start changed since
-   * the last `take`. Log growth alone does not count, because `persist` and `apply` show it.
+   * the last `take`, or if the node has diverged. Log growth alone does not count, because `persist` and `apply` show it.
    */
   readonly status: RaftStatus | null
 }
@@ -125,6 +138,10 @@ export type RaftStatus = {
   readonly logBytes: number
   /** This node may have lost acknowledged state, and counts toward no quorum. */
   readonly isRecovering: boolean
+  /** The newest terms of the log (histories.ts). */
+  readonly terms: TermStarts
+  /** Set once this node has diverged: its committed entries from this index on are not in the cluster's history. */
+  readonly divergedAt?: Index
   /** Leader only: the other members, ordered by id. */
   readonly progress: readonly MemberProgress[]
 }

@@ -1,8 +1,8 @@
-import { assert } from '../../std/assert.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Core } from './core.ts'
 import type { Entry, Index, Term } from './entry.ts'
 import { hasSpaceFor, chargeSpareBytes } from './full-disk.ts'
+import { checkLeader, differsFromLeader, diverge } from './histories.ts'
 import type { Message } from './messages.ts'
 import { endRecovery, isHeldBack, detectLoss } from './recovery.ts'
 
@@ -18,6 +18,7 @@ type AppendRequest = Extract<Message, { kind: 'append-request' }>
 type HeartbeatRequest = Extract<Message, { kind: 'heartbeat-request' }>
 
 export function onAppendRequest(core: Core, message: AppendRequest): void {
+  if (!checkLeader(core, message)) return
   if (!follow(core, message) || isHeldBack(core)) return
   const { prevIndex, prevTerm, entries, commit } = message
   const { log } = core
@@ -31,7 +32,7 @@ export function onAppendRequest(core: Core, message: AppendRequest): void {
   const at = entries.findIndex((entry) => !log.matches(entry.index, entry.term))
   const newEntries = at < 0 ? [] : entries.slice(at)
   if (newEntries.length > 0 && (isOverfull(core) || !hasSpaceFor(core, newEntries))) return
-  appendFromLeader(core, message, newEntries)
+  if (!appendFromLeader(core, newEntries)) return
   // Compacted entries were committed, so they match every leader's log.
   const match = Math.max(prevIndex + entries.length, log.baseIndex)
   core.matchedIndex = Math.max(core.matchedIndex, match)
@@ -46,8 +47,10 @@ export function onAppendRequest(core: Core, message: AppendRequest): void {
  * lost those entries.
  */
 export function onHeartbeatRequest(core: Core, message: HeartbeatRequest): void {
-  if (!follow(core, message)) return
+  if (!checkLeader(core, message) || !follow(core, message)) return
   detectLoss(core, message.match)
+  // An old copy may have other entries in place of those that this node has acknowledged.
+  if (differsFromLeader(core, message, message.match)) core.isRecovering = true
   if (isHeldBack(core)) return
   const commit = core.isRecovering ? Math.min(message.commit, core.matchedIndex) : message.commit
   if (commit <= core.log.lastIndex) core.commitTo(commit)
@@ -87,21 +90,18 @@ export function follow(core: Core, leader: { readonly from: NodeId; readonly ter
 }
 
 /**
- * Appends the entries, truncating a conflicting suffix. A leader that conflicts with a committed entry was elected by
- * nodes that lost it, for example by restoring old data directories. Obeying it would lose acknowledged writes, and
- * ignoring it would split the cluster, so this node stops with an error.
+ * Appends the entries, truncating a conflicting suffix. Returns false if that would overwrite a committed entry, and this
+ * node has therefore diverged. Only a leader whose release sends no list of terms gets that far (histories.ts).
  */
-function appendFromLeader(core: Core, { from, term }: AppendRequest, newEntries: readonly Entry[]): void {
+function appendFromLeader(core: Core, newEntries: readonly Entry[]): boolean {
   const first: Index | undefined = newEntries[0]?.index
-  if (first === undefined) return
-  if (first <= core.log.lastIndex) {
-    const isUncommitted = first > core.commitIndex
-    assert(
-      isUncommitted,
-      () => `leader ${from} of term ${term} would overwrite entry ${first}, which is committed: its log lost it`,
-    )
-    core.log.truncateFrom(first)
+  if (first === undefined) return true
+  if (first <= core.commitIndex) {
+    diverge(core, first)
+    return false
   }
+  if (first <= core.log.lastIndex) core.log.truncateFrom(first)
   core.log.append(newEntries)
   chargeSpareBytes(core, newEntries)
+  return true
 }

@@ -9,6 +9,7 @@ import { renewLease } from './reads.ts'
 import { sendRecoveryIndex } from './recovery.ts'
 import { appendAsLeader, syncProgress, isActive, isReplicationDue, replicate, sendHeartbeat } from './replication.ts'
 import { checkDisk } from './slow-disk.ts'
+import { encodeTermId } from './term-list.ts'
 import { continueTransfer, tickTransfer } from './transfer.ts'
 
 /**
@@ -17,14 +18,15 @@ import { continueTransfer, tickTransfer } from './transfer.ts'
 
 /**
  * The no-op commits the entries of earlier terms without waiting for a proposal (thesis 6.4). All members are told of
- * its commit immediately, because it decides the outcome of proposals made to earlier leaders.
+ * its commit immediately, because it decides the outcome of proposals made to earlier leaders. It also holds the
+ * term's id (histories.ts).
  */
 export function becomeLeader(core: Core): void {
   assert(core.role === 'candidate' && core.vote === core.id, 'a leader was a candidate')
   core.enter({ role: 'leader', term: core.term, leader: core.id })
   core.sinceEntryMs = 0
   syncProgress(core)
-  const noop = appendAsLeader(core, { kind: 'noop', id: '' as ProposalId, data: new Uint8Array() })
+  const noop = appendAsLeader(core, { kind: 'noop', id: '' as ProposalId, data: encodeTermId(core.drawTermId()) })
   for (const progress of core.progress.values()) progress.awaitedCommit = noop.index
 }
 

@@ -1,10 +1,12 @@
 /** Raft's log, as the core sees it in memory. The driver writes it to the disk in batches. */
+import type { TermStarts } from '../../model/cluster/term-starts.ts'
 import { assert } from '../../std/assert.ts'
 import { decodeConfiguration, noConfiguration } from './configuration.ts'
 import type { Configuration } from './configuration.ts'
 import type { Persist, SnapshotMeta } from './effects.ts'
 import { entryBytes } from './entry.ts'
 import type { Entry, Index, Term } from './entry.ts'
+import { TermList } from './term-list.ts'
 
 /** The log's part of a write batch. */
 type Unwritten = Pick<Persist, 'install' | 'compact' | 'truncateFrom' | 'entries'>
@@ -25,6 +27,7 @@ export class RaftLog {
   #bytesUpToBase = 0
   /** The configuration at the base or snapshot, then all later ones. The last is in effect from its append (R12). */
   #configurations: { readonly index: Index; readonly configuration: Configuration }[]
+  readonly #terms = new TermList()
   #durableIndex: Index
   /** The last index included in a batch. Later entries wait for the next one. */
   #writtenIndex: Index
@@ -46,11 +49,13 @@ export class RaftLog {
         'a log begins with a configuration',
       )
       this.#base = first?.index === 1 ? start : (snapshot ?? start)
+      if (snapshot !== null && first?.index !== 1) this.#terms.begin(snapshot, snapshot)
       this.append(entries)
     } else {
       assert(snapshot !== null && first.index <= snapshot.index, 'there is no gap behind the snapshot')
       // The preceding term is unknown, so the first entry becomes the base.
       this.#base = first
+      this.#terms.begin(first, snapshot)
       this.append(entries.slice(1))
     }
     this.#durableIndex = this.lastIndex
@@ -80,6 +85,15 @@ export class RaftLog {
 
   get lastTerm(): Term {
     return this.term(this.lastIndex)
+  }
+
+  /** The newest terms of this log, compacted ones too (histories.ts). */
+  get terms(): TermStarts {
+    return this.#terms.newest
+  }
+
+  termsUpTo(index: Index): TermStarts {
+    return this.#terms.upTo(index)
   }
 
   /** Log time of the last entry. */
@@ -197,6 +211,7 @@ export class RaftLog {
       }
       this.#bytesUpTo.push(this.#bytesUpToLast + entryBytes(entry))
       this.#entries.push(entry)
+      this.#terms.appended(entry)
     }
   }
 
@@ -205,6 +220,7 @@ export class RaftLog {
     assert(kept >= 0 && index > 1 && index <= this.lastIndex, () => `entry ${index} can be truncated`)
     this.#entries.length = kept
     this.#bytesUpTo.length = kept
+    this.#terms.truncatedFrom(index)
     while (this.configurationIndex >= index) this.#configurations.pop()
     if (index <= this.#writtenIndex) {
       this.#truncateFrom = Math.min(this.#truncateFrom ?? index, index)
@@ -229,6 +245,7 @@ export class RaftLog {
     const dropped = this.#entries.splice(0, index - this.#base.index)
     this.#bytesUpToBase = this.#bytesUpTo.splice(0, dropped.length).at(-1) ?? this.#bytesUpToBase
     this.#base = { index, term, time }
+    this.#terms.compactedUpTo(index)
     this.#snapshot = snapshot
     const effective = this.#configurations.findLastIndex((one) => one.index <= snapshot.index)
     this.#configurations = this.#configurations.slice(effective)
@@ -241,6 +258,7 @@ export class RaftLog {
     this.#base = snapshot
     this.#snapshot = snapshot
     this.#entries = []
+    this.#terms.begin(snapshot, snapshot)
     this.#bytesUpTo = []
     this.#bytesUpToBase = 0
     this.#configurations = [{ index: snapshot.index, configuration: snapshot.configuration }]

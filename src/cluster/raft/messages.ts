@@ -1,3 +1,4 @@
+import type { TermStarts } from '../../model/cluster/term-starts.ts'
 import type { DirectoryId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { ConfigurationChange } from './configuration.ts'
 import type { Entry, Index, Term } from './entry.ts'
@@ -35,6 +36,9 @@ export type MessageBody =
       readonly prevTerm: Term
       readonly entries: readonly Entry[]
       readonly commit: Index
+      /** This and `terms` identify the leader's history (histories.ts). The list is sent only if it may be needed. */
+      readonly termId?: number | undefined
+      readonly terms?: TermStarts | undefined
     }
   | { readonly kind: 'append-accepted'; readonly match: Index }
   | {
@@ -47,7 +51,16 @@ export type MessageBody =
     }
   /** `read` is the leader's newest read context that awaits a quorum, or 0. Contexts are never reused (R9). */
   /** `match` is what the receiver has acknowledged. A shorter log has lost data (recovery.ts). */
-  | { readonly kind: 'heartbeat-request'; readonly commit: Index; readonly read: number; readonly match: Index }
+  | {
+      readonly kind: 'heartbeat-request'
+      readonly commit: Index
+      readonly read: number
+      readonly match: Index
+      readonly termId?: number | undefined
+      readonly terms?: TermStarts | undefined
+    }
+  /** Sent instead of any other response until the sender has compared its log with the leader's (histories.ts). */
+  | { readonly kind: 'history-request' }
   /**
    * `isDiskFull`: the sender accepts few more commands (full-disk.ts).
    * `honorsLease`: the sender has `leaseReads`, so it votes for no other leader for an election timeout.
@@ -64,7 +77,7 @@ export type MessageBody =
   | { readonly kind: 'propose-refused'; readonly id: ProposalId; readonly why: RefusalReason }
   /** A follower requests a read index. The response echoes `id` (thesis 6.4). */
   | { readonly kind: 'read-request'; readonly id: number }
-  | { readonly kind: 'read-response'; readonly id: number; readonly index: Index }
+  | { readonly kind: 'read-response'; readonly id: number; readonly index: Index; readonly termId?: number | undefined }
   | { readonly kind: 'read-refused'; readonly id: number }
   /** The follower has the snapshot, or a log beyond it, durable. The driver transfers the bytes on a separate lane. */
   | { readonly kind: 'snapshot-installed'; readonly index: Index }

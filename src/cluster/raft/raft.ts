@@ -5,6 +5,7 @@ import type { RaftEffects, RaftEvent, RaftOptions, RaftStatus, SnapshotMeta } fr
 import { countOwnVote, onLeaderGone, onLeaderLost, onPeerConnected, tickElection } from './election.ts'
 import type { Entry, Index } from './entry.ts'
 import { onDiskFull } from './full-disk.ts'
+import { diverge, hasCompared } from './histories.ts'
 import { isLeadingDue, lead, tickLeader } from './leader.ts'
 import type { Message } from './messages.ts'
 import { onProposeUnsent, propose, tickProposals } from './proposals.ts'
@@ -43,6 +44,7 @@ import { onTargetUnreachable, startTransfer } from './transfer.ts'
  * - reads.ts: ReadIndex and lease reads.
  * - configuration-change.ts and quorum.ts: learners and joint consensus.
  * - directories.ts: what tells a member from an earlier one with the same id.
+ * - histories.ts: what keeps a log from being joined with one of another history.
  * - recovery.ts, full-disk.ts and slow-disk.ts extend Raft to disks that lose data, fill up or are slow.
  *
  * ## Rules
@@ -66,8 +68,6 @@ import { onTargetUnreachable, startTransfer } from './transfer.ts'
  * - R13: Messages are validated before use.
  *
  * An invalid message never causes an exception. A violated invariant does (std/assert.ts), and the node must then stop.
- * One invariant concerns the whole cluster: a leader that would overwrite a committed entry proves that a majority has
- * lost acknowledged data (follower.ts).
  */
 export class Raft {
   readonly #core: Core
@@ -129,6 +129,9 @@ export class Raft {
         return
       case 'rolled-back':
         onRolledBack(core)
+        return
+      case 'diverged':
+        diverge(core, event.index)
         return
       case 'peer-connected':
         onPeerConnected(core)
@@ -213,6 +216,8 @@ export class Raft {
       ...(log.configurationIndex > commitIndex && { committedConfiguration: log.configurationAt(commitIndex) }),
       logBytes: log.bytes,
       isRecovering: core.isRecovering,
+      terms: log.terms,
+      ...(core.divergedAt !== undefined && { divergedAt: core.divergedAt }),
       progress: memberProgress(core),
     }
   }
@@ -223,6 +228,11 @@ export class Raft {
    */
   snapshotMeta(index: Index): SnapshotMeta | null {
     return snapshotMeta(this.#core, index)
+  }
+
+  /** Whether a snapshot from the leader with this id may be stored (histories.ts). */
+  hasCompared(termId: number | undefined): boolean {
+    return hasCompared(this.#core, termId)
   }
 
   /** The entries in [first, last] that are still in memory. */
@@ -304,7 +314,7 @@ export class Raft {
   }
 
   get #isStatusReported(): boolean {
-    const { role, term, leader, commitIndex, isRecovering, log, progress } = this.#core
+    const { role, term, leader, commitIndex, isRecovering, divergedAt, log, progress } = this.#core
     const reported = this.#reportedStatus
     return (
       reported !== null &&
@@ -312,6 +322,7 @@ export class Raft {
       reported.term === term &&
       reported.leader === leader &&
       reported.isRecovering === isRecovering &&
+      reported.divergedAt === divergedAt &&
       reported.configuration === log.configuration &&
       reported.isConfigurationCommitted === log.configurationIndex <= commitIndex &&
       reported.firstIndex === log.baseIndex + 1 &&

@@ -2,6 +2,7 @@ import { assert } from '../../std/assert.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Core } from './core.ts'
 import type { Index } from './entry.ts'
+import { checkLeader } from './histories.ts'
 import type { Message } from './messages.ts'
 import type { ReadRound, RemoteRead } from './pending-reads.ts'
 import { isVoter, quorumIndex } from './quorum.ts'
@@ -87,7 +88,7 @@ function answer(
   const { own, remote, index } = batch
   for (const id of own) core.readable.push({ id, index })
   for (const { from, id } of remote) {
-    core.sendNow(from, { kind: 'read-response', id, index })
+    core.sendNow(from, { kind: 'read-response', id, index, termId: core.termId })
     const progress = core.progress.get(from)
     if (progress === undefined) continue
     // The response doubles as a commit notification, unless the member may still lack entries up to `index`.
@@ -105,7 +106,7 @@ export function onReadRequest(core: Core, message: ReadRequest): void {
 
 /** The read index also advances the commit index, as far as this log is known to match the leader's. */
 export function onReadResponse(core: Core, message: ReadResponse): void {
-  if (core.leader !== message.from || core.role === 'leader') return
+  if (core.leader !== message.from || core.role === 'leader' || !checkLeader(core, message)) return
   const { id: request, index } = message
   for (const id of core.reads.endForwarded(request)) core.readable.push({ id, index })
   core.commitTo(Math.min(index, core.matchedIndex))

@@ -3,6 +3,7 @@ import type { Core } from './core.ts'
 import { noteDirectory } from './directories.ts'
 import { onPreVoteRequest, onTimeoutNow, onVoteRequest, onVoteResponse } from './election.ts'
 import { onAppendRequest, onHeartbeatRequest } from './follower.ts'
+import { onHistoryRequest } from './histories.ts'
 import type { Message } from './messages.ts'
 import { onPropose, onProposeRefused } from './proposals.ts'
 import { confirmReads, onReadRefused, onReadRequest, onReadResponse } from './reads.ts'
@@ -19,6 +20,7 @@ import { joinElection } from './slow-disk.ts'
 /** Adopts a higher term where required (paper 5.1), then dispatches the message. */
 export function receive(core: Core, message: Message): void {
   if (message.to !== core.id || !isWellFormed(message)) return
+  if (core.divergedAt !== undefined) return
   if (!noteDirectory(core, message) || !acceptsSender(core, message)) return
   if (message.term < core.term) {
     receiveStale(core, message)
@@ -60,6 +62,9 @@ export function receive(core: Core, message: Message): void {
     case 'heartbeat-response':
       onHeartbeatResponse(core, message)
       if (core.role === 'leader') confirmReads(core)
+      return
+    case 'history-request':
+      onHistoryRequest(core, message.from)
       return
     case 'timeout-now':
       onTimeoutNow(core, message)
@@ -129,6 +134,7 @@ function receiveStale(core: Core, message: Message): void {
     case 'append-rejected':
     case 'snapshot-installed':
     case 'heartbeat-response':
+    case 'history-request':
     case 'timeout-now':
     case 'read-response':
     case 'read-refused':
@@ -151,7 +157,7 @@ function acceptsSender(core: Core, message: Message): boolean {
   if (isCandidate && core.isRecovering) return false
   if (core.knows(message.from, message.directory) || core.leader === message.from) return true
   if (message.kind === 'append-request' || message.kind === 'heartbeat-request') return message.term >= core.term
-  if (message.kind === 'append-accepted' || message.kind === 'append-rejected') {
+  if (message.kind === 'append-accepted' || message.kind === 'append-rejected' || message.kind === 'history-request') {
     return message.term === core.term && core.progress.has(message.from)
   }
   return isCandidate && !core.log.reaches(message.lastIndex, message.lastTerm)

@@ -1,3 +1,4 @@
+import type { TermStarts } from '../../model/cluster/term-starts.ts'
 import { assert } from '../../std/assert.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId, ProposalId } from '../../model/ids.ts'
@@ -133,7 +134,14 @@ function sendEntries(
     prevTerm: core.log.term(prevIndex),
     entries,
     commit: core.commitIndex,
+    termId: core.termId,
+    terms: termsFor(core, progress),
   })
+}
+
+/** A member that is being probed has probably not compared its log with this leader's yet (histories.ts). */
+function termsFor(core: Core, { state }: Progress): TermStarts | undefined {
+  return state === 'probe' ? core.log.terms : undefined
 }
 
 /** The member needs compacted entries. It gets the newest snapshot, and no entries meanwhile. */
@@ -151,10 +159,11 @@ function sendSnapshot(core: Core, member: NodeId, progress: Progress): void {
 /**
  * The commit index is capped at what the member acknowledged, because the rest of its log may be from another leader.
  */
-export function sendHeartbeat(core: Core, member: NodeId, progress: Progress): void {
+export function sendHeartbeat(core: Core, member: NodeId, progress: Progress, terms = termsFor(core, progress)): void {
   const commit = Math.min(progress.match, core.commitIndex)
   progress.sentCommit = Math.max(progress.sentCommit, commit)
-  core.sendNow(member, { kind: 'heartbeat-request', commit, read: core.reads.awaitedContext, match: progress.match })
+  const read = core.reads.awaitedContext
+  core.sendNow(member, { kind: 'heartbeat-request', commit, read, match: progress.match, termId: core.termId, terms })
 }
 
 export function onAppendAccepted(core: Core, message: AppendAccepted): void {
@@ -247,7 +256,14 @@ function followUpSnapshot(core: Core, member: NodeId, progress: Progress): void 
   assert(snapshot !== null, 'a snapshot is on its way')
   progress.sentAtTick = core.ticks
   const { index: prevIndex, term: prevTerm } = snapshot
-  core.sendNow(member, { kind: 'append-request', prevIndex, prevTerm, entries: [], commit: prevIndex })
+  core.sendNow(member, {
+    kind: 'append-request',
+    prevIndex,
+    prevTerm,
+    entries: [],
+    commit: prevIndex,
+    termId: core.termId,
+  })
 }
 
 /** The link broke. Requests in flight count as lost, and replication pauses until the member is heard again. */

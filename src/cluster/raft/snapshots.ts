@@ -1,9 +1,9 @@
 import { assert } from '../../std/assert.ts'
-import type { NodeId } from '../../model/ids.ts'
 import type { Core } from './core.ts'
-import type { SnapshotMeta } from './effects.ts'
-import type { Index, Term } from './entry.ts'
+import type { ReceivedSnapshot, SnapshotMeta } from './effects.ts'
+import type { Index } from './entry.ts'
 import { follow } from './follower.ts'
+import { checkLeader } from './histories.ts'
 import { endRecovery, isHeldBack } from './recovery.ts'
 import { isActive } from './replication.ts'
 
@@ -16,7 +16,13 @@ import { isActive } from './replication.ts'
 export function snapshotMeta(core: Core, index: Index): SnapshotMeta | null {
   const { log } = core
   if (index <= log.snapshotIndex || index > core.deliveredIndex) return null
-  return { index, term: log.term(index), time: log.time(index), configuration: log.configurationAt(index) }
+  return {
+    index,
+    term: log.term(index),
+    time: log.time(index),
+    configuration: log.configurationAt(index),
+    terms: log.termsUpTo(index),
+  }
 }
 
 /** Compacts the log once a local snapshot is durable. Some entries are kept for slightly lagging members. */
@@ -60,13 +66,13 @@ function firstRetainedIndex(core: Core, snapshot: SnapshotMeta): Index {
  * A leader's snapshot is durable. A log that contains its last entry is kept, because later entries may already be
  * acknowledged. Otherwise the snapshot replaces the whole log.
  */
-export function onSnapshotReceived(core: Core, received: { from: NodeId; term: Term; snapshot: SnapshotMeta }): void {
+export function onSnapshotReceived(core: Core, received: ReceivedSnapshot): void {
   const { from, term, snapshot } = received
   const { index } = snapshot
   // Ignore a deposed leader's snapshot. The current leader knows what this node needs.
-  if (from === core.id || term < core.term || snapshot.term > term) return
+  if (from === core.id || term < core.term || snapshot.term > term || core.divergedAt !== undefined) return
   if (term > core.term) core.becomeFollower(term, null)
-  if (!follow(core, received)) return
+  if (!checkLeader(core, received) || !follow(core, received)) return
   if (index > core.commitIndex) {
     if (!core.log.matches(index, snapshot.term)) {
       core.log.install(snapshot)

@@ -41,6 +41,7 @@ export function isWellFormed(message: Message): boolean {
     case 'pre-vote-response':
     case 'vote-response':
     case 'timeout-now':
+    case 'history-request':
       return true
     default:
       return false

@@ -1,3 +1,4 @@
+import { decodeTermStarts, encodeTermStarts } from '../../model/cluster/term-starts.ts'
 import { crc32 } from '../../std/hash.ts'
 import { decodeConfiguration, encodeConfiguration } from '../raft/configuration.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
@@ -160,8 +161,9 @@ export function decodeSnapshotMeta(bytes: Uint8Array): SnapshotMeta | Damage {
 }
 
 /** The JSON form of snapshot metadata. */
-export function fieldsOfSnapshot({ index, term, time, configuration }: SnapshotMeta): Record<string, unknown> {
-  return { index, term, time, configuration: decoder.decode(encodeConfiguration(configuration)) }
+export function fieldsOfSnapshot({ index, term, time, configuration, terms }: SnapshotMeta): Record<string, unknown> {
+  const members = decoder.decode(encodeConfiguration(configuration))
+  return { index, term, time, configuration: members, ...(terms && { terms: encodeTermStarts(terms) }) }
 }
 
 export function snapshotOf(value: Record<string, unknown>): SnapshotMeta | Damage {
@@ -170,7 +172,8 @@ export function snapshotOf(value: Record<string, unknown>): SnapshotMeta | Damag
     typeof value['configuration'] === 'string' ? decodeConfiguration(encoder.encode(value['configuration'])) : undefined
   if (!isCount(index) || !isCount(term) || !isCount(time) || index === 0 || term === 0 || configuration === undefined)
     return damaged('its content does not describe a snapshot')
-  return { index, term, time, configuration }
+  const terms = decodeTermStarts(value['terms'])
+  return { index, term, time, configuration, ...(terms && { terms }) }
 }
 
 // A JSON record: version u8 | its complement u8 | 2 zero bytes | crc u32 of the rest | JSON

@@ -282,7 +282,7 @@ export const levelOf = {
   /** The cluster records the fingerprints of its earlier secrets. */
   usedSecrets: 11,
 
-  /** Snapshots list the ids of recent terms, and the cluster records the nodes that have another history. */
+  /** Snapshots list their terms. The cluster records each member's latest start, and those with another history. */
   histories: 12,
   /** A node gossips that it has had all blobs since its start. It does so at any level of the cluster. */
   confirmedBlobs: 12,

@@ -2,6 +2,7 @@ import type { Addresses } from '../addresses.ts'
 import type { ClusterId, DirectoryId, NodeId } from '../ids.ts'
 import type { ErrorCode, OperatingError } from '../operating-error.ts'
 import type { LevelSupport } from './feature-level.ts'
+import type { TermStarts } from './term-starts.ts'
 
 /**
  * The messages that authenticate a connection between two nodes: a hello from each side, a proof of the cluster secret
@@ -16,6 +17,8 @@ export type PeerHello = LevelSupport & {
   readonly directory?: DirectoryId | undefined
   /** How much of the log it knows to be committed. 0 if it has no log. */
   readonly commitIndex?: number | undefined
+  /** Absent until Raft runs, and from releases before 0.12.0. */
+  readonly history?: HistoryClaim | undefined
   /** Boot counter of the data directory. */
   readonly generation: number
   /** Random process id. It distinguishes two live processes that have the same node id. */
@@ -28,6 +31,9 @@ export type PeerHello = LevelSupport & {
   /** The Quorate version, for display. */
   readonly version: string
 }
+
+/** What nodes need in order to compare their histories (cluster/consensus/history-check.ts). */
+export type HistoryClaim = { readonly terms: TermStarts; readonly hasLeader: boolean; readonly hasDiverged: boolean }
 
 /**
  * Called on each side once the peer has proven the secret. An error refuses the connection and is sent to the peer. The

@@ -198,7 +198,11 @@ export class Handshake {
       message.code,
       `refused by ${node ?? 'the other side'}: ${printable(message.message)}`,
     )
-    return this.#end({ why: 'refused', by: 'peer', error, node, clusterId: proven?.clusterId ?? null, fatal }, [])
+    const clusterId = proven?.clusterId ?? null
+    return this.#end(
+      { why: 'refused', by: 'peer', error, node, clusterId, fatal, ...(proven && { hello: proven }) },
+      [],
+    )
   }
 
   #unexpected(message: HandshakeMessage): HandshakeStep {
@@ -280,6 +284,8 @@ export type HandshakeEnd =
       readonly node: NodeId | null
       /** The peer's cluster, if it has proven the secret. */
       readonly clusterId: ClusterId | null
+      /** The peer's hello, if it is the peer that has refused, with a valid proof. */
+      readonly hello?: PeerHello
       /** This node must stop. */
       readonly fatal: boolean
     }

@@ -28,6 +28,7 @@ export class ConnectionFailures {
     const { code } = end.error
     if (end.by === 'peer' && peer !== null && (code === 'denied' || code === 'removed'))
       this.#events()?.denied?.(peer, end.clusterId, code === 'removed')
+    if (code === 'history-diverged' && end.hello !== undefined) this.#events()?.otherHistory?.(end.hello)
     // An incoming connection's port changes with every attempt, so identify it by node id or host.
     const from = role === 'dialer' ? address : (peer ?? address.slice(0, address.lastIndexOf(':')))
     const emit = (fatal: boolean): void => {

@@ -56,6 +56,8 @@ export type TransportEvents = {
    * peer's cluster. Emitted every time, in addition to `refused`.
    */
   denied?(peer: NodeId, clusterId: ClusterId | null, isReplaced?: boolean): void
+  /** An authenticated peer refused this node with `history-diverged`. Emitted every time, in addition to `refused`. */
+  otherHistory?(peer: PeerHello): void
   /**
    * Either side refused a handshake. `peer` is set if it has proven the secret. `fatal` means that this node must stop,
    * because it is wiped or a duplicate.

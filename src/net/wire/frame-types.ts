@@ -32,6 +32,8 @@ export const frameTypes = {
   watermarks: 35,
   proposals: 36,
   clock: 37,
+  'history-request': 38,
+  'recorded-start': 39,
 
   'snapshot-offer': 40,
   'snapshot-resume': 41,

@@ -6,10 +6,12 @@ import type {
   ConnectionHello,
   HandshakeMessage,
   HandshakeRefusalCode,
+  HistoryClaim,
   PeerHello,
   SentHello,
   WireVersions,
 } from '../../model/cluster/handshake.ts'
+import { decodeTermStarts, encodeTermStarts } from '../../model/cluster/term-starts.ts'
 import type { Malformed } from './frame.ts'
 import { frameTypes } from './frame-types.ts'
 import { copyBytes, isIndex, isText, pack, unpack, type PackedValue } from './pack.ts'
@@ -70,12 +72,14 @@ export function encodeHello(hello: ConnectionHello): SentHello {
 }
 
 /** The fields that later releases have appended. */
-function laterFields({ featureLevel, featureLevelMax = null, directory, commitIndex = 0 }: LaterFields): PackedValue[] {
-  if (directory !== undefined) return [featureLevel ?? null, featureLevelMax, directory, commitIndex]
+function laterFields(peer: LaterFields): PackedValue[] {
+  const { featureLevel, featureLevelMax = null, directory, commitIndex = 0, history } = peer
+  const claim = history === undefined ? [] : [encodeTermStarts(history.terms), history.hasLeader, history.hasDiverged]
+  if (directory !== undefined) return [featureLevel ?? null, featureLevelMax, directory, commitIndex, ...claim]
   return featureLevel === undefined ? [] : [featureLevel, featureLevelMax]
 }
 
-type LaterFields = Pick<PeerHello, 'featureLevel' | 'directory' | 'commitIndex'> & {
+type LaterFields = Pick<PeerHello, 'featureLevel' | 'directory' | 'commitIndex' | 'history'> & {
   readonly featureLevelMax?: number | null | undefined
 }
 
@@ -142,9 +146,9 @@ function decodeHello(value: unknown): SentHello | Malformed {
   const [nonce, kind, lane, node, generation, boot, clusterName, id, promised, http, peer, raft, version] =
     rest as unknown as Guarded<typeof helloFields>
   const addresses = { http, peer, raft }
-  const [featureLevel, featureLevelMax, directory, commitIndex] = rest.slice(helloFields.length)
+  const [featureLevel, featureLevelMax, directory, commitIndex, ...claim] = rest.slice(helloFields.length)
   const support = isIndex(featureLevel) && { featureLevel, ...(isIndex(featureLevelMax) && { featureLevelMax }) }
-  const log = isDirectoryId(directory) && isIndex(commitIndex) && { directory, commitIndex }
+  const log = isDirectoryId(directory) && isIndex(commitIndex) && { directory, commitIndex, ...historyOf(claim) }
   const hello: ConnectionHello = {
     versions,
     nonce: copyBytes(nonce),
@@ -153,6 +157,13 @@ function decodeHello(value: unknown): SentHello | Malformed {
     peer: { node, generation, boot, clusterName, clusterId: id, promised, addresses, version, ...support, ...log },
   }
   return { versions, node, hello, bytes }
+}
+
+function historyOf([list, hasLeader, hasDiverged]: readonly unknown[]): { history?: HistoryClaim } {
+  const terms = decodeTermStarts(list)
+  return terms === undefined
+    ? {}
+    : { history: { terms, hasLeader: hasLeader === true, hasDiverged: hasDiverged === true } }
 }
 
 function textBetween(charsMin: number, charsMax: number): Guard<string> {

@@ -5,6 +5,7 @@ import { autopilotKey, encodeVerdict } from '../../features/cluster/membership/a
 import { LeaderMover } from '../../features/cluster/leadership/leader-mover.ts'
 import { leaderMovesState } from '../../features/cluster/membership/state/leader-moves.ts'
 import { downTimes, OutageRecorder } from '../../features/cluster/membership/changes/outages.ts'
+import { historiesState } from '../../features/cluster/membership/histories/state.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Parts } from '../parts.ts'
@@ -18,6 +19,7 @@ export function startAutopilot(
   const { gossip, voting, linkReports } = peers
   const raft = (): RaftStatus | null => consensus.status().raft
   const outages = cluster.module(outagesState)
+  const histories = cluster.module(historiesState)
   const recorder = new OutageRecorder({ state: outages, raft, clock, random, log })
   stops.add('outages', () => recorder.stop())
   const reports = ({ configuration }: RaftStatus): Reports => {
@@ -42,6 +44,7 @@ export function startAutopilot(
     leaderHolds: () => leaderMover.holds,
     links: () => linkReports.raftLinks(),
     isFetching: (learner) => missingCopies.isFetching(learner),
+    hasDiverged: (learner) => histories.tables.diverged.has(learner),
     mayVote: (member) => voting.mayVote(member),
     reports: (status) => (outages.isEnabled ? reports(status) : undefined),
     onVerdict(verdict) {

@@ -5,7 +5,7 @@ import { deferred } from '../../std/deferred.ts'
 import type { Random } from '../../std/random.ts'
 import { parseAddress } from '../../model/addresses.ts'
 import type { Address } from '../../model/addresses.ts'
-import type { ProposalId } from '../../model/ids.ts'
+import type { NodeId, ProposalId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Config } from '../../config/schema.ts'
 import type {
@@ -21,6 +21,7 @@ import { CatalogSource } from '../../features/servers/registry/catalog-source.ts
 import { Cluster } from '../../features/cluster-state/cluster.ts'
 import { refuseUnfinished } from '../../features/cluster/membership/joining/data-dir.ts'
 import { withProofOfCopy } from '../../features/cluster/membership/joining/second-process.ts'
+import { historiesState } from '../../features/cluster/membership/histories/state.ts'
 import { Leadership } from '../../features/cluster/leadership/leadership.ts'
 import { Snapshots } from '../../state/snapshots.ts'
 import { StateChecks } from '../../state/state-checks.ts'
@@ -136,6 +137,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
       advertiseRaft: config.advertise.raft,
       bootstrapExpect: settings.statefulSet === null ? settings.bootstrapExpect : null,
       awaitsAdmission: settings.statefulSet !== null,
+      awaitsRecordedStarts: true,
       ...timing,
       votersMax,
       defersPromotion: true,
@@ -166,6 +168,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   hadIndex = status.raft?.commitIndex ?? 0
   if (cluster.state.appliedIndex >= hadIndex) regained.resolve()
   thread.applied(cluster.state.appliedIndex)
+  void regained.promise.then(() => passRecordedStarts(cluster, thread))
   const levels = new FeatureLevels({ self: started.node, heldAt: settings.featureLevelMax, cluster, log })
   if (levels.current >= levelOf.peerTls) thread.requireLevel(levels.current)
   levels.onRaised((level) => {
@@ -229,6 +232,15 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   }
 }
 
+/** Consensus takes part in elections once it has these, so the state must be as new as before the restart. */
+function passRecordedStarts(cluster: Cluster, thread: ConsensusStarted['consensus']): void {
+  const histories = cluster.module(historiesState)
+  const pass = (): void =>
+    thread.setRecordedStarts(new Map(histories.tables.starts.entries().map(([node, start]) => [node as NodeId, start])))
+  histories.watch(pass)
+  pass()
+}
+
 function tell(listeners: readonly (() => void)[]): void {
   for (const listener of listeners) listener()
 }
@@ -265,6 +277,7 @@ const startingStatus: ConsensusStatus = {
   brokenLinks: [],
   failingAddresses: [],
   committedMembers: [],
+  otherHistories: [],
   quarantine: null,
   isDiskFull: false,
   time: null,

@@ -4,6 +4,8 @@ import { startAutopilot, startLeaderMover } from './autopilot.ts'
 import { wireDrainRequests } from './draining.ts'
 import { Directory, mayRegister } from '../../features/cluster/membership/directory/directory.ts'
 import { DirectoryRecords } from '../../features/cluster/membership/directory/directory-records.ts'
+import { HistoryRecords } from '../../features/cluster/membership/histories/history-records.ts'
+import { historiesState } from '../../features/cluster/membership/histories/state.ts'
 import { NamingDifferences } from '../../features/cluster/node-reports/naming-differences.ts'
 import { NodeCommands } from '../../features/cluster/membership/changes/node-commands.ts'
 import { Publisher } from '../../features/servers/registry/publisher.ts'
@@ -21,6 +23,7 @@ export function wireMembership(
     | 'failed'
     | 'consensus'
     | 'cluster'
+    | 'catchUp'
     | 'drainingMembers'
     | 'draining'
     | 'events'
@@ -112,6 +115,7 @@ export function wireMembership(
   consensus.onStatus(() => promotions.reconcile())
   promotions.reconcile()
   startDirectoryRecords(parts)
+  startHistoryRecords(parts)
   drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
   peers.gossip.onEnded((phase) => failed(evictedByGossip(node, phase)))
   consensus.onNews(watchOwnRecord({ node, generation }, () => cluster.state.members(), failed))
@@ -156,6 +160,21 @@ function startDirectoryRecords(parts: Parts<'consensus' | 'cluster' | 'peers'>):
   consensus.onStatus(() => records.reconcile())
   consensus.levels.onRaised(() => records.reconcile())
   records.reconcile()
+}
+
+function startHistoryRecords(parts: Parts<'consensus' | 'cluster' | 'catchUp'>): void {
+  const { consensus, cluster, catchUp, stops, clock, random, log } = parts
+  const records = new HistoryRecords({
+    self: consensus.started,
+    state: cluster.module(historiesState),
+    consensus: () => consensus.status(),
+    isCaughtUp: () => catchUp.isDone,
+    clock,
+    random,
+    log,
+  })
+  stops.add('history-records', () => records.stop())
+  consensus.onStatus(() => records.reconcile())
 }
 
 const changeMs = 5000

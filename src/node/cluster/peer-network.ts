@@ -13,6 +13,7 @@ import type { CancellableCalls } from '../../mcp/calls/control-messages.ts'
 import type { NotificationQueues } from '../../mcp/calls/notification-queues.ts'
 import type { Config } from '../../config/schema.ts'
 import { refuseReplaced } from '../../cluster/consensus/directory-check.ts'
+import { historyClaim, refuseOtherHistory } from '../../cluster/consensus/history-check.ts'
 import { isLive } from '../../cluster/gossip/member.ts'
 import { memberIdsOf } from '../../cluster/raft/quorum.ts'
 import { parseSecrets } from '../../net/identity/secret.ts'
@@ -123,8 +124,10 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   })
   const linkTimeouts = new LinkTimeouts({ self: node, clock })
   const members = (): readonly NodeId[] => consensus.status().committedMembers
-  const refusalOf = (hello: PeerHello): OperatingError | null =>
-    refuseOutdated(hello, levels.current) ?? refuseReplaced(hello, consensus.status().raft)
+  const refusalOf = (hello: PeerHello): OperatingError | null => {
+    const { raft } = consensus.status()
+    return refuseOutdated(hello, levels.current) ?? refuseReplaced(hello, raft) ?? refuseOtherHistory(hello, raft)
+  }
   /** Applies only to new links, because a node that leaves needs its open ones until it has stopped. */
   const admit = (hello: PeerHello): OperatingError | null => {
     const { raft } = consensus.status()
@@ -150,6 +153,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
         node,
         directory,
         commitIndex: raft?.commitIndex ?? 0,
+        history: historyClaim(raft),
         generation,
         boot,
         clusterName: cluster.name,

@@ -1,11 +1,12 @@
 /** Gathers the facts from which a node evaluates the health of its cluster. */
 import { isMember } from '../../cluster/raft/quorum.ts'
 import { downSince } from '../../features/cluster/membership/directory/down-since.ts'
+import { historiesState, isMemberDirectory } from '../../features/cluster/membership/histories/state.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { commonLevel } from '../../features/cluster/upgrades/core/readiness.ts'
 import { reportsFullDisk } from '../../features/observability/alerts/core/rules.ts'
 import type { Alert } from '../../features/observability/alerts/operations.ts'
-import type { HealthFacts, MemberFacts } from '../../features/observability/status/core/facts.ts'
+import type { HealthFacts, MemberFacts, OtherHistoryFacts } from '../../features/observability/status/core/facts.ts'
 import type { QuorumFacts } from '../../features/observability/status/core/quorum.ts'
 import { diskFinding } from '../../features/observability/status/core/findings.ts'
 import { serverFacts, startingServers } from '../../features/observability/status/core/server-facts.ts'
@@ -129,6 +130,7 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       isDrained: drains.has(id),
       isAwaited: !registered.has(id),
       hasMissedRotation: wasRotated && !progress.has(id),
+      otherHistory: otherHistoryOf(parts, id),
       closedPorts: peers.voting.mayVote(id) ? peers.dialReports.closedPorts(id) : [],
       fileKeys:
         declarations.get(id)?.declaration.keys.filter(({ name, hash }) => !revoked.has(hash) && !isMachineKey(name)) ??
@@ -138,6 +140,16 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
     links: peers.linkReports.problems(),
     usesRelays: peers.linkReports.raftLinks().usesRelays,
   }
+}
+
+/** The record outlasts a restart of this node. What this node has seen itself needs no leader. */
+function otherHistoryOf({ consensus, cluster }: MemberParts, member: NodeId): OtherHistoryFacts | null {
+  const { raft, otherHistories } = consensus.status()
+  const recorded = cluster.module(historiesState).tables.diverged.get(member)
+  const known = [recorded && { ...recorded, hasDiverged: true }, otherHistories.find(({ node }) => node === member)]
+  return (
+    known.find((each) => each && raft !== null && isMemberDirectory(raft.configuration, member, each.directory)) ?? null
+  )
 }
 
 export function downSinceOf(

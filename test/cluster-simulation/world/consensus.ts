@@ -14,7 +14,7 @@ import { SimulatedTransport } from './transport.ts'
 import { firstGenerationNow } from '../../../src/cluster/storage/level-log-store.ts'
 
 const commands =
-  'propose read transfer learnPeer applied saveSnapshot markForDeletion renewGeneration requireLevel setFounders'.split(
+  'propose read transfer learnPeer applied saveSnapshot markForDeletion renewGeneration setRecordedStarts requireLevel setFounders'.split(
     ' ',
   )
 
@@ -43,17 +43,21 @@ export function consensusOn(machine: Machine, random: SeededRandom) {
     const links = { ...transportDefaults, listen, lanes: raftLanes, heartbeatMs, livenessMs, clock, random }
     const [seed, boot] = [random.uint32(), random.uuid()]
     if (machine.log.nodeId === null) machine.log.directory = boot.replaceAll('-', '').slice(-16) as never
-    const started = await startConsensus(options, across(events, Object.keys(events)) as ConsensusEvents, {
-      store,
-      snapshots: new MemorySnapshotStore(machine.snapshots),
-      makeTransport: (link) => new SimulatedTransport(network, machine, { ...links, ...link } as never),
-      clock,
-      afterIo,
-      seed,
-      boot,
-      newClusterId: random.uuid() as never,
-      freeBytes: () => Promise.resolve(machine.freeBytes),
-    })
+    const started = await startConsensus(
+      options,
+      across(withSlowLoad(machine, events), Object.keys(events)) as ConsensusEvents,
+      {
+        store,
+        snapshots: new MemorySnapshotStore(machine.snapshots),
+        makeTransport: (link) => new SimulatedTransport(network, machine, { ...links, ...link } as never),
+        clock,
+        afterIo,
+        seed,
+        boot,
+        newClusterId: random.uuid() as never,
+        freeBytes: () => Promise.resolve(machine.freeBytes),
+      },
+    )
     await new Promise<void>(afterIo)
     const stop = (): Promise<void> => {
       isForwarding = false
@@ -61,4 +65,16 @@ export function consensusOn(machine: Machine, random: SeededRandom) {
     }
     return { ...started, consensus: { ...across(started.consensus, commands), stop } }
   }
+}
+
+function withSlowLoad({ process, stateLoadMs }: Machine, events: ConsensusEvents): ConsensusEvents {
+  if (stateLoadMs === 0) return events
+  let waiting: (() => void)[] | null = []
+  process.later(stateLoadMs, () => {
+    for (const run of waiting) run()
+    waiting = null
+  })
+  const late = (name: string) => (value) =>
+    waiting === null ? events[name](value) : waiting.push(() => events[name](value))
+  return { ...events, restore: late('restore'), committed: late('committed') }
 }

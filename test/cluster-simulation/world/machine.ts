@@ -53,6 +53,8 @@ export class Machine {
   slowSyncMs = () => 0
   /** The main thread is so busy that it reads each frame from another node this late, and reports that. */
   loopDelayMs = 0
+  /** After a start, the main thread gets its snapshot and its entries this late, as if they took long to load. */
+  stateLoadMs = 0
   /** How long an operation on a file may take. */
   fileMsMax = 0
   /** Machines of different kinds need different builds of a package. */

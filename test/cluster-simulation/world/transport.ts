@@ -420,7 +420,9 @@ export class SimulatedTransport implements Transport {
     return end
   }
 
-  #refused({ address, role, error }, { node, clusterId }, isByPeer: boolean): void {
+  #refused({ address, role, error }, hello, isByPeer: boolean): void {
+    const { node, clusterId } = hello
+    if (isByPeer && error.code === 'history-diverged') this.#events.otherHistory?.(hello)
     if (isByPeer && ['denied', 'removed'].includes(error.code))
       this.#events.denied?.(node, clusterId, error.code === 'removed')
     const from = role === 'dialer' ? address : node

@@ -210,6 +210,7 @@ describe('an incoming snapshot', () => {
       send: (_, message) => void sent.push(message),
       term: () => options.term ?? 5,
       commitIndex: () => options.commit ?? 0,
+      hasCompared: (termId) => options.hasCompared?.(termId) ?? true,
       received: (what) => void received.push(what.snapshot),
       hasSpaceFor: (bytes) => bytes <= (options.roomBytes ?? Infinity),
       counters,
@@ -249,6 +250,18 @@ describe('an incoming snapshot', () => {
     expect(counters).toMatchObject({ snapshotsReceived: 1, snapshotBytesReceived: size })
     receiving.offered(n2, offer(2))
     expect((await answers(4))[3]).toEqual({ kind: 'snapshot-end', transfer: 2 })
+  })
+
+  it('is not requested until Raft has compared its log with that of the sender', async () => {
+    let compared = 6
+    const { receiving, offer, answers, sent } = await receiver({ hasCompared: (termId) => termId === compared })
+    receiving.offered(n2, { ...offer(1), termId: 7 })
+    receiving.resume()
+    await new Promise((resolve) => setImmediate(resolve))
+    expect(sent).toEqual([])
+    compared = 7
+    receiving.resume()
+    expect(await answers(1)).toEqual([{ kind: 'snapshot-resume', transfer: 1, offset: 0 }])
   })
 
   it('resumes after a new offer, and ignores unrequested chunks', async () => {

@@ -24,6 +24,7 @@ const without = (node: string) => (message) => message.from === node || message.
 /** n1 leads n1, n2 and n3. */
 function cluster({ isRecorded = true } = {}): Lab {
   const lab = new Lab({ size: 3 })
+  lab.alwaysSendsTerms = true
   lab.ids.forEach((id, at) => (lab.node(id).directory = idOf(at + 1)))
   lab.startAll().elect('n1')
   for (const id of isRecorded ? lab.ids : []) expect(record(lab, id)).toBeUndefined()

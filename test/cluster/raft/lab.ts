@@ -87,6 +87,11 @@ export class Lab {
   snapshotsInFlight: SnapshotInFlight[] = []
   /** The wall clock of all nodes. */
   now = 1_000
+  /**
+   * Gives every message of a leader its list of terms, so that a node that has restarted need not ask for it. A real
+   * restart has the same effect, because it breaks the links and so makes the leader probe.
+   */
+  alwaysSendsTerms = false
   readonly #limits: LabLimits
   readonly #seed: number
   readonly #observe: LabObserver
@@ -232,7 +237,10 @@ export class Lab {
   send(id: string, messages: readonly Message[]): void {
     for (const message of messages) assertKept(this.node(id).disk, message)
     const { directory } = this.node(id)
-    this.network.push(...messages.map((each) => (directory === undefined ? each : { ...each, directory })))
+    for (const each of messages) {
+      const terms = this.alwaysSendsTerms && each.termId !== undefined && { terms: this.raft(id).status().terms }
+      this.network.push({ ...each, ...(directory !== undefined && { directory }), ...terms })
+    }
   }
 
   persistAll(id: string): void {

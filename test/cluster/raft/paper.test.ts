@@ -695,12 +695,14 @@ describe('thesis 10.2: performance', () => {
     })
   })
 
-  it('a node whose leader would overwrite a committed entry stops, and names the leader and entry', () => {
+  it('a node whose leader would overwrite a committed entry has diverged, and names the entry', () => {
     const lab = ledCluster(3)
     const [from, to] = [n3, n2]
     const entries = [command(2, 3)]
     const overwrite = message('append-request', { from, to, term: 3, prevIndex: 1, prevTerm: 1, entries, commit: 1 })
-    expect(() => deliver(lab, overwrite)).toThrow('leader n3 of term 3 would overwrite entry 2, which is committed')
+    deliver(lab, overwrite)
+    expect(lab.raft('n2').status()).toMatchObject({ divergedAt: 2, leader: null })
+    expect(lab.node('n2').log[1]).toMatchObject({ term: 2 })
   })
 
   it('a driver that reports writes out of order is stopped', () => {

@@ -86,6 +86,7 @@ function bodyText(message: Message): string {
     case 'read-request':
     case 'read-refused':
     case 'timeout-now':
+    case 'history-request':
     case 'recovery-request':
       return ''
     case 'recovery-response':

@@ -203,11 +203,19 @@ class Scenario {
         this.#cluster.settle((message) => this.#isCut(message))
         return
       case 'inject':
-        this.#deliver(parseMessage({ link: first, kind: second, given }))
+        this.#deliver(this.#withTerms(parseMessage({ link: first, kind: second, given })))
         return
       default:
         throw new Error(`no command ${verb}`)
     }
+  }
+
+  /** An injected heartbeat of a real leader names its history, as that leader's own messages do. */
+  #withTerms(message: Message): Message {
+    const status = this.#cluster.nodes.get(message.from)?.raft?.status()
+    if (message.kind !== 'heartbeat-request' || status?.role !== 'leader' || status.term !== message.term)
+      return message
+    return { ...message, termId: status.terms.at(-1).id, terms: status.terms }
   }
 
   #makeCluster(size: number, given: ReadonlyMap<string, string>): void {
@@ -222,6 +230,7 @@ class Scenario {
       limits[limit] = Number(value)
     }
     this.#lab = new Lab({ size, limits, observe: (node, effects) => this.#printEffects(node, effects) })
+    this.#lab.alwaysSendsTerms = true
   }
 
   #writeLog(id: string, terms: readonly number[], given: ReadonlyMap<string, string>): void {

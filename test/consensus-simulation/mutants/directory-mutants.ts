@@ -107,7 +107,7 @@ export const directoryMutants: readonly Mutant[] = [
     name: 'peer-listener-admits-the-replaced',
     what: 'a replaced machine gets calls and blobs',
     file: 'src/node/cluster/peer-network.ts',
-    search: ' ?? refuseReplaced(hello, consensus.status().raft)',
+    search: ' ?? refuseReplaced(hello, raft)',
     replace: '',
     within: scenario('cannot elect a leader'),
   },

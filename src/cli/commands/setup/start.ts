@@ -68,7 +68,14 @@ export function addStart(program: Command, context: CommandContext, startNode: S
       context.run(async () =>
         options.service === true
           ? (await import('./start-service.ts')).startAsService(context.terminal)
-          : runNode(context, options, startNode),
+          : runNode(context, options, startNode).catch((error: unknown) => {
+              if (!(error instanceof OperatingError) || error.details?.['isOldCopy'] !== true) throw error
+              say(
+                context.terminal,
+                'the data directory is an old copy; the node starts again, to repair it from the leader',
+              )
+              return runNode(context, options, startNode)
+            }),
       ),
     )
 }

@@ -116,7 +116,18 @@ export class AutopilotDriver {
     const fetching = new Set(raft.configuration.learners.filter((node) => this.#options.isFetching?.(node)))
     const nonVoters = new Set(memberIdsOf(raft.configuration).filter((node) => mayVote?.(node) === false))
     const nowMs = clock.monotonic()
-    return { nowMs, raft, gossip: known, draining, fetching, nonVoters, links: links?.(), reports: reports?.(raft) }
+    const diverged = new Set(raft.configuration.learners.filter((node) => this.#options.hasDiverged?.(node)))
+    return {
+      nowMs,
+      raft,
+      gossip: known,
+      draining,
+      fetching,
+      nonVoters,
+      diverged,
+      links: links?.(),
+      reports: reports?.(raft),
+    }
   }
 
   /** Logs each decision, and each reason for holding back, once while it applies. */
@@ -177,6 +188,8 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly state: Pick<StateReader, 'drains' | 'appliedIndex'>
   /** Whether a node is still fetching blobs. */
   readonly isFetching?: (node: NodeId) => boolean
+  /** Whether a node has stopped with another history. */
+  readonly hasDiverged?: (node: NodeId) => boolean
   /** Proposes a configuration change. */
   readonly change: ChangeMembers
   /** Receives the reason for an upcoming change to a node, and null if the change was not made. */

@@ -22,6 +22,13 @@ export type CheckKind = (typeof checkKinds)[number]
 
 export type FailedCheck = Pick<Problem, 'severity' | 'message' | 'advice' | 'since'> & { readonly kind: CheckKind }
 
+export type OtherHistoryFacts = {
+  readonly firstIndex: number
+  readonly lastIndex: number
+  /** It has stopped because of that. Otherwise it is still open which history goes on. */
+  readonly hasDiverged: boolean
+}
+
 export type MemberFacts = {
   readonly id: string
   /**
@@ -37,6 +44,8 @@ export type MemberFacts = {
   readonly isAwaited: boolean
   /** A rotation of the cluster secret has finished without it, so the cluster refuses it. */
   readonly hasMissedRotation: boolean
+  /** It has committed entries that this node's history lacks. Null if none are known. */
+  readonly otherHistory?: OtherHistoryFacts | null
   /** Its listeners that no voter can dial. Empty for a node that may not vote, which needs no open port. */
   readonly closedPorts: readonly ListenerKind[]
   /** The API keys that its configuration file defines. */

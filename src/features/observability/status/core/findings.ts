@@ -15,8 +15,8 @@ export function diskFinding(node: string): Text {
 
 export function logFinding(node: string): Text {
   return {
-    message: `The log of ${node} is damaged, so it does not vote.`,
-    advice: `The node repairs its log from the leader. Check its disk, and "quorate node logs ${node}".`,
+    message: `The log of ${node} is damaged or is an old copy, so it does not vote.`,
+    advice: `The node repairs its log from the leader. "quorate node logs ${node}" has the cause. If that is damage, check its disk.`,
   }
 }
 

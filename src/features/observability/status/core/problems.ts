@@ -6,6 +6,7 @@ import { plural } from '../../../../std/text/plural.ts'
 import { namesInWords } from '../../../../std/text/short-list.ts'
 import type { Alert } from '../../alerts/operations.ts'
 import type { Problem } from '../operations.ts'
+import { describeOtherHistory, describeQuarantines } from './copies.ts'
 import type { HealthFacts, MemberFacts } from './facts.ts'
 import { hasMajority } from './quorum.ts'
 import { describeFailingCalls } from '../../../../model/server/failing-calls.ts'
@@ -24,6 +25,7 @@ type Text = Pick<Problem, 'message' | 'advice'>
 function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {
   const { id, contact, downSince } = member
   const { self, now, leader } = facts
+  if (member.otherHistory) return describeOtherHistory(id, member.otherHistory, self)
   if (contact === 'connecting')
     return {
       message: `${self} has just started, and cannot tell yet whether ${id} is up.`,
@@ -157,6 +159,8 @@ function describeLeaderless(facts: HealthFacts): Text {
       message: `${self} is not a member of a cluster.`,
       advice: sentence(waitingFor ?? 'start the other nodes, and check cluster.join in their files'),
     }
+  const quarantines = describeQuarantines(facts)
+  if (quarantines !== null) return quarantines
   const reachedOf = (voters: readonly string[]): string[] =>
     voters.filter((voter) => members.some(({ id, contact }) => id === voter && contact === 'up'))
   const voters = voterSets.find((each) => reachedOf(each).length * 2 <= each.length)
