@@ -2,6 +2,7 @@ import type { Mutant } from './mutant.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { directoryMutants } from './directory-mutants.ts'
 import { refusalMutants } from './refusal-mutants.ts'
+import { historyMutants } from './history-mutants.ts'
 import { distanceMutants } from './distance-mutants.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
@@ -521,4 +522,5 @@ export const mutants: readonly Mutant[] = [
   ...outageMutants,
   ...directoryMutants,
   ...refusalMutants,
+  ...historyMutants,
 ]
