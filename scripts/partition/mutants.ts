@@ -43,6 +43,13 @@ const ownMutants: readonly Mutant[] = [
     replace: 'directoryIds: 1000,',
   },
   {
+    // No start is recorded, so an old copy of a member's data directory votes.
+    name: 'starts-are-not-recorded',
+    file: 'model/cluster/feature-level.ts',
+    search: 'histories: 12,',
+    replace: 'histories: 1000,',
+  },
+  {
     // A leaving node exits without removing itself from the configuration.
     name: 'leaver-stays-a-voter',
     file: 'features/cluster/drain/draining.ts',

@@ -3,7 +3,7 @@
  * leave and drain. Slow steps such as restarts and joins run alongside later ones, and `settle` waits for them. It
  * reports when the cluster is healed.
  */
-import { renameSync } from 'node:fs'
+import { cpSync, renameSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { waitFor } from '../../test/wait.ts'
@@ -30,6 +30,7 @@ const livesFor: Partial<Record<Action['verb'], readonly Life[]>> = {
   kill: ['up', 'paused'],
   join: ['planned'],
   replace: ['down'],
+  copy: ['down'],
   swap: ['down'],
 }
 const memberLives: readonly Life[] = ['up', 'paused', 'down', 'leaving']
@@ -241,6 +242,8 @@ export class Player {
         return this.#track(at, this.#leave(action.node))
       case 'replace':
         return this.#track(at, this.#replace(action.node))
+      case 'copy':
+        return this.#copy(action.node)
       case 'swap':
         return this.#swap(action.node)
       case 'drain':
@@ -307,6 +310,11 @@ export class Player {
     renameSync(node.dataDir, `${node.dataDir}.other`)
     await this.#start(id, () => node.restart())
     await untilVoter(this.#in('up'), id)
+  }
+
+  #copy(id: string): void {
+    const { dataDir } = this.#node(id)
+    cpSync(dataDir, `${dataDir}.other`, { recursive: true })
   }
 
   #swap(id: string): void {

@@ -24,7 +24,10 @@ export type Action =
   | { readonly verb: 'delay'; readonly ways: Ways; readonly delayMs: number; readonly jitterMs: number }
   | { readonly verb: 'loss'; readonly ways: Ways; readonly loss: number }
   | { readonly verb: 'bandwidth'; readonly ways: Ways; readonly bytesPerSecond: number }
-  | { readonly verb: 'pause' | 'kill' | 'join' | 'leave' | 'drain' | 'replace' | 'swap'; readonly node: NodeName }
+  | {
+      readonly verb: 'pause' | 'kill' | 'join' | 'leave' | 'drain' | 'replace' | 'copy' | 'swap'
+      readonly node: NodeName
+    }
   /** Null: all that were paused, killed or drained. */
   | { readonly verb: 'resume' | 'restart' | 'undrain'; readonly node: NodeName | null }
   | { readonly verb: 'heal' }
@@ -180,7 +183,7 @@ function parseStep(line: Line): Step {
 }
 
 const verbs =
-  'isolate, split, cut, bridge, ring, flap, delay, loss, bandwidth, pause, resume, kill, restart, join, leave, replace, swap, drain, undrain, heal, wait, storm'
+  'isolate, split, cut, bridge, ring, flap, delay, loss, bandwidth, pause, resume, kill, restart, join, leave, replace, copy, swap, drain, undrain, heal, wait, storm'
 
 export const stepsHelp = `Steps (a node is n1, n2, ..., leader or follower1; "others" is the rest):
   isolate leader                    cut all of a node's links
@@ -198,7 +201,8 @@ export const stepsHelp = `Steps (a node is n1, n2, ..., leader or follower1; "ot
   drain n1, undrain [n1]            take a node out of service, and back in
   join n4, leave n1                 add or remove a member
   replace n1                        replace a killed node, and keep its old disk
-  swap n1                           exchange a killed node's disk with that one
+  copy n1                           keep a copy of a killed node's disk
+  swap n1                           exchange a killed node's disk with the kept one
   storm every 1s for 20s            start and end random faults
   wait                              wait for restarts, joins, leaves and drains`
 
@@ -212,6 +216,7 @@ function parseAction(line: Line): Action {
     case 'join':
     case 'leave':
     case 'replace':
+    case 'copy':
     case 'swap':
     case 'drain':
       return { verb, node: line.node() }

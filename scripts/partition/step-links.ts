@@ -12,6 +12,7 @@ type LinkAction = Exclude<
       | 'join'
       | 'leave'
       | 'replace'
+      | 'copy'
       | 'swap'
       | 'drain'
       | 'undrain'
