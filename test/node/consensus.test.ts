@@ -42,7 +42,7 @@ async function start(commitIndex: number | null): Promise<{ consensus: Consensus
     startConsensus: (_, given) => {
       events = given
       const raft = commitIndex === null ? null : { commitIndex, leader: null, configuration: { voters: [] } }
-      given.status({ raft } as unknown as ConsensusStatus)
+      given.status({ raft, reached: [] } as unknown as ConsensusStatus)
       return Promise.resolve({ consensus: thread, node: 'n1' as NodeId, generation: 1, boot: '', raftAddress: '' })
     },
     clock: realClock,
