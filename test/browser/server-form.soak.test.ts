@@ -114,6 +114,39 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
   await expect.poll(greeting).toContain('howdy')
 })
 
+it("installs an upload's dependencies, and keeps them for the next archive", async () => {
+  registry.publish({ name: 'word', version: '1.0.0' }, { 'index.js': `module.exports = 'installed'` })
+  const manifest = { dependencies: { word: '1.0.0' } }
+  const project = (greeting: string) => ({
+    ...greeter(greeting),
+    'main.mjs': `import 'word'\n${greeter(greeting)['main.mjs']}`,
+    'package.json': JSON.stringify(manifest),
+    'package-lock.json': JSON.stringify({
+      lockfileVersion: 3,
+      packages: { '': manifest, 'node_modules/word': { version: '1.0.0' } },
+    }),
+  })
+  const greeting = () => api('tools/project__greet/call', 'POST', {}).then(JSON.stringify, String)
+  const page = await visit('servers')
+  const dialog = page.getByRole('dialog')
+  await button(page, 'Add server').click()
+  await button(dialog, 'stdio').click()
+  await fill(dialog, { Name: 'project', Command: 'node', Arguments: 'main.mjs', Code: 'upload', Dependencies: 'true' })
+  await chooseArchive(dialog, project('hello'))
+  await expectAccessible(page, 'server-upload-install')
+  await button(dialog, 'Add server').click()
+  await expectText(card(page, 'Package'), /an upload.*from package-lock.json.*Ready on n1/)
+  await expect.poll(greeting).toContain('hello')
+
+  await registry.stop()
+  onTestFinished(() => registry.resume())
+  await button(page, 'Edit').click()
+  await chooseArchive(dialog, project('howdy'))
+  await button(dialog, 'Preview').click()
+  await button(dialog, 'Apply').click()
+  await expect.poll(greeting).toContain('howdy')
+})
+
 it("makes an npx command a package, and shows its install's progress, failure and result", async () => {
   const { 'main.mjs': main, ...files } = greeter('installed')
   registry.publish(

@@ -26,6 +26,14 @@ describe('a new entry', () => {
     [{ package: 'false', 'package.installHosts': 'a' }, { package: false }],
     [{ 'package.installHosts': 'a\nb' }, { package: { installHosts: ['a', 'b'] } }],
     [{ package: 'upload', 'package.upload': 'ab12' }, { package: { upload: 'ab12' } }],
+    [
+      { package: 'upload', 'package.upload': 'ab12', 'package.install': 'true' },
+      { package: { upload: 'ab12', install: true } },
+    ],
+    [
+      { package: 'upload', 'package.upload': 'ab12', 'package.install': 'false' },
+      { package: { upload: 'ab12', install: false } },
+    ],
     [{ 'sandbox.memory': '1024', 'sandbox.read': '/a' }, { sandbox: { memory: 1024, read: ['/a'] } }],
     [{ sandbox: 'false', 'sandbox.read': '/a' }, { sandbox: false }],
     [{ 'sandbox.network': 'host', 'sandbox.allowHosts': 'a' }, { sandbox: { network: 'host' } }],

@@ -42,6 +42,7 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
   return {
     openCopies: (dataDir, ports) => memoryCopies(system, access, `${dataDir}/packages`, ports),
     hasProgram: () => true,
+    pythonVersions: async () => [],
     unseenFiles: async () => ({ hidden: [], setAside: [] }),
     unstoredFiles: async () => [],
     unstoredCode: () => null,
@@ -51,9 +52,14 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
     limitThatStores: async () => null,
     runtimeOf: async () => ({ kind: kindOf(), program: '/usr/bin/node' }),
 
-    async install({ id, server, builds, basis, signal, onProgress }, { blobs, clock }) {
+    /** The file `needs` of an upload names its dependencies, as the first argument of npx would. */
+    async install({ id, server, builds, upload, basis: earlier, signal, onProgress }, { blobs, clock }) {
       if (server instanceof OperatingError) throw server
-      const command = readLauncherCommand(server.link.command, server.link.args)
+      const needs = upload && (await filesIn(blobs.stream(upload))).needs
+      if (upload && earlier?.package.project?.identity === needs) return { kind: 'kept', package: earlier.id }
+      const basis = upload ? undefined : earlier
+      const { link } = server
+      const command = upload ? readLauncherCommand('npx', [needs]) : readLauncherCommand(link.command, link.args)
       const [name, asked] = command.specs[0].split(/(?<=.)@|==/)
       const version = builds?.version ?? (hasExactVersions(command) ? asked : String(registry.latest))
       const kind = kindOf()
@@ -75,12 +81,13 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
       if (!registry.isUp) return basis ? { kind: 'kept', package: basis.id, note: down } : failed(down)
       if (basis?.package.lock.key.endsWith(hashOf(lock))) return { kind: 'kept', package: basis.id }
       if (registry.broken.has(version) || registry.broken.has(`${version}/${kind}`)) return failed(`${lock} is broken`)
-      const archive = await store([archiveOf({ release: version, kind })])
+      const archive = await store([archiveOf({ [upload ? 'dependencies' : 'release']: version, kind })])
       const build = { ...archive, program: name, own: null, directories: {} }
       if (builds !== undefined) return { kind: 'built', build }
+      const project = upload && { project: { identity: needs, source: 'needs' } }
       return {
         kind: 'installed',
-        package: { name, version, python: null, lock: await store(lock), builds: { [kind]: build } },
+        package: { ...project, name, version, python: null, lock: await store(lock), builds: { [kind]: build } },
       }
     },
 
@@ -154,6 +161,7 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
       if (spare !== undefined && has(spare))
         return now(() => (system.mkdir(path.dirname(directory)), system.rename(spare, directory)))
       const files = await filesIn(blobs.stream(archive))
+      if (archive.dependencies) Object.assign(files, await filesIn(blobs.stream(archive.dependencies)))
       await later(() => {
         if (has(directory)) return
         try {

@@ -32,6 +32,8 @@ export function sayToolChange(
 
 function packageText({ package: stored }: View<typeof serverHistory.output>['versions'][number]): string {
   if (!stored) return '-'
+  if (stored.dependencies)
+    return `upload ${stored.digest.slice(0, 12)}, dependencies ${stored.dependencies.digest.slice(0, 12)}`
   return stored.name === null ? `upload ${stored.digest.slice(0, 12)}` : `${stored.name} ${stored.version}`
 }
 

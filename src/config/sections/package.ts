@@ -8,8 +8,9 @@ import {
   refersToPackage,
   type PackageSettings,
 } from '../../model/server/package.ts'
+import { installObstacleOf, readProjectCommand } from '../../model/server/project-command.ts'
 import { sha256Hex } from '../../std/hash.ts'
-import { optionalText, structure, textList, wholeNumber } from '../keys.ts'
+import { flag, optionalText, structure, textList, wholeNumber } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
 import type { Source } from '../source.ts'
 import { hostList } from './sandbox.ts'
@@ -28,10 +29,11 @@ const settings = z.strictObject({
     expected: 'the 64 hex digits that an upload has returned',
     test: isPackageDigest,
   }),
+  install: flag({ default: false, about: "install the upload's dependencies once, with uv or npm, and store them" }),
 })
 
-function withoutUnset({ upload, ...rest }: z.output<typeof settings>): PackageSettings {
-  return { ...rest, ...(upload !== null && { upload }) }
+function withoutUnset({ upload, install, ...rest }: z.output<typeof settings>): PackageSettings {
+  return { ...rest, ...(upload !== null && { upload }), ...(install && { install }) }
 }
 
 const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)
@@ -42,7 +44,7 @@ export const packageKey = structure(z.preprocess(fromFlag, settings.transform(wi
 })
 
 export function checkPackage(path: readonly string[], server: ServerConfig, source: Source): void {
-  const { package: given, command, args, cwd } = server
+  const { package: given, command, args, cwd, env } = server
   for (const key of ['args', 'env'] as const)
     if (given?.upload === undefined && refersToPackage(server[key]))
       source.reject(
@@ -50,7 +52,14 @@ export function checkPackage(path: readonly string[], server: ServerConfig, sour
         `${packageReference} is the directory of an upload; upload the code, or write a path`,
       )
   if (given === null || command === null) return
-  if (given.upload === undefined) {
+  if (given.install) {
+    const obstacle = given.upload === undefined ? 'needs an upload' : installObstacleOf({ command, args, cwd, env })
+    if (obstacle !== null)
+      source.reject(
+        [...path, 'package', 'install'],
+        `${obstacle}; to do without it, use --no-install or install: false`,
+      )
+  } else if (given.upload === undefined) {
     const read = readLauncherCommand(command, args)
     if (typeof read === 'string') source.reject([...path, 'package'], `${read}; to run it as it is, set package: false`)
   } else if (cwd?.split('/').includes('..'))
@@ -61,19 +70,23 @@ export function checkPackage(path: readonly string[], server: ServerConfig, sour
  * The settings. A package to install gets a `recipe`: a hash of everything in the entry that affects the install, such
  * as the package's name and the installer's options. Credentials in URLs are left out of it.
  */
-export function packageSettingsOf({ package: given, command, args, env }: ServerConfig): PackageSettings | null {
-  if (given === null || given.upload !== undefined) return given
-  const read = readLauncherCommand(command ?? '', args)
-  if (typeof read === 'string') return given
+export function packageSettingsOf(server: ServerConfig): PackageSettings | null {
+  const { package: given, env } = server
+  const asked = given === null ? null : given.upload === undefined ? launcherRecipe(server) : uploadRecipe(server)
+  if (given === null || asked === null) return given
   const sources = Object.entries(env).filter(([name]) => isInstallSetting(name))
-  const python = read.installer === 'uv' ? read.runtimeOption : null
-  const text = JSON.stringify([
-    command,
-    read.specs,
-    read.options,
-    read.program,
-    python,
-    sources.sort(([a], [b]) => (a < b ? -1 : 1)),
-  ])
+  const text = JSON.stringify([...asked, sources.sort(([a], [b]) => (a < b ? -1 : 1))])
   return { ...given, recipe: sha256Hex(text.replaceAll(/\/\/[^/"]*@/g, '//')) }
+}
+
+function launcherRecipe({ command, args }: ServerConfig): unknown[] | null {
+  const read = readLauncherCommand(command ?? '', args)
+  if (typeof read === 'string') return null
+  return [command, read.specs, read.options, read.program, read.installer === 'uv' ? read.runtimeOption : null]
+}
+
+function uploadRecipe({ package: given, command, args, cwd }: ServerConfig): unknown[] | null {
+  if (!given?.install) return null
+  const read = readProjectCommand({ command: command ?? '', args, cwd })
+  return typeof read === 'string' ? null : [command, { ...read, program: null, args: null }]
 }

@@ -50,6 +50,7 @@ const codecs = {
   package: switched,
   'package.installHosts': lines,
   'package.upload': text,
+  'package.install': switched,
   volume: { ...switched, toText: (value) => (value ? 'true' : '') },
   'volume.per': { ...text, toText: (value) => (value === 'principal' ? value : '') },
   'volume.home': switched,
@@ -90,8 +91,9 @@ export function applies(name: FieldName, fields: Fields, isCommand: boolean): bo
   if (name === 'placement.replicas') return !isCommand || !fields.volume || isOfUsers
   if (!isCommand) return false
   if (name === 'volume.totalBytesMax') return isOfUsers
-  if (name === 'package.upload') return fields.package === 'upload'
-  if (name === 'package.installHosts') return fields.package === '' || fields.package === 'true'
+  if (name === 'package.upload' || name === 'package.install') return fields.package === 'upload'
+  if (name === 'package.installHosts')
+    return fields.package === 'upload' ? fields['package.install'] !== 'false' : fields.package !== 'false'
   if (name.startsWith('volume.')) return fields.volume !== ''
   if (name.startsWith('sandbox.') && fields.sandbox === 'false') return false
   return name !== 'sandbox.allowHosts' || fields['sandbox.network'] !== 'host'

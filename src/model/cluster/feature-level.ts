@@ -290,6 +290,8 @@ export const levelOf = {
   questions: 12,
   /** Nodes gossip that a server's calls all fail, and stored settings may name the alert `server_calls_failing`. */
   failingCalls: 12,
+  /** The cluster installs the dependencies of an upload. */
+  uploadInstalls: 12,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

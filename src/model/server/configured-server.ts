@@ -127,6 +127,8 @@ export type ConfiguredServer = {
           readonly shownAt?: string | undefined
           /** What the install has to say in the server's log. */
           readonly notice?: string | undefined
+          /** What to do if the process ends because it lacks a module. */
+          readonly missingModuleAdvice?: string | undefined
           /** The node's settings that did not apply to the install. */
           readonly warnings?: readonly string[] | undefined
         }

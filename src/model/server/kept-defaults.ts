@@ -10,6 +10,7 @@ import {
   isCommand,
   newServerDefaults,
   progressDefault,
+  uploadKeysOf,
   withNamedHosts,
   type ClusterFacts,
   type StateAnswer,
@@ -47,7 +48,7 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
   return {
     ...(questions !== undefined && !asksForOneProcess(entry, stored) && { questions }),
     ...isolated,
-    ...(packaged !== undefined && declined['package'] === undefined && { package: packaged }),
+    ...packageOf({ entry, stored }, packaged, declined['package']),
     ...(Object.keys(completed).length > 0 && { placement: completed }),
     ...sandboxOf(entry, stored, facts),
   }
@@ -59,6 +60,15 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
  */
 export function asksForOneProcess(given: Entry, stored: Entry): boolean {
   return given['isolation'] === 'shared' && given['questions'] === undefined && stored['isolation'] !== 'shared'
+}
+
+/** `offered` is the `package` that a new server with this entry would get, and `declined` that of the stored entry. */
+function packageOf({ entry, stored }: Omit<Replacement, 'state'>, offered: unknown, declined: unknown): Entry {
+  const [given, before] = [uploadKeysOf(entry), uploadKeysOf(stored)]
+  if (given !== null && before !== null)
+    return before['install'] === true && given['install'] === undefined ? { package: { ...given, install: true } } : {}
+  const wasDeclined = declined === true && offered === true
+  return offered === undefined || wasDeclined ? {} : { package: offered }
 }
 
 function isolationOf(

@@ -56,7 +56,8 @@ const githubDownloads = ['codeload.github.com', 'objects.githubusercontent.com',
 /** What an option does: it is dropped, passed to the installer, or has a role. `=` marks one that takes a value. */
 type Roles = Readonly<Record<string, string>>
 
-const roles = (role: string, names: string): Roles => Object.fromEntries(names.split(' ').map((name) => [name, role]))
+export const roles = (role: string, names: string): Roles =>
+  Object.fromEntries(names.split(' ').map((name) => [name, role]))
 
 const npxRoles: Roles = {
   ...roles('drop', '-y --yes -q --quiet -s --silent --verbose --prefer-online --prefer-offline --ignore-existing'),
@@ -137,7 +138,7 @@ function readUvx(given: readonly string[]): LauncherCommand | string {
 }
 
 /** `--with a,b` names two packages, but `a>=1,<2` and `a[x,y]` name one. */
-function splitRequirements(text: string): string[] {
+export function splitRequirements(text: string): string[] {
   return text.split(/,(?=\s*[A-Za-z])(?![^[]*\])/).map((each) => each.trim())
 }
 

@@ -4,9 +4,11 @@ export type PackageSettings = {
   readonly installHosts: readonly string[]
   /** The deadline of one install. */
   readonly timeoutMs: number
-  /** The digest of an uploaded archive. The command runs in a copy of it, and nothing is installed. */
+  /** The digest of an uploaded archive. The command runs in a copy of it. */
   readonly upload?: string
-  /** A digest of what the launcher is asked to install, and from where. Absent for an upload. */
+  /** The cluster installs the upload's dependencies once, and stores them. */
+  readonly install?: true
+  /** A digest of what the entry asks to install, and from where. Absent if nothing is installed. */
   readonly recipe?: string
 }
 
@@ -14,6 +16,9 @@ export const installTimeoutMsDefault = 900_000
 
 /** How a warning of files that an update has set aside or hidden begins. The CLI prints it at the end of a rollout. */
 export const unseenFilesPrefix = 'its volume has files that it no longer sees'
+
+/** How a warning about the installed dependencies of an upload begins. The CLI prints it at the end of a rollout. */
+export const dependenciesPrefix = 'its dependencies are not those of its lock file'
 
 /** A SHA-256 hash in lowercase hex. */
 export const isPackageDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)

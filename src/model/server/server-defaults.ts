@@ -10,6 +10,7 @@ import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../ho
 import { levelNeededBy } from './key-levels.ts'
 import { packageDefaultOf } from './launcher-command.ts'
 import { namedHosts } from './mentions.ts'
+import { installDefaultOf } from './project-command.ts'
 import { loopbackAdvice } from './sandbox.ts'
 import { volumeVariable } from './volume.ts'
 
@@ -77,6 +78,15 @@ export function newServerDefaults(
   if (packaging === true) offer('package', true)
   else if (packaging !== false && entry['package'] === undefined)
     notes.push(`runs its launcher on each node, as with --no-package, because ${packaging}`)
+  const uploaded = uploadKeysOf(entry)
+  if (uploaded !== null && uploaded['install'] === undefined && featureLevel >= levelOf.uploadInstalls) {
+    const installing = installDefaultOf(entry)
+    if (installing === true) {
+      keys['package'] = { ...uploaded, install: true }
+      notes.push('has its dependencies installed once, for all nodes; to run uv on each node, use --no-install')
+    } else if (installing !== false)
+      notes.push(`runs uv on each node, so a failover needs the package index, because --install ${installing}`)
+  }
   const hosts = guards && featureLevel >= levelOf.sandbox ? withNamedHosts(entry, guards) : undefined
   if (hosts?.sandbox) keys['sandbox'] = hosts.sandbox
   const hostNotes = hosts?.notes ?? []
@@ -173,6 +183,18 @@ function maySpread({ sandbox }: Entry, { exclusive, resources }: Entry): boolean
 export function withoutOptOut<Keys extends Entry>(entry: Keys): Keys {
   const { package: given, ...others } = entry
   return given === false ? (others as Keys) : entry
+}
+
+/** The entry's `package`, if that names an upload. */
+export function uploadKeysOf({ package: given }: Entry): Entry | null {
+  return isObject(given) && typeof given['upload'] === 'string' ? given : null
+}
+
+/** `install: false` only declines a default, and is not stored. */
+export function withoutDeclinedInstall(packaged: unknown): unknown {
+  if (!isObject(packaged) || packaged['install'] !== false) return packaged
+  const { install: _install, ...others } = packaged
+  return others
 }
 
 /**

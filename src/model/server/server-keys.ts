@@ -65,7 +65,11 @@ export const serverKeys = {
       totalBytesMax: { ...live, level: 6 },
     },
   },
-  package: { ...code, level: 4, members: { ...alike('upload', 'recipe'), installHosts: live, timeoutMs: live } },
+  package: {
+    ...code,
+    level: 4,
+    members: { ...alike('upload', 'recipe'), install: { level: 12 }, installHosts: live, timeoutMs: live },
+  },
   forwardHeaders: { ...code, level: 3, newerValues: { level: 4, match: isObject } },
   identityHeaders: { ...code, level: 3 },
   oauth: {

@@ -10,6 +10,7 @@ import {
   readOversize,
   readUnstoredCode,
   readProgress,
+  readPythons,
   readUnseenFiles,
 } from '../../features/servers/packages/views.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -25,6 +26,8 @@ type PackageParts = Parts<
   'blobs' | 'cluster' | 'consensus' | 'dataOwners' | 'isLeader' | 'operations' | 'peers' | 'revocations' | 'servers'
 >
 type Loaded = { readonly machine: LocalMachine; readonly agent: PackageAgent }
+
+const pythonsTimeoutMs = 10_000
 
 export function wirePackages(
   parts: PackageParts,
@@ -53,6 +56,7 @@ export function wirePackages(
   loadIf(hasCopies || hasRecords() || [...registry.entries.values()].some((entry) => entry.package))
 
   peers.rpc.handle(readProgress, async ({ job }) => (await load()).agent.progressOf(job))
+  peers.rpc.handle(readPythons, async () => (await parts.disk.packages()).pythonVersions())
   peers.rpc.handle(readFilesBesideCode, async ({ server }) => (await load()).machine.filesBesideCode(server))
   peers.rpc.handle(readUnseenFiles, async ({ server }) => (await load()).machine.unseenFiles(server))
   peers.rpc.handle(readFilesLostBy, async (query) => (await load()).machine.filesLostBy(query))
@@ -115,6 +119,15 @@ async function start(parts: PackageParts): Promise<Loaded> {
     volumeOf: ({ name }, owner) => volumeDirectory(dataDir, name, owner),
     onCopied: () => agent.recheck(),
     featureLevel: () => registry.state.featureLevel,
+    async pythonsOfNodes() {
+      const answers = cluster.state.members().map(({ node: id }) =>
+        peers.rpc.request(id, readPythons, null, { timeoutMs: pythonsTimeoutMs }).then(
+          (versions) => [{ node: id, versions }],
+          () => [],
+        ),
+      )
+      return (await Promise.all(answers)).flat()
+    },
   })
   const generationOf = (id: string): number | undefined =>
     cluster.state.members().find((member) => member.node === id)?.generation

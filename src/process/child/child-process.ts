@@ -158,8 +158,10 @@ export class Child {
 
   /** The masked line of stderr that best explains why the process ended (last-words.ts). */
   lastWords(): string {
-    const { mask } = this.#options
+    const { mask, link } = this.#options
     const words = lastWordsOf(this.#recentLines.map(mask))
+    const advice = link.package?.missingModuleAdvice
+    if (advice && /No module named|Cannot find (?:module|package) '[^./]/.test(words)) return `${words} (${advice})`
     return this.#denial === null ? words : `${words} (${mask(this.#denial)})`
   }
 

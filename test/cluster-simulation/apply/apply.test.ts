@@ -301,11 +301,14 @@ it('exports no secret, and what it exports makes no difference', () =>
 it('finds no difference after applying any form of a server, also in its export', () =>
   simulate({ ...one, config: { registry } }, async (cluster) => {
     const headers = { 'content-type': 'application/octet-stream' }
-    const { digest } = await cluster.admin('POST /packages', archiveOf({ release: 'one' }), { headers })
+    const { digest } = await cluster.admin('POST /packages', archiveOf({ release: 'one', needs: 'part' }), { headers })
     const forms = [
       { command: 'npx -y notes', package: false },
       { command: ['npx', '-y', 'notes@1.0.0'], type: 'stdio', timeout: 30 },
       { command: 'notes', package: { upload: digest } },
+      { command: 'uv run notes', package: { upload: digest } },
+      { command: 'uv run notes', package: { upload: digest, install: false } },
+      { command: 'node main.js', package: { upload: digest, install: true } },
       { command: 'notes', timeoutMs: null, env: { EMPTY: '', NONE: null, ON: true }, args: [8080] },
       { command: 'notes', placement: { replicas: null }, isolation: 'session' },
       { command: 'notes', placement: { exclusive: true }, sandbox: false },

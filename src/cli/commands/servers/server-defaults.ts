@@ -60,7 +60,7 @@ export async function addWithDefaults(
   return { ...added, defaults: notes.map((note) => `server ${name} ${note}`) }
 }
 
-async function factsOf(client: ApiClient): Promise<ClusterFacts> {
+export async function factsOf(client: ApiClient): Promise<ClusterFacts> {
   const { authentication, operations } = await client.call(authWhoami, {})
   // If the role may not read the feature level, assume the newest. An older cluster then refuses the request.
   const mayRead = !authentication || operations.includes(clusterStatus.name)

@@ -99,7 +99,7 @@ export async function entryFrom(
     set(key.split('.'), parseOrThrow(`--set ${key}`, value, 'yaml'))
   if (
     Object.keys(entry).length === 0 &&
-    (given.upload ?? given.stateless ?? given.stateful ?? given.userVolumes) === undefined
+    (given.upload ?? given.install ?? given.stateless ?? given.stateful ?? given.userVolumes) === undefined
   )
     throw new OperatingError(
       'bad-request',

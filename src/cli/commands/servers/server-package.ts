@@ -7,6 +7,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { pause } from '../../../std/pause.ts'
+import { sizeText } from '../../../std/text/bytes.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { oneLine, say } from '../../printers/terminal.ts'
 import type { ServerInvocation } from './server.ts'
@@ -14,7 +15,11 @@ import type { ServerInvocation } from './server.ts'
 type Entry = Readonly<Record<string, unknown>>
 type Server = View<typeof serverShow.output>
 
-export type PackageOptions = { readonly package?: boolean; readonly installHost?: readonly string[] }
+export type PackageOptions = {
+  readonly package?: boolean
+  readonly install?: boolean
+  readonly installHost?: readonly string[]
+}
 
 const pollMs = 200
 
@@ -100,4 +105,10 @@ export function printInstallOutput(terminal: ServerInvocation['terminal'], { nod
 
 export function sayPackage({ terminal, name }: ServerInvocation, { package: installed }: Server): void {
   if (installed?.name) say(terminal, oneLine(`server ${name} has ${installed.name} ${installed.version}`))
+  const { source, digest = '', bytes = 0 } = installed?.dependencies ?? {}
+  if (source !== undefined)
+    say(
+      terminal,
+      oneLine(`server ${name} has its dependencies from ${source} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`),
+    )
 }

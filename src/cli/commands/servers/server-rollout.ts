@@ -7,7 +7,7 @@ import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
 import { printHistory, printPlan, sayToolChange } from '../../printers/rollout-printers.ts'
-import { ownDirectoryPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
+import { dependenciesPrefix, ownDirectoryPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
@@ -98,7 +98,8 @@ export async function followRollout(invocation: ServerInvocation, started: Start
         `the rollout did not reach node ${node}, which ran server ${name}; if that node is only frozen or cut off, the old process may still answer calls`,
       )
     warnOfRefusals(terminal, final)
-    for (const warning of final.warnings) if (warning.includes('its installed package')) warn(terminal, warning)
+    for (const warning of final.warnings)
+      if (warning.includes('its installed package') || warning.startsWith(dependenciesPrefix)) warn(terminal, warning)
     sayPackage(invocation, final)
     const isRestart = rollout.status === 'complete' && rollout.version === null
     if (!isRestart) await sayToolsOfVersion(invocation, final)

@@ -6,18 +6,25 @@ import path from 'node:path'
 import type { Command } from 'commander'
 import { serverUpload } from '../../../features/servers/packages/upload/operations.ts'
 import { serverShow } from '../../../features/servers/management/operations.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { isCommand } from '../../../model/server/server-defaults.ts'
+import { installDefaultOf } from '../../../model/server/project-command.ts'
+import { isCommand, uploadKeysOf, withoutDeclinedInstall } from '../../../model/server/server-defaults.ts'
 import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { say, warn } from '../../printers/terminal.ts'
+import { factsOf } from './server-defaults.ts'
 import type { ServerInvocation } from './server.ts'
 import { percentages, transfer } from '../../transfer.ts'
 import { sizeText } from '../../../std/text/bytes.ts'
 import { counted } from '../../../std/text/plural.ts'
 
-export type UploadOptions = { readonly upload?: string; readonly include?: readonly string[] }
+export type UploadOptions = {
+  readonly upload?: string
+  readonly include?: readonly string[]
+  readonly install?: boolean
+}
 
 type Entry = Readonly<Record<string, unknown>>
 
@@ -27,15 +34,18 @@ export function takesUpload(command: Command): Command {
   return command
     .option('--upload <path>', `directory, or tar or zip file, of at most ${limit}; the command runs in a copy of it`)
     .option('--include <path>', 'path in that directory to upload although .gitignore lists it (repeatable)', collect)
+    .option('--install', "install the upload's dependencies once, for all nodes (default for add with uv run)")
+    .option('--no-install', 'run the upload as it is')
 }
 
 /** Uploads what `--upload` names, and returns the entry or patch with its digest. */
 export async function withUpload<Given extends Entry>(
   invocation: ServerInvocation,
-  given: Given,
+  input: Given,
   verb: 'add' | 'update',
 ): Promise<Given> {
   const { client, name } = invocation
+  const given = await withInstall(invocation, input, verb)
   const { upload, include = [] } = invocation.options as UploadOptions
   if (upload === undefined) {
     if (include.length > 0) throw mistake('--include needs --upload with a directory')
@@ -53,30 +63,74 @@ export async function withUpload<Given extends Entry>(
   const entry = { ...stored, ...given }
   if (!isCommand(entry))
     throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
-  const digest = await (stats.isFile() ? send(invocation, upload, entry) : packAndSend(invocation, upload, entry))
-  return { ...given, package: { ...(isObject(given['package']) && given['package']), upload: digest } }
+  const keys = packageOf(given)
+  const asked = keys['install'] ?? (stored ? (packageOf(stored)['install'] ?? false) : undefined)
+  const source = { entry, installs: asked === undefined ? await installsByDefault(invocation, entry) : asked === true }
+  const digest = await (stats.isFile() ? send(invocation, upload, source) : packAndSend(invocation, upload, source))
+  return { ...given, package: { ...keys, upload: digest } }
 }
 
+const packageOf = ({ package: given }: Entry): Entry => (isObject(given) ? given : {})
+
+const canInstall = async ({ client }: ServerInvocation): Promise<boolean> =>
+  (await factsOf(client)).featureLevel >= levelOf.uploadInstalls
+
+async function installsByDefault(invocation: ServerInvocation, entry: Entry): Promise<boolean> {
+  return installDefaultOf(entry) === true && canInstall(invocation)
+}
+
+/** The entry or patch with the key that `--install` or `--no-install` stands for. */
+async function withInstall<Given extends Entry>(
+  invocation: ServerInvocation,
+  given: Given,
+  verb: 'add' | 'update',
+): Promise<Given> {
+  const { client, name } = invocation
+  const { upload, install } = invocation.options as UploadOptions
+  if (install === undefined) return given
+  const flag = install ? '--install' : '--no-install'
+  if (given['package'] === false) throw mistake(`${flag} cannot be combined with --no-package`)
+  if (upload === undefined && uploadKeysOf(given) === null) {
+    const stored = verb === 'update' ? (await client.call(serverShow, { name })).definition : null
+    if (uploadKeysOf(stored ?? {}) === null) throw mistake(`${flag} is for an upload; add --upload with its directory`)
+  }
+  const keys = { ...packageOf(given), install }
+  if (await canInstall(invocation)) return { ...given, package: keys }
+  // An older node does not know the key.
+  if (!install) return { ...given, package: withoutDeclinedInstall(keys) }
+  throw new OperatingError(
+    'upgrade-required',
+    `--install needs feature level ${levelOf.uploadInstalls}; upgrade all nodes, or upload the dependencies too`,
+  )
+}
+
+/** `installs`: the cluster will install the upload's dependencies. */
+type Source = { readonly entry: Entry; readonly installs: boolean }
+
 /** The archive is a file, so that the client can send it again to another node. */
-async function packAndSend(invocation: ServerInvocation, directory: string, entry: Entry): Promise<string> {
+async function packAndSend(invocation: ServerInvocation, directory: string, source: Source): Promise<string> {
   const { terminal } = invocation
   const { include = [] } = invocation.options as UploadOptions
   const { packForUpload } = await import('./upload-directory.ts')
   const folder = await mkdtemp(path.join(tmpdir(), 'quorate-upload-'))
   const file = path.join(folder, 'package.tar.gz')
   try {
-    await packForUpload(terminal, { directory, include, entry }, file).catch((cause: unknown) => {
+    await packForUpload(terminal, { directory, include, ...source }, file).catch((cause: unknown) => {
       if (cause instanceof OperatingError) throw cause
       if (terminal.interrupted.aborted) throw new OperatingError('cancelled', 'interrupted')
       throw new OperatingError('bad-request', `cannot pack ${directory}`, { cause })
     })
-    return await send(invocation, file, entry)
+    return await send(invocation, file, source)
   } finally {
     await rm(folder, { recursive: true, force: true })
   }
 }
 
-async function send({ terminal, client }: ServerInvocation, file: string, entry: Entry): Promise<string> {
+async function send(
+  { terminal, client }: ServerInvocation,
+  file: string,
+  { entry, installs }: Source,
+): Promise<string> {
   const { size } = await stat(file)
   const { digest, bytes, files, warnings } = await withProgressLine(terminal, (show) => {
     async function* read(): AsyncGenerator<Uint8Array> {
@@ -90,7 +144,7 @@ async function send({ terminal, client }: ServerInvocation, file: string, entry:
     }
     return client.call(
       serverUpload,
-      { archive: { [Symbol.asyncIterator]: read }, program: programsOf(entry) },
+      { archive: { [Symbol.asyncIterator]: read }, program: programsOf(entry), ...(installs && { install: true }) },
       transfer,
     )
   })

@@ -17,7 +17,12 @@ import { percentages } from '../../transfer.ts'
 import { hasExecuteBits } from '../../../std/os/platform.ts'
 
 type Entry = Readonly<Record<string, unknown>>
-type Source = { readonly directory: string; readonly include: readonly string[]; readonly entry: Entry }
+type Source = {
+  readonly directory: string
+  readonly include: readonly string[]
+  readonly entry: Entry
+  readonly installs?: boolean
+}
 
 export async function packForUpload(terminal: Terminal, source: Source, file: string): Promise<void> {
   const { directory } = source
@@ -25,9 +30,14 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
   const included = source.include.map((each) => includedPath(directory, each))
   const rules = new IgnoreRules(directory, included)
   const outside: string[] = []
+  // The cluster installs for the nodes' platform, in place of what is installed here.
+  const isInstalledHere = (name: string): boolean =>
+    source.installs === true &&
+    !included.includes(name) &&
+    (path.basename(name) === 'node_modules' || fs.existsSync(path.join(directory, name, 'pyvenv.cfg')))
   const tree = await scanDirectory(directory, {
     ...options,
-    leaveOut: (name, isDirectory) => rules.leavesOut(name, isDirectory),
+    leaveOut: (name, isDirectory) => rules.leavesOut(name, isDirectory) || (isDirectory && isInstalledHere(name)),
     onOutsideLink: (name, target) => outside.push(`${quotedPath(name)} -> ${quotedPath(target)}`),
   }).catch((error: unknown) => {
     if (!(error instanceof OperatingError) || error.code !== 'too-large') throw error

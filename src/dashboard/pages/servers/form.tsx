@@ -60,7 +60,11 @@ export function useServerForm(initial: JsonObject, isCommand: boolean): ServerFo
       const entry = entryWith(chosen?.digest)
       if (chosen === null || chosen.digest !== undefined) return { entry, featureLevel, isWarned: false }
       setUploading(true)
-      const input = { archive: chosen.file as never, program: programsOf(entry) }
+      const input = {
+        archive: chosen.file as never,
+        program: programsOf(entry),
+        ...(fields['package.install'] === 'true' && { install: true }),
+      }
       const { digest, warnings } = await call('server.upload', input).finally(() => setUploading(false))
       setUpload((last) => (last === chosen ? { ...chosen, digest, warnings } : last))
       return { entry: entryWith(digest), featureLevel, isWarned: warnings.length > 0 }
@@ -151,6 +155,17 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
         })}
       </Columns>
       {fields.package === 'upload' && <ArchiveField form={form} />}
+      {field('package.install', {
+        label: 'Dependencies',
+        hint: 'From uv.lock, a script’s metadata, requirements.txt or package-lock.json.',
+        options: {
+          '': isNew
+            ? 'Default: install them for uv run'
+            : !fieldsOf(before)['package.install'] && 'Do not install them',
+          true: 'Install them once, for all nodes',
+          false: (isNew || Boolean(fieldsOf(before)['package.install'])) && 'Do not install them',
+        },
+      })}
       <Columns>
         {field('args', { label: 'Arguments', isList: true, hint: 'One per line, without quotes.' })}
         {field('env', { label: 'Environment', isList: true, hint: 'One per line, as NAME=value.' })}
@@ -198,7 +213,7 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
           {field('sandbox.allowHosts', { label: 'Allowed hosts', isList: true, placeholder: 'api.example.org' })}
           {field('sandbox.read', { label: 'Paths to read', isList: true, hint: pathsHint })}
           {field('sandbox.write', { label: 'Paths to write', isList: true, hint: pathsHint })}
-          {(isNew || fields.package === 'true') &&
+          {(isNew || fields.package === 'true' || fields['package.install'] === 'true') &&
             field('package.installHosts', {
               label: 'Hosts for the install',
               isList: true,
@@ -242,7 +257,7 @@ function EntryField({ form, name, ...control }: Control & { form: ServerForm; na
 
 function ArchiveField({ form }: { form: ServerForm }): VNode {
   const current = form.fields['package.upload']
-  const hint = `A zip, tar or tar.gz file with the code and its node_modules, up to ${formatBytes(uploadLimits.bytes)} unpacked. The command runs in a copy of it.`
+  const hint = `A zip, tar or tar.gz file with the code, up to ${formatBytes(uploadLimits.bytes)} unpacked. The command runs in a copy of it.`
   return (
     <Field label="Archive" note={current && `replaces ${current.slice(0, 12)}`} hint={hint}>
       <input

@@ -35,6 +35,9 @@ export function PackageCard({ view }: { view: PackageView }): VNode {
             Code: view.name === null ? 'an upload' : packageName(view),
             Digest: <code title={view.digest}>{view.digest.slice(0, 12)}</code>,
             Size: formatBytes(view.bytes),
+            ...(view.dependencies && {
+              Dependencies: `from ${view.dependencies.source}, ${formatBytes(view.dependencies.bytes)}`,
+            }),
             'Ready on': view.nodes.join(', ') || 'no node yet',
           }}
         />

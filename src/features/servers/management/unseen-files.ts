@@ -61,7 +61,8 @@ export async function lostFileWarnings(
   const { name: server, package: code } = after
   if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
   if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
-  const query = { server, hasPackage: Boolean(code), upload: code?.upload ?? null, terms: termsOf(after, featureLevel) }
+  const next = { hasPackage: Boolean(code), upload: code?.upload ?? null, installs: code?.install === true }
+  const query = { server, ...next, terms: termsOf(after, featureLevel) }
   const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
   if (lost === null || lost.files.length === 0) return []
   const what = `files in its volume (${lost.files.join(', ')}), because it does not run from the directory that has them`

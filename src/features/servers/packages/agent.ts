@@ -26,6 +26,7 @@ import { pause } from '../../../std/pause.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
+import { holdingIdsOf, lastFileRequest } from '../registry/core/package-status.ts'
 import { claimOf } from './core/claims.ts'
 import { garbageOf } from './core/retention.ts'
 import type { InstallOrder } from './install/install.ts'
@@ -53,7 +54,7 @@ export type AgentPorts = LoopPorts & {
 export type Machine = {
   hasInstaller(server: ConfiguredServer): boolean
   /** Never rejects. */
-  install(order: Omit<InstallOrder, 'scratch'>): Promise<Outcome>
+  install(order: Omit<InstallOrder, 'scratch' | 'upload'>): Promise<Outcome>
   /**
    * Fetches and unpacks a stored package, if there is a build for this node. Rejects if it should be tried again soon.
    */
@@ -72,6 +73,9 @@ type Running = { readonly attempt: number; readonly cancel: AbortController; pro
 
 /** `stamp` is what the holding was worked out from. */
 type Held = { readonly stamp: string; holding: Holding | null; isBusy: boolean; checkAt: number }
+
+const heldKeyOf = ({ entry, packageStatus }: Omit<Want, 'version'>): string =>
+  [entry.name, ...holdingIdsOf(packageStatus)].join('/')
 
 const installsMax = 2
 /** How soon a node notices that an installing node has gone. */
@@ -164,17 +168,21 @@ export class PackageAgent {
   /** The installs that a version needs: the first one, a build for this kind of machine, or a refresh. */
   #tasksOf({ entry, version, packageStatus }: Want): Task[] {
     const { tables } = this.#ports.state
-    const { request, stored } = packageStatus
-    if (version.policy.package?.upload !== undefined) return []
+    const { request, stored, codeUpload } = packageStatus
+    const { upload, install } = version.policy.package ?? {}
+    if (upload !== undefined && !(install && tables.uploads.has(upload))) return []
     const basisOf = (earlier = ''): Task['basis'] => {
       const id = tables.resolutions.get(earlier)?.package ?? ''
       const found = tables.packages.get(id)
       return found && { id, package: found }
     }
-    if (stored === null)
-      return [{ job: request, id: request, version, basis: basisOf(packageStatus.basis), retries: true }]
+    if (stored === null) {
+      const isFileUpload = codeUpload !== undefined && version.source !== 'api'
+      const basis = basisOf(isFileUpload ? lastFileRequest(tables, entry.name) : packageStatus.basis)
+      return [{ job: request, id: request, version, basis, retries: true }]
+    }
     const tasks: Task[] = []
-    const holding = this.#held.get(`${entry.name}/${stored}`)
+    const holding = this.#held.get(heldKeyOf({ entry, packageStatus }))
     const { kind, isReady, problem } = holding?.holding ?? { kind: '', isReady: true }
     const builds = tables.packages.get(stored)
     if (!isReady && problem === null && builds !== undefined && !Object.hasOwn(builds.builds, kind))
@@ -243,9 +251,7 @@ export class PackageAgent {
   #holdings(wants: readonly Want[]): [string, Holding][] {
     const { node, state, clock } = this.#ports
     const stored = new Map<string, Want>(
-      wants.flatMap((want) =>
-        want.packageStatus.stored === null ? [] : [[`${want.entry.name}/${want.packageStatus.stored}`, want] as const],
-      ),
+      wants.flatMap((want) => (want.packageStatus.stored === null ? [] : [[heldKeyOf(want), want] as const])),
     )
     for (const key of this.#held.keys()) if (!stored.has(key)) this.#held.delete(key)
     const holdings = new Map<string, Holding>()
@@ -258,7 +264,8 @@ export class PackageAgent {
       if (!held.isBusy && held.checkAt <= clock.monotonic()) void this.#hold(want, held)
       else if (!held.isBusy) this.#loop.trigger(held.checkAt - clock.monotonic())
       // Servers that share an upload share its holding, and one that works speaks for all.
-      if (held.holding !== null && holdings.get(id)?.isReady !== true) holdings.set(id, held.holding)
+      for (const each of holdingIdsOf(want.packageStatus))
+        if (held.holding !== null && holdings.get(each)?.isReady !== true) holdings.set(each, held.holding)
     }
     return [...holdings].filter(([id, holding]) => !sameValue(holding, state.tables.holdings.get(`${id}/${node}`)))
   }

@@ -21,6 +21,7 @@ import { folderOf, serverOfFolder } from '../../../model/ids.ts'
 import { supportsLayers } from '../../../process/sandbox/layer.ts'
 import type { Bubblewrap } from '../../../process/sandbox/support.ts'
 import type { Clock } from '../../../std/clock.ts'
+import { sha256Hex } from '../../../std/hash.ts'
 import { realFiles } from '../../../std/os/files.ts'
 import { moveFiles } from '../../../std/os/move-files.ts'
 import { pause } from '../../../std/pause.ts'
@@ -28,14 +29,21 @@ import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { readProc } from '../../../std/os/process-tree.ts'
 import { unpackArchive } from './archive.ts'
 import { partsOf, type Layout, type Part } from './core/layout.ts'
+import type { PackageTree } from './core/tree.ts'
 import { DiskSpace } from './disk-space.ts'
+import { environmentFolder, layOver } from './environment.ts'
 import { locate } from './modules.ts'
 import type { Placement } from './origin.ts'
 import { changedFiles, linkInLayer, ownFilesOf, placesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 import { copyFile, makeParents } from './safe-paths.ts'
 
-export type Archive = StoredBlob & { readonly own: string | null }
+/** `dependencies` is the package that is laid over an upload. */
+export type Archive = StoredBlob & { readonly own: string | null; readonly dependencies?: StoredBlob | undefined }
+
+/** Ends in a hash of all that a copy is unpacked from. */
+export const contentKeyOf = ({ key, dependencies }: Archive): string =>
+  dependencies === undefined ? key : sha256Hex(key + dependencies.key)
 
 export type Copy = {
   readonly directory: string
@@ -218,8 +226,11 @@ export class Copies {
       .filter(({ directory }) => directory !== '')
     const owners = [...new Set(moving.map(({ directory }) => directory))]
     const later = new Date(madeAtOf(copy) + fileTimeTickMs)
-    for (const owner of ['', ...owners]) {
-      const [from, to] = [dependenciesIn(retired, owner), dependenciesIn(copy, owner)]
+    // Null stands for the Python environment of an upload.
+    for (const owner of ['', ...owners, null]) {
+      const placeIn = (each: string): string =>
+        owner === null ? `${each}/code/${environmentFolder}` : dependenciesIn(each, owner)
+      const [from, to] = [placeIn(retired), placeIn(copy)]
       for await (const file of changedFiles(from, madeAtOf(retired), 'node_modules/')) {
         if (owner === '' && owners.some((each) => `node_modules/${file}`.startsWith(`${each}/`))) continue
         const inCopy = path.relative(`${copy}/code`, path.join(to, file))
@@ -383,7 +394,12 @@ export class Copies {
       if (from?.spare !== undefined && fs.existsSync(from.spare)) fs.renameSync(from.spare, staged)
       else {
         const space = new DiskSpace(this.root, reserveBytes, 'package')
-        const tree = await unpackArchive(blobs.stream(archive), `${staged}/code`, { clock, signal, space })
+        const unpack = async (blob: StoredBlob, folder: string): Promise<{ directory: string; tree: PackageTree }> => {
+          const place = `${staged}/${folder}`
+          return { directory: place, tree: await unpackArchive(blobs.stream(blob), place, { clock, signal, space }) }
+        }
+        const code = await unpack(archive, 'code')
+        const tree = archive.dependencies ? await layOver(code, await unpack(archive.dependencies, 'added')) : code.tree
         writeNotes(staged, { own: archive.own === null ? null : ownFilesOf(tree, archive.own) })
         fs.writeFileSync(`${staged}/unflushed`, this.#boot)
       }

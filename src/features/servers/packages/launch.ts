@@ -21,10 +21,18 @@ import { withPackageDirectory } from '../../../model/server/package.ts'
 import { hasUserVolumes, volumeVariable } from '../../../model/server/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { baseAccount, isBase, linkedIn, notesOf, writeNotes, type Archive, type Copy } from './copies.ts'
+import { baseAccount, contentKeyOf, isBase, linkedIn, notesOf, writeNotes, type Archive, type Copy } from './copies.ts'
 import { layoutOf, listCopiesOutside, partsIn, staysOutside, type CopyLayout } from './copy-layout.ts'
 import { layoutKey, termsOf, type Part } from './core/layout.ts'
-import { placeCopy } from './origin.ts'
+import {
+  environmentFolder,
+  installAdviceFor,
+  keepingEnvironment,
+  linkWithDependencies,
+  placeDependencies,
+  pointAtProject,
+} from './environment.ts'
+import { placeCopy, type Placement } from './origin.ts'
 import {
   hasEarlierFiles,
   isNewIn,
@@ -46,14 +54,17 @@ type Account = string | undefined
 type Arrangement = { readonly copy: string; readonly copyAccount: Account; readonly layer: string | undefined }
 type Copies = ReturnType<PackageDisk['openCopies']>
 
-/** An upload has only an archive. */
+type Installed = { readonly build: Build; readonly runtime: Runtime; readonly isPython: boolean }
+
+/** A launcher's package has `installed`. An upload may have `dependencies`. */
 export type Runnable = {
   readonly archive: Archive
-  readonly installed?: { readonly build: Build; readonly runtime: Runtime; readonly isPython: boolean }
+  readonly installed?: Installed
+  readonly dependencies?: Installed & { readonly seesSystemPackages: boolean }
 }
 
-export function spareOf(copies: Copies, server: string, packageId: string, { key }: Archive): string {
-  return copies.at({ server, packageId, launch: `spare-${key.slice(-12)}`, account: undefined })
+export function spareOf(copies: Copies, server: string, packageId: string, archive: Archive): string {
+  return copies.at({ server, packageId, launch: `spare-${contentKeyOf(archive).slice(-12)}`, account: undefined })
 }
 
 /**
@@ -64,11 +75,12 @@ export function launchOf(
   { link, sandbox, volume, trustDomain, isolation }: ConfiguredServer,
   runnable: Runnable,
 ): string {
-  const { archive, installed } = runnable
+  const { archive } = runnable
+  const installed = runnable.installed ?? runnable.dependencies
   const { command, args, env, cwd } = link as Link
   const python = installed?.isPython ? installed.runtime.program : null
   const parts = [
-    archive.key,
+    contentKeyOf(archive),
     python,
     command,
     args,
@@ -102,7 +114,7 @@ export async function prepareLaunch(
 ): Promise<PreparedLaunch> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
-  const { archive, installed } = runnable
+  const { archive, installed, dependencies } = runnable
   const launch = launchOf(given, runnable)
   const isOfUsers = hasUserVolumes(given)
   const spare = spareOf(copies, server, packageId, archive)
@@ -114,14 +126,22 @@ export async function prepareLaunch(
     (copy: string, account: Account, held: readonly Part[]) =>
     (staged: string): void => {
       if (installed?.isPython) linkToPython(`${staged}/code`, installed.runtime)
-      const { links = [], ...placement } = installed
+      if (dependencies?.isPython)
+        linkToPython(`${staged}/code/${environmentFolder}`, dependencies.runtime, dependencies.seesSystemPackages)
+      const { links = [], ...placement }: Placement & { links?: string[] } = installed
         ? placeCopy(`${staged}/code`, `${copy}/code`, Boolean(given.sandbox))
-        : {}
+        : dependencies
+          ? placeDependencies(`${staged}/code`, `${copy}/code`, layoutFor(staged, account, held).isInVolume)
+          : {}
       const own = withLinks(notesOf(staged).own, links)
       writeNotes(staged, { own })
       const notes = { own, trustDomain, ...layoutFor(staged, account, held), ...placement }
-      for (const each of linkedIn(notes))
-        linkToVolume({ copy: staged, ...notes }, each, isBase(account) ? null : volumeOf(given, account))
+      const moveOwnFiles = (): void => {
+        for (const each of linkedIn(notes))
+          linkToVolume({ copy: staged, ...notes }, each, isBase(account) ? null : volumeOf(given, account))
+      }
+      if (dependencies) keepingEnvironment(staged, moveOwnFiles)
+      else moveOwnFiles()
       writeNotes(staged, notes)
     }
   const copyOf = async (account: Account, held: readonly Part[] = []): Promise<string> => {
@@ -178,7 +198,7 @@ export async function prepareLaunch(
     const notes = notesOf(copy)
     const { isInVolume = false, isRewritten } = notes
     // Files that name their own copy differ from node to node.
-    const digest = isRewritten ? sha256Hex(archive.key + copy) : archive.key.slice(-64)
+    const digest = isRewritten ? sha256Hex(contentKeyOf(archive) + copy) : contentKeyOf(archive).slice(-64)
     for (const own of linkedIn(notes)) {
       const { module } = own
       const unstored = (): Copy[] => copies.unstored(given, module).filter((each) => each.account === account)
@@ -200,6 +220,7 @@ export async function prepareLaunch(
       await takeEarlierFiles(place, module)
       pointAtVolume({ copy: layer ?? copy, isInVolume }, own, place)
     }
+    if (dependencies && isInVolume && isRewritten) await pointAtProject(layer ?? copy, placeInVolume(place))
   }
   /**
    * The last start from each copy. A copy from which a process has failed to start is repaired, but only once until the
@@ -250,7 +271,7 @@ export async function prepareLaunch(
       const cwd = link.cwd ?? (volume?.home ? place : null)
       const located = installed
         ? installedLink({ ...link, cwd }, code, installed)
-        : uploadedLink(link, code, isInVolume ? placeInVolume(place) : code)
+        : uploadedLink(link, { code, root: isInVolume ? placeInVolume(place) : code }, dependencies)
       return located.package
         ? { ...located, package: { ...located.package, layer, shownAt, notice, warnings } }
         : located
@@ -272,11 +293,7 @@ export type LaunchPorts = {
   readonly log: ChildOptions['log']
 }
 
-function installedLink(
-  link: Link,
-  code: string,
-  { build, runtime, isPython }: NonNullable<Runnable['installed']>,
-): Link {
+function installedLink(link: Link, code: string, { build, runtime, isPython }: Installed): Link {
   const read = readLauncherCommand(link.command, link.args)
   if (typeof read === 'string') throw new OperatingError('bad-request', `package: ${read}`)
   const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
@@ -300,21 +317,28 @@ function installedLink(
 }
 
 /** `root` is where the uploaded files are. */
-function uploadedLink(link: Link, code: string, root: string): Link {
+function uploadedLink(
+  link: Link,
+  { code, root }: Record<'code' | 'root', string>,
+  dependencies: Installed | undefined,
+): Link {
   const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
   const bin = path.join(root, 'node_modules/.bin')
   const given = fs.existsSync(bin) ? { ...link.env, PATH: `${bin}:${searchPath}` } : link.env
-  return {
+  const located = {
     ...link,
     args: link.args.map((arg) => withPackageDirectory(arg, root)),
     cwd: path.resolve(root, link.cwd ?? '.'),
     env: Object.fromEntries(Object.entries(given).map(([name, value]) => [name, withPackageDirectory(value, root)])),
-    package: { directory: code, programs: [] },
   }
+  const ready = dependencies ? linkWithDependencies(located, link, { code, root, ...dependencies }) : located
+  const programs = dependencies ? [dependencies.runtime.program] : []
+  const missingModuleAdvice = installAdviceFor(link, root, dependencies !== undefined)
+  return { ...ready, package: { directory: code, programs, missingModuleAdvice } }
 }
 
-function linkToPython(environment: string, { program: python, kind }: Runtime): void {
-  const settings = `home = ${path.dirname(python)}\ninclude-system-site-packages = false\nrelocatable = true\n`
+function linkToPython(environment: string, { program: python, kind }: Runtime, seesSystemPackages = false): void {
+  const settings = `home = ${path.dirname(python)}\ninclude-system-site-packages = ${seesSystemPackages}\nrelocatable = true\n`
   fs.writeFileSync(path.join(environment, 'pyvenv.cfg'), settings, { flag: 'wx' })
   fs.mkdirSync(path.join(environment, 'bin'), { recursive: true })
   for (const name of ['python', 'python3', ...(/python3\.\d+$/.exec(kind) ?? [])])

@@ -6,6 +6,7 @@ import type { BlobStore } from '../../../blobs/store.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { readLauncherCommand } from '../../../model/server/launcher-command.ts'
+import { readProjectCommand } from '../../../model/server/project-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { hasUserVolumes, refersToVolume } from '../../../model/server/volume.ts'
 import type { WrittenCopy } from '../volumes/per-user/left-files.ts'
@@ -17,9 +18,10 @@ import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
-import { isBase, type Copy } from './copies.ts'
+import { isBase, type Archive, type Copy } from './copies.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
+import { installerProgramOf } from './install/installer.ts'
 import { termsOf, type Part } from './core/layout.ts'
 import { differsOnlyInLimit, launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
@@ -41,6 +43,7 @@ import { SavedLayers } from './saved-layers.ts'
 import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
 
 export type MachinePorts = ProcessPorts &
+  Pick<InstallPorts, 'pythonsOfNodes'> &
   Omit<LaunchPorts, 'copies'> & {
     readonly disk: PackageDisk
     readonly dataDir: string
@@ -53,6 +56,11 @@ export type MachinePorts = ProcessPorts &
     readonly keptPackages: () => readonly PackageUse[]
     readonly pool: Pick<Pool, 'ownedBy'>
   }
+
+/** As in a `PackageStatus`. */
+type Code = { readonly stored: string; readonly codeUpload?: string | undefined }
+
+const notStored = (): OperatingError => new OperatingError('not-found', 'its package is no longer stored')
 
 /** As many as a server has versions. */
 const launchesMax = 10
@@ -92,31 +100,33 @@ export class LocalMachine implements Machine, PackageProvider {
     this.#expiryTimer.cancel()
   }
 
-  hasInstaller({ link }: ConfiguredServer): boolean {
-    const command = link.kind === 'stdio' ? readLauncherCommand(link.command, link.args) : ''
-    if (link.kind !== 'stdio' || typeof command === 'string') return false
-    const installer = link.command.replace(/[^/]*$/, command.installer)
-    return this.#ports.disk.hasProgram(installer, link.env['PATH'])
+  hasInstaller({ link, package: settings }: ConfiguredServer): boolean {
+    if (link.kind !== 'stdio') return false
+    const command = settings?.install ? readProjectCommand(link) : readLauncherCommand(link.command, link.args)
+    if (typeof command === 'string') return false
+    return this.#ports.disk.hasProgram(installerProgramOf(link.command, command), link.env['PATH'])
   }
 
-  async install(order: Omit<InstallOrder, 'scratch'>): Promise<Outcome> {
+  async install(order: Omit<InstallOrder, 'scratch' | 'upload'>): Promise<Outcome> {
     try {
       const { install } = this.#ports.disk
       const log = this.#ports.log.child(order.server instanceof OperatingError ? {} : { server: order.server.name })
       const blobs = interruptible(this.#ports.blobs, order.signal)
       const ports = { ...this.#ports, blobs, stopping: this.#stopping.signal, log: quieter(log) }
-      return await install({ ...order, scratch: this.#copies.scratch() }, ports)
+      const digest = order.server instanceof OperatingError ? undefined : order.server.package?.upload
+      const upload = digest === undefined ? undefined : this.#uploadArchive(digest)
+      return await install({ ...order, upload, scratch: this.#copies.scratch() }, ports)
     } catch (error) {
       return { kind: 'failed', error: describeError(error), output: [] }
     }
   }
 
-  async hold({ version, packageStatus: { id, stored } }: Want): Promise<Holding> {
+  async hold({ version, packageStatus: { id, stored, codeUpload } }: Want): Promise<Holding> {
     const resolved = version.resolve()
     const server = 'server' in resolved ? resolved.server : undefined
     let kind = anyKind
     try {
-      const found = await this.#runnable(stored ?? '', server)
+      const found = await this.#runnable({ stored: stored ?? '', codeUpload }, server)
       kind = found.kind
       if (found.runnable === null || id === null) return { kind, isReady: false, problem: null }
       const { archive } = found.runnable
@@ -135,12 +145,11 @@ export class LocalMachine implements Machine, PackageProvider {
   }
 
   async prepare(server: ConfiguredServer, stopped: Signal): ReturnType<PackageProvider['prepare']> {
-    const stored = server.package?.upload ?? server.packageId
     // The runner replaces an instance without a package as soon as there is one.
-    if (!server.packageId || !stored) return new Promise(() => undefined)
+    if (!server.packageId) return new Promise(() => undefined)
     for (;;) {
       const change = this.#nextChange(stopped)
-      const { runnable } = await this.#runnable(stored, server).catch((error: unknown) => {
+      const { runnable } = await this.#runnable(this.#codeOf(server), server).catch((error: unknown) => {
         change.cancel()
         throw error
       })
@@ -190,13 +199,16 @@ export class LocalMachine implements Machine, PackageProvider {
     return { hidden: [...hidden], setAside: [...setAside], renamed: [...renamed], left }
   }
 
-  async filesLostBy({ server: name, hasPackage, upload, terms }: UpdateQuery): Promise<LostFiles | null> {
+  async filesLostBy({ server: name, hasPackage, upload, installs, terms }: UpdateQuery): Promise<LostFiles | null> {
     const {
       server,
       copies: [used],
     } = this.#serving(name)
     if (!server?.volume || used === undefined) return null
-    const archive = upload === null ? undefined : (await this.#runnable(upload)).runnable?.archive
+    // The next version's node_modules is not installed yet, so the present one stands for it.
+    const present = installs ? await this.#runnableOf(server) : null
+    const dependencies = present?.dependencies?.isPython === false ? present.archive.dependencies : undefined
+    const archive = upload === null ? undefined : { ...this.#uploadArchive(upload), dependencies }
     const volume = hasUserVolumes(server) ? null : this.#ports.volumeOf(server, undefined)
     const code = archive ?? (hasPackage ? 'installed' : null)
     const files = await this.#ports.disk.filesLostBy(this.#copies, { copy: used.directory, volume }, { code, terms })
@@ -297,7 +309,7 @@ export class LocalMachine implements Machine, PackageProvider {
 
   /** Null unless this node could start the definition now. */
   #runnableOf(server: ConfiguredServer): Promise<Runnable | null> {
-    return this.#runnable(server.package?.upload ?? server.packageId ?? '', server).then(
+    return this.#runnable(this.#codeOf(server), server).then(
       ({ runnable }) => runnable,
       () => null,
     )
@@ -412,17 +424,36 @@ export class LocalMachine implements Machine, PackageProvider {
   }
 
   /** `runnable` is null until there is a build for this node's kind. Throws if the node could run none. */
-  async #runnable(stored: string, server?: ConfiguredServer): Promise<{ kind: string; runnable: Runnable | null }> {
+  async #runnable(
+    { stored, codeUpload }: Code,
+    server?: ConfiguredServer,
+  ): Promise<{ kind: string; runnable: Runnable | null }> {
     const { uploads, packages } = this.#ports.state.tables
-    const upload = uploads.get(stored)
-    if (upload !== undefined)
-      return { kind: anyKind, runnable: { archive: { key: uploadKey(stored), bytes: upload.bytes, own: '' } } }
+    if (uploads.has(stored)) return { kind: anyKind, runnable: { archive: this.#uploadArchive(stored) } }
     const found = packages.get(stored)
-    if (found === undefined) throw new OperatingError('not-found', 'its package is no longer stored')
+    if (found === undefined) throw notStored()
     const runtime = await this.#ports.disk.runtimeOf(found, server)
     const build = buildFor(found, runtime.kind)
-    const isPython = found.python !== null
-    return { kind: runtime.kind, runnable: build ? { archive: build, installed: { build, runtime, isPython } } : null }
+    const { kind } = runtime
+    if (build === undefined) return { kind, runnable: null }
+    const installed = { build, runtime, isPython: found.python !== null }
+    if (codeUpload === undefined) return { kind, runnable: { archive: build, installed } }
+    const archive = { ...this.#uploadArchive(codeUpload), dependencies: build }
+    const seesSystemPackages = found.project?.seesSystemPackages === true
+    return { kind, runnable: { archive, dependencies: { ...installed, seesSystemPackages } } }
+  }
+
+  /** The `packageId` of an upload is its request. */
+  #codeOf({ package: settings, packageId }: ConfiguredServer): Code {
+    if (!settings?.install) return { stored: settings?.upload ?? packageId ?? '' }
+    const stored = this.#ports.state.tables.resolutions.get(packageId ?? '')?.package ?? ''
+    return { stored, codeUpload: settings.upload }
+  }
+
+  #uploadArchive(digest: string): Archive {
+    const upload = this.#ports.state.tables.uploads.get(digest)
+    if (upload === undefined) throw notStored()
+    return { key: uploadKey(digest), bytes: upload.bytes, own: '' }
   }
 
   #nextChange(stopped: Signal): { readonly promise: Promise<void>; cancel(): void } {
@@ -448,6 +479,7 @@ function interruptible(blobs: InstallPorts['blobs'], signal: AbortSignal): Insta
     })
   return {
     write: (...args) => blobs.write(...args),
+    stream: (...args) => blobs.stream(...args),
     read: (...args) => unlessAborted(() => blobs.read(...args)),
     replicate: (...args) => unlessAborted(() => blobs.replicate(...args)),
   }

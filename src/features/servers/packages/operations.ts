@@ -9,6 +9,15 @@ export const packageView = z.object({
   digest: z.string().describe('The SHA-256 hash of the stored archive.'),
   bytes: z.int().describe('The size of the stored archive.'),
   nodes: z.array(z.string()).describe('The nodes that can start it without a registry.'),
+  dependencies: z
+    .object({
+      source: z.string().describe('The file that declares them.'),
+      python: z.string().nullable().describe('The Python that they were first installed for. Null for npm.'),
+      digest: z.string().describe('The SHA-256 hash of their archive. A change of code alone keeps it.'),
+      bytes: z.int(),
+    })
+    .optional()
+    .describe('What the cluster has installed for an upload with `package.install`.'),
 })
 
 export const installSteps = ['resolving', 'downloading', 'building', 'storing'] as const

@@ -12,6 +12,7 @@ import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { packageDirectory } from '../volumes/core/exclusions.ts'
 import type { Part } from './core/layout.ts'
 import type { PackageTree } from './core/tree.ts'
+import { environmentFolder } from './environment.ts'
 import { copyFile, entriesOf, filesBelow, isReal, kindOf, makeParents } from './safe-paths.ts'
 import { adoptFiles, readStamp, replaceCode, type Conflict } from './stored-code.ts'
 
@@ -197,7 +198,7 @@ export function writtenFiles(copy: string, own: OwnFiles, countMax: number): str
     for (const entry of fs.readdirSync(path.join(root, at), { withFileTypes: true })) {
       const file = at + entry.name
       left -= 1
-      if (entry.name === 'node_modules' || isDisposable(entry.name)) continue
+      if (entry.name === 'node_modules' || file === environmentFolder || isDisposable(entry.name)) continue
       if (entry.isDirectory()) pending.push(`${file}/`)
       else if (entry.isFile() && isWritten(file) && found.push(file) >= countMax) return found
     }

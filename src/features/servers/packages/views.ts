@@ -1,5 +1,6 @@
 /** A server's package and its install, as the API shows them. */
 import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { dependenciesPrefix } from '../../../model/server/package.ts'
 import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { PlanNode } from '../placement/core/model.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
@@ -13,6 +14,9 @@ export type Progress = { readonly step: InstallStep; readonly output: readonly s
 
 /** Null if the node is not working on the job. */
 export const readProgress: RpcMethod<{ job: string }, Progress | null> = { name: 'packages.progress' }
+
+/** The versions of Python that a node has. */
+export const readPythons: RpcMethod<null, readonly string[]> = { name: 'packages.pythons' }
 
 /** How many files a warning names. */
 export const namedFilesMax = 10
@@ -47,6 +51,8 @@ export type UpdateQuery = {
   readonly server: ServerName
   readonly hasPackage: boolean
   readonly upload: string | null
+  /** Whether the cluster installs that upload's dependencies. */
+  readonly installs?: boolean
   readonly terms: Terms
 }
 
@@ -71,13 +77,18 @@ export function packageViewOf(
 ): PackageView | null {
   const tables = registry.packages?.tables
   const stored = packageStatus?.stored ?? null
-  if (tables === undefined || stored === null) return null
-  const { name = null, version = null, builds = {} } = tables.packages.get(stored) ?? {}
+  if (tables === undefined || packageStatus === undefined || stored === null) return null
+  const { name = null, version = null, builds = {}, project, python = null } = tables.packages.get(stored) ?? {}
   const [{ key, bytes } = { key: stored, bytes: tables.uploads.get(stored)?.bytes ?? 0 }] = Object.values(builds)
   const nodes = tables.holdings
-    .entries({ prefix: `${stored}/` })
-    .flatMap(([holder, { isReady }]) => (isReady ? [holder.slice(stored.length + 1) as NodeId] : []))
-  return { name, version, digest: key.slice(-64), bytes, nodes: nodes.filter(reachable) }
+    .keys({ prefix: `${stored}/` })
+    .map((holder) => holder.slice(stored.length + 1) as NodeId)
+    .filter((node) => packageStatus.isReadyOn(node) && reachable(node))
+  const archive = { digest: key.slice(-64), bytes }
+  const { codeUpload } = packageStatus
+  if (codeUpload === undefined || project === undefined) return { name, version, ...archive, nodes }
+  const upload = { digest: codeUpload, bytes: tables.uploads.get(codeUpload)?.bytes ?? 0 }
+  return { name: null, version: null, ...upload, nodes, dependencies: { source: project.source, python, ...archive } }
 }
 
 type Shown = { package: PackageView | null; install: InstallView | null; isInstalling: boolean; warnings: string[] }
@@ -96,6 +107,9 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   const running = entry.package?.stored === null ? (entry.update?.previous ?? entry).package : entry.package
   if (note !== undefined)
     warnings.push(`it keeps its installed package, because the search for a newer one failed: ${note}`)
+  // An update that mends the lock file must not repeat the warning about the version that it replaces.
+  const stale = tables.packages.get(entry.package?.stored ?? '')?.project?.note
+  if (stale !== undefined) warnings.push(`${dependenciesPrefix}: ${stale}`)
   const shown = { package: packageViewOf(parts, running), warnings }
   const key = refresh ? pendingRefresh(tables, refresh) : next && pendingJob(tables, next, next === entry.package)
   if (!key || entry.disabled) return { ...shown, install: null, isInstalling: false }

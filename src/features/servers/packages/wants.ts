@@ -60,7 +60,11 @@ export function packagesOfRemoved({ versions }: RemovedServer): PackageUse[] {
 
 /** The `packageId` of each copy that these references may have. */
 export function copyIdsOf({ resolutions }: PackageTables, uses: readonly PackageUse[]): Set<string> {
-  return new Set(uses.map(({ request }) => resolutions.get(request)?.package ?? request))
+  return new Set(
+    uses.map(({ request, upload }) =>
+      upload === undefined ? (resolutions.get(request)?.package ?? request) : request,
+    ),
+  )
 }
 
 function usesOf(registrations: readonly Registration[]): PackageUse[] {

@@ -247,9 +247,11 @@ export class RegistryChanges {
   async resolveAgain(name: string, { request }: Write): Promise<{ resolving?: boolean; warnings?: string[] }> {
     const registry = this.#registry
     const entry = registry.entries.get(name)
-    if (entry?.package === undefined || entry.policy.package?.upload !== undefined) return {}
+    const { upload, install } = entry?.policy.package ?? {}
+    if (entry?.package === undefined || (upload !== undefined && !install)) return {}
     await retryInstalls(registry, entry.package.request)
-    if (entry.package.stored === null || entry.update !== undefined) return { resolving: entry.package.stored === null }
+    if (entry.package.stored === null || entry.update !== undefined || install)
+      return { resolving: entry.package.stored === null }
     const resolved = entry.resolve()
     const server = 'server' in resolved ? resolved.server : undefined
     if (server !== undefined && !isFloating(server)) return { resolving: false }

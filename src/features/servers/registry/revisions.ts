@@ -2,7 +2,7 @@ import { spreadsUsers, type ConfiguredServer } from '../../../model/server/confi
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
-import { withNamedHosts } from '../../../model/server/server-defaults.ts'
+import { withNamedHosts, withoutDeclinedInstall } from '../../../model/server/server-defaults.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { lostAllowances } from './allowances.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
@@ -51,8 +51,10 @@ export class Revisions {
     { disabled, package: packaged, api, ...rest }: Entry,
     earlierDigest?: string | null,
   ): Promise<Prepared> {
-    // An older node could not read an entry with `package: false` or `api: false`.
-    const switches = Object.entries({ package: packaged, api }).filter(([, value]) => (value ?? false) !== false)
+    // An older node could not read an entry with `package: false`, `package.install: false` or `api: false`.
+    const switches = Object.entries({ package: withoutDeclinedInstall(packaged), api }).filter(
+      ([, value]) => (value ?? false) !== false,
+    )
     const entry = { ...rest, ...Object.fromEntries(switches) }
     let checked = checkEntry(name, entry, this.#registry)
     requireSendableHeaders(checked.server)

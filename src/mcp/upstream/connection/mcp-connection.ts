@@ -38,6 +38,8 @@ import { IncomingMessages } from './incoming-messages.ts'
  */
 export type ConnectionOptions = {
   readonly server: string
+  /** Whether the server is a process that the node has started. */
+  readonly isCommand?: boolean
   /** The client identity sent in `initialize`. */
   readonly identity: Identity
   readonly roots: () => ServerRoots
@@ -132,7 +134,7 @@ export class McpConnection {
       ended: (end) => this.#onEnded(end),
     })
     this.#requests = new Requests(
-      { server, clock, random, transit, answered: (call) => this.tasks.answered(call) },
+      { server, isCommand: options.isCommand, clock, random, transit, answered: (call) => this.tasks.answered(call) },
       this.#link,
     )
     this.#incoming = new IncomingMessages(options, {

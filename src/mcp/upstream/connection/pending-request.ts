@@ -52,6 +52,10 @@ export type PendingEvents = {
   settled(pending: Pending): void
 }
 
+/** A server that was written to listen on a port starts well, and never reads its input. */
+const silentCommandAdvice =
+  '; a command must speak MCP over stdio, so if it listens on a port, switch it to stdio, or run it yourself and add its URL; otherwise raise startTimeoutMs'
+
 type PendingOptions = {
   readonly id: number
   readonly clock: Clock
@@ -193,9 +197,10 @@ export class Pending implements Flow {
   }
 
   /** The end of a timeout's message, which names the setting that would have given the request more time. */
-  timeoutAdvice(): string {
+  timeoutAdvice(isCommand: boolean): string {
     const { leftMs, leftMaxMs } = this.#time
-    if (this.method === 'initialize') return '; raise startTimeoutMs if it needs longer'
+    if (this.method === 'initialize')
+      return isCommand ? silentCommandAdvice : '; raise startTimeoutMs if it needs longer'
     if (leftMaxMs <= leftMs || !isWork(this.method) || this.wantsTask) return ''
     if (this.#deadline >= this.#startedAt + leftMaxMs) return '; raise timeoutMaxMs if it needs longer'
     if (this.expectsProgress || this.#isExtended) return ''

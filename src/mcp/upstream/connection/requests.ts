@@ -42,6 +42,7 @@ export type InFlightCall = {
 
 export type RequestsOptions = {
   readonly server: string
+  readonly isCommand?: boolean | undefined
   readonly clock: Clock
   readonly random: Random
   readonly transit?: Transit | undefined
@@ -277,7 +278,7 @@ export class Requests {
     if (pending.isBroken) return this.#malformed(pending, pending.fault ?? '')
     const hint =
       pending.fault === null
-        ? pending.timeoutAdvice()
+        ? pending.timeoutAdvice(this.#options.isCommand === true)
         : `, but sent a malformed message meanwhile: ${pending.fault}; the node logs it as upstream-rubbish`
     return unknownOutcome(server, `did not answer ${label} within ${ms} ms${hint}`)
   }

@@ -339,6 +339,7 @@ export class ConnectionLoop {
     const connection = new McpConnection({
       ...this.#options,
       server: server.name,
+      isCommand: server.link.kind === 'stdio',
       overtimeMs: () => (attempt.start === null ? 0 : pool.startTurns.overtimeMs(attempt.start)),
       openLink: (events) => links.open(events),
       ended: (_, end) => this.#lose(attempt, `server ${server.name} ${end.reason}`, end.kind),

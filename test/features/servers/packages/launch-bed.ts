@@ -19,12 +19,16 @@ import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { directoryWith, tarOf } from './archives.ts'
 
-/** `-> TARGET` is a symbolic link. With `installed`, it is a package from npm, and that is its own directory. */
+/**
+ * `-> TARGET` is a symbolic link. With `installed`, it is a package from npm, and that is its own directory.
+ * `dependencies` are the files that the cluster has installed for an upload.
+ */
 export type Version = {
   readonly files: Record<string, string>
   readonly command: readonly string[]
   readonly env?: Record<string, string>
   readonly installed?: string
+  readonly dependencies?: Record<string, string>
 }
 
 export const bytesMax = 40_000
@@ -35,6 +39,8 @@ export class LaunchBed {
   volume: string
   /** The directory from which the running version finds `node_modules`. */
   root: string
+  /** The command as it would run. */
+  located
   #copies: Copies
   #copy: string
   #terms: Terms
@@ -54,6 +60,7 @@ export class LaunchBed {
     this.#isExcluded = exclusionOf(launch.server.volume.exclude)
     this.#terms = termsOf(server, this.featureLevel)
     this.#copy = path.dirname(located.package.directory)
+    this.located = located
     this.root = version.installed ? located.package.directory : located.cwd
   }
 
@@ -76,13 +83,19 @@ export class LaunchBed {
     fs.cpSync(from, this.volume, { recursive: true, verbatimSymlinks: true, filter })
   }
 
+  /** A process finds its Python environment by a variable, and everything else from its working directory. */
+  #placeOf(file: string): string {
+    const [, inEnvironment] = file.split('.quorate-env/')
+    return inEnvironment ? path.join(this.located.env.VIRTUAL_ENV, inEnvironment) : path.join(this.root, file)
+  }
+
   read(file: string): string | null {
-    const place = path.join(this.root, file)
+    const place = this.#placeOf(file)
     return fs.existsSync(place) && fs.statSync(place).isFile() ? fs.readFileSync(place, 'utf8') : null
   }
 
   write(file: string, text: string): void {
-    const place = path.join(this.root, file)
+    const place = this.#placeOf(file)
     fs.mkdirSync(path.dirname(place), { recursive: true })
     fs.writeFileSync(place, text)
     // A real process needs longer to start than a tick of the file system's clock.
@@ -147,13 +160,14 @@ export class LaunchBed {
     this.#copies = new Copies(dataDir, { blobs, clock: realClock })
   }
 
-  #definitionOf({ files, command: [command, ...args], env = {}, installed }: Version) {
-    const digest = sha256Hex(JSON.stringify(files))
-    const members = Object.entries(files).map(([name, text]) =>
-      text.startsWith('-> ') ? { path: name, type: 'SymbolicLink', linkpath: text.slice(3) } : { path: name, text },
-    )
-    const archive = { key: `packages/${digest}`, own: installed ?? '' }
-    this.#archives.set(archive.key, tarOf(members))
+  #definitionOf({ files, command: [command, ...args], env = {}, installed, dependencies }: Version) {
+    const digest = sha256Hex(JSON.stringify([files, dependencies]))
+    const isPython = command === 'uv'
+    const archive = {
+      ...this.#stored(files),
+      own: installed ?? '',
+      dependencies: dependencies && this.#stored(dependencies),
+    }
     const server = {
       name: 'notes',
       packageId: digest,
@@ -162,6 +176,16 @@ export class LaunchBed {
       link: { kind: 'stdio', command, args, env, cwd: null },
     }
     const build = { program: `${installed}/index.js`, directories: {} }
-    return { server, runnable: { archive, ...(installed && { installed: { build, runtime: { program: 'node' } } }) } }
+    const parts = { build, isPython, runtime: { program: process.execPath, kind: 'any' } }
+    return { server, runnable: { archive, installed: installed && parts, dependencies: dependencies && parts } }
+  }
+
+  #stored(files: Record<string, string>) {
+    const members = Object.entries(files).map(([name, text]) =>
+      text.startsWith('-> ') ? { path: name, type: 'SymbolicLink', linkpath: text.slice(3) } : { path: name, text },
+    )
+    const key = `packages/${sha256Hex(JSON.stringify(files))}`
+    this.#archives.set(key, tarOf(members))
+    return { key }
   }
 }

@@ -82,7 +82,7 @@ describe('the warnings about an upload', () => {
   async function review(files: Files, programs: string[] = []): Promise<string[]> {
     const directory = directoryWith(files)
     const machine = { platform: 'linux', arch: 'x64', abi: '115' }
-    return reviewUpload(directory, await scanDirectory(directory, { clock }), programs, machine)
+    return reviewUpload(directory, await scanDirectory(directory, { clock }), programs, { machine })
   }
   const binary = (hex: string, text = ''): Buffer =>
     Buffer.concat([Buffer.from(hex.padEnd(128, '0'), 'hex'), Buffer.from(text)])

@@ -18,6 +18,22 @@ const shipped = {
 }
 const script: Version = { files: shipped, command: ['node', 'main.js'] }
 const published: Version = { files: shipped, command: ['node', `${memory}/index.js`] }
+const { 'main.js': _main, ...modules } = shipped
+const site = '.quorate-env/lib/python3.12/site-packages'
+const python: Version = {
+  files: { 'src/app/__init__.py': 'code' },
+  command: ['uv', 'run', 'app'],
+  dependencies: {
+    '.quorate-env/bin/app': 'code',
+    [`${site}/store/__init__.py`]: 'code',
+    [`${site}/app.pth`]: '/built/project/src\n',
+    [`${site}/finder.py`]: '/built/project/src/app',
+    '.quorate-install.json': JSON.stringify({
+      builtAt: '/built/project',
+      files: [`${site}/app.pth`, `${site}/finder.py`],
+    }),
+  },
+}
 const workspaceLink = { 'node_modules/workspace': '-> ../main.js' }
 const withFiles = (version: Version, files: object): Version => ({ ...version, files: { ...version.files, ...files } })
 
@@ -28,18 +44,28 @@ describe('a generated history', () => {
     { own: memory, version: published },
     { own: memory, version: { files: shipped, command: ['memory'] } },
     { own: memory, version: { files: shipped, command: ['npx', '-y', '@scope/memory'], installed: memory } },
+    { own: '.', version: { ...script, files: { 'main.js': 'code' }, dependencies: modules } },
+    {
+      own: memory,
+      version: { ...published, files: { 'main.js': 'code' }, dependencies: modules },
+      isOwnInstalled: true,
+    },
+    { own: '.', version: python },
   ]
 
-  it.each(seedsOf(bySuite(24, 1000)))(
+  it.each(seedsOf(bySuite(42, 1750)))(
     'loses no write without a warning: seed %i',
     { timeout: 60_000 },
     async (seed) => {
       const random = new Random(seed)
       const pick = <Item>(items: readonly Item[]): Item => items[random.uint32() % items.length]
-      const { own, version: first } = servers[seed % servers.length]
+      const { own, version: first, isOwnInstalled } = servers[seed % servers.length]
       const inOwn = ['own.db', 'data/deep.db', 'seed.json'].map((file) => path.join(own, file))
-      const places = [...inOwn, 'node_modules/store/store.db', `${memory}/node_modules/nested/nested.db`]
-      const plain = withFiles(first, { [inOwn[2]]: 'seed' })
+      const inModules = ['node_modules/store/store.db', `${memory}/node_modules/nested/nested.db`]
+      const places = [...inOwn, ...(first === python ? [`${site}/store/store.db`] : inModules)]
+      const withOwn = (version: Version, files: object): Version =>
+        isOwnInstalled ? { ...version, dependencies: { ...version.dependencies, ...files } } : withFiles(version, files)
+      const plain = withOwn(first, { [inOwn[2]]: 'seed' })
       const tooLarge = { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.6) }
       const nextVersion = (step: number): Version => {
         const files = pick([
@@ -52,7 +78,9 @@ describe('a generated history', () => {
           workspaceLink,
           {},
         ])
-        return { ...withFiles(plain, files), env: pick([{}, told]) }
+        const next = withOwn(plain, files)
+        const upgraded = next.dependencies && pick([{}, { [`${path.dirname(places[3])}/new`]: `code ${step}` }])
+        return { ...next, dependencies: upgraded && { ...next.dependencies, ...upgraded }, env: pick([{}, told]) }
       }
 
       const bed = new LaunchBed()
@@ -88,8 +116,10 @@ describe('a generated history', () => {
         const { hidden, setAside } = await bed.warnings()
         // Nothing may change if the same version runs on the same node again.
         const mayLose = ['move', 'update', 'rollback'].includes(event)
-        // The size of a package from npm is known only once it is installed.
-        const names = mayLose ? [...stray, ...planned, ...setAside, ...(next.installed ? hidden : [])] : []
+        // The size and the links of a package are known only once it is installed.
+        const names = mayLose
+          ? [...stray, ...planned, ...setAside, ...(next.installed || next.dependencies ? hidden : [])]
+          : []
         expect(
           lost().filter((file) => !isNamed(file, names)),
           history.join('\n'),
@@ -98,6 +128,38 @@ describe('a generated history', () => {
       }
     },
   )
+})
+
+describe('an upload whose dependencies the cluster has installed', () => {
+  it.each([
+    ['in the volume', {}],
+    ['in its copy', told],
+  ])('runs its console script, which finds the project %s', async (_, env) => {
+    const bed = new LaunchBed()
+    await bed.start({ ...python, env })
+    bed.move()
+    await bed.start({ ...python, env })
+    const { command, cwd, env: variables } = bed.located
+    expect(command).toBe(`${variables.VIRTUAL_ENV}/bin/app`)
+    const listed = path.resolve(variables.VIRTUAL_ENV, '..', site, bed.read(`${site}/app.pth`).trim())
+    const found = [`${listed}/app`, bed.read(`${site}/finder.py`)].map((each) => fs.realpathSync(each))
+    expect(found).toEqual([`${cwd}/src/app`, `${cwd}/src/app`])
+    expect(await bed.warnings()).toEqual({ stray: [], hidden: [], setAside: [] })
+  })
+
+  it('keeps its environment out of the volume, and leaves a .venv there alone', async () => {
+    const bed = new LaunchBed()
+    await bed.start({ ...python, dependencies: undefined })
+    bed.write('.venv/pyvenv.cfg', 'of uv run')
+    await bed.start(python)
+    expect(fs.readdirSync(`${bed.volume}/.package/main`).toSorted()).toEqual(['.venv', 'src'])
+  })
+
+  it("replaces the upload's own node_modules whole", async () => {
+    const bed = new LaunchBed()
+    await bed.start({ ...script, dependencies: { 'node_modules/store/index.js': 'for this node' } })
+    expect([bed.read('node_modules/store/index.js'), bed.read(`${memory}/index.js`)]).toEqual(['for this node', null])
+  })
 })
 
 describe('a published server that is uploaded with its dependencies', () => {

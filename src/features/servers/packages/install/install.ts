@@ -4,13 +4,14 @@
  */
 import fs from 'node:fs'
 import path from 'node:path'
-import { hashOf } from '../../../../blobs/keys.ts'
+import { hashOf, type StoredBlob } from '../../../../blobs/keys.ts'
 import type { BlobStore } from '../../../../blobs/store.ts'
 import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { withCredentialValues } from '../../../../model/server/credential-references.ts'
 import { readLauncherCommand } from '../../../../model/server/launcher-command.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
 import { installTimeoutMsDefault } from '../../../../model/server/package.ts'
+import { readProjectCommand } from '../../../../model/server/project-command.ts'
 import { isWithin } from '../../../../model/server/sandbox.ts'
 import { installedToolsOf } from '../../../../process/sandbox/installed-tools.ts'
 import { npmVariables } from '../../../../process/site/npmrc.ts'
@@ -26,6 +27,7 @@ import { packagePrefix, type Build, type Outcome, type Package } from '../../reg
 import type { Progress } from '../views.ts'
 import type { Installed, Installer } from './installer.ts'
 import { npmInstaller } from './npm.ts'
+import { openProject, type Project } from './project/project.ts'
 import { uvInstaller } from './uv.ts'
 import { failure, MissingProgram, Workspace, type InstallSubject, type ProcessPorts } from './workspace.ts'
 
@@ -37,7 +39,12 @@ export type InstallOrder = {
   readonly origin: 'file' | 'entry' | 'update'
   /** Set for a further build. */
   readonly builds?: Package | undefined
-  /** The installed package that stays if the result is the same, or if there is none. */
+  /** Set if the package is to hold the dependencies of this upload. */
+  readonly upload?: StoredBlob | undefined
+  /**
+   * The installed package that stays if the result is the same, or if there is none. For an upload, it stays only if the
+   * install would read the same, because new code must never run with old dependencies.
+   */
   readonly basis?: { readonly id: string; readonly package: Package } | undefined
   /** A directory that does not exist yet. */
   readonly scratch: string
@@ -46,7 +53,11 @@ export type InstallOrder = {
 }
 
 export type InstallPorts = ProcessPorts & {
-  readonly blobs: Pick<BlobStore, 'write' | 'replicate' | 'read'>
+  readonly blobs: Pick<BlobStore, 'write' | 'replicate' | 'read' | 'stream'>
+  /** Free disk space that unpacking an upload must leave. */
+  readonly reserveBytes: number
+  /** Of the members that answer. Never rejects. */
+  readonly pythonsOfNodes: () => Promise<{ readonly node: string; readonly versions: readonly string[] }[]>
   /** The node stops. Its next start deletes what the install has left. */
   readonly stopping: AbortSignal
 }
@@ -69,14 +80,7 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
     const remedy = remedyOf(workspace, order)
     const output = [...workspace.output]
     const runtime = await describeRuntime(workspace, order.signal, ports)
-    const { command } = workspace.subject.link
-    const optOut = order.origin === 'file' ? 'set package: false' : 'use --no-package'
-    const launcher = path.basename(command)
-    // Without its launcher, the server could not run outside a package either.
-    const ending =
-      error instanceof MissingProgram
-        ? `${runtime}; install ${launcher} on the nodes, or in their image`
-        : `${runtime}; to run ${launcher} itself on each node, ${optOut}`
+    const ending = runtime + wayOut(workspace.subject, order, error instanceof MissingProgram)
     const warnings = Array.from(workspace.warnings, (each) => `; ${each}`)
       .join('')
       .slice(0, errorLengthMax)
@@ -89,12 +93,24 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
   }
 }
 
+function wayOut({ link, command }: InstallSubject, { origin }: InstallOrder, isMissingProgram: boolean): string {
+  const isUpload = 'form' in command
+  const launcher = isUpload ? command.installer : path.basename(link.command)
+  // Without its launcher, the server could not run outside a package either.
+  if (isMissingProgram) return `; install ${launcher} on the nodes, or in their image`
+  // Only a launcher would install by itself. `python` and `node` would just lack their modules.
+  if (isUpload && command.form !== 'uv run') return ''
+  const [key, flag] = isUpload ? ['package.install', '--no-install'] : ['package', '--no-package']
+  return `; to run ${launcher} itself on each node, ${origin === 'file' ? `set ${key}: false` : `use ${flag}`}`
+}
+
 export function subjectOf(given: ConfiguredServer | OperatingError): InstallSubject {
   if (given instanceof OperatingError) throw given
   const server = withCredentialValues(given)
   const { link } = server
-  const command = link.kind === 'stdio' ? readLauncherCommand(link.command, link.args) : 'needs a command'
-  if (link.kind !== 'stdio' || typeof command === 'string') throw failure(`package: ${command as string}`)
+  if (link.kind !== 'stdio') throw failure('package: needs a command')
+  const command = server.package?.install ? readProjectCommand(link) : readLauncherCommand(link.command, link.args)
+  if (typeof command === 'string') throw failure(`package: ${command}`)
   return { server, link, command }
 }
 
@@ -102,27 +118,38 @@ class Attempt {
   readonly #workspace: Workspace
   readonly #order: InstallOrder
   readonly #ports: InstallPorts
+  /** The package that stays if the versions are the same, or cannot be resolved. */
+  readonly #fallback: InstallOrder['basis']
   #step: InstallStep = 'resolving'
 
   constructor(workspace: Workspace, order: InstallOrder, ports: InstallPorts) {
     this.#workspace = workspace
     this.#order = order
+    this.#fallback = order.upload === undefined ? order.basis : undefined
     this.#ports = ports
   }
 
   async run(): Promise<Outcome> {
-    const { id, builds, basis } = this.#order
+    const { id, builds, upload, signal: stopped } = this.#order
+    const basis = this.#fallback
     const { blobs, clock } = this.#ports
     const { timeoutMs = installTimeoutMsDefault } = this.#workspace.subject.server.package ?? {}
     const endsAt = clock.monotonic() + timeoutMs
     const advice = (): string =>
       `it was still ${this.#step} after ${timeoutMs / 1000} s; check the registry, or raise package.timeoutMs`
-    this.#enter('resolving')
     const { subject } = this.#workspace
+    const { command } = subject
+    const project =
+      upload && 'form' in command
+        ? await openProject(this.#workspace, { upload, command, signal: stopped }, this.#ports)
+        : null
+    if (project !== null && this.#order.basis?.package.project?.identity === project.identity)
+      return { kind: 'kept', package: this.#order.basis.id }
+    this.#enter('resolving')
     const site = await siteSettingsOf(subject.command.installer, { ...subject, clock }, process.env)
     this.#workspace.site = site
     if (!subject.server.sandbox) for (const token of site.urlTokens) this.#workspace.tokens.add(token)
-    const installer = await this.#installer(site)
+    const installer = await this.#installer(site, project)
     const earlier = builds === undefined ? null : (await blobs.read(builds.lock)).toString()
     let lock: string
     try {
@@ -147,7 +174,8 @@ class Attempt {
     await blobs.replicate(stored)
     const { name, version, python, kind } = installed
     const named = { name: name.slice(0, 214), version: version.slice(0, 100) }
-    return { kind: 'installed', package: { ...named, python, lock: stored, builds: { [kind]: build } } }
+    const about = project && installed.project && { project: { ...installed.project, identity: project.identity } }
+    return { kind: 'installed', package: { ...named, ...about, python, lock: stored, builds: { [kind]: build } } }
   }
 
   async #resolve(
@@ -158,25 +186,27 @@ class Attempt {
   ): Promise<string> {
     const search = new AbortController()
     const late = (): void => search.abort(failure(`the registry did not answer within ${searchTimeoutMs / 1000} s`))
-    const timer = this.#order.basis && this.#ports.clock.after(searchTimeoutMs, late)
+    const timer = this.#fallback && this.#ports.clock.after(searchTimeoutMs, late)
     const onChosen = (): void => {
       timer?.cancel()
       this.#enter('downloading')
     }
     try {
       const either = AbortSignal.any([signal, search.signal])
-      if (earlier === null) await refuseOwnTools(this.#workspace.subject, site, installer, either)
+      if (earlier === null && this.#order.upload === undefined)
+        await refuseOwnTools(this.#workspace.subject, site, installer, either)
       return await installer.resolve(earlier, { signal: either, onChosen })
     } finally {
       timer?.cancel()
     }
   }
 
-  async #installer(site: SiteSettings): Promise<Installer> {
+  async #installer(site: SiteSettings, project: Project | null): Promise<Installer> {
     const { server } = this.#workspace.subject
     const { builds } = this.#order
-    if (site.tool === 'npm') return npmInstaller(this.#workspace, site)
-    return uvInstaller(this.#workspace, site, builds === undefined ? null : (await runtimeOf(builds, server)).program)
+    const interpreter = builds?.python ? (await runtimeOf(builds, server)).program : null
+    if (project !== null) return project.installer(site, interpreter)
+    return site.tool === 'npm' ? npmInstaller(this.#workspace, site) : uvInstaller(this.#workspace, site, interpreter)
   }
 
   #enter(step: InstallStep): void {
@@ -244,7 +274,7 @@ class Attempt {
     const lost = links.find(({ target }) => isWithin(target, home) || isWithin(target, cacheAsSeen))
     if (lost === undefined) return []
     return [
-      `the install has linked ${lost.path.slice(0, 300)} to a file outside the package, which has stayed behind; if the server needs it, use --no-package`,
+      `the install has linked ${lost.path.slice(0, 300)} to a file outside the package, which has stayed behind; if the server needs it, use ${this.#order.upload ? '--no-install' : '--no-package'}`,
     ]
   }
 }
@@ -335,7 +365,9 @@ function remedyOf(
     return `; the sandbox refused ${unknown.join(', ')}; to allow that for the install alone, ${how}`
   if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
   if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''
-  const place = command.installer === 'npm' ? "the entry's NPM_TOKEN" : "the index URL in the entry's UV_DEFAULT_INDEX"
+  const named = 'form' in command ? ', or for an index with a name in UV_INDEX_NAME_USERNAME and _PASSWORD' : ''
+  const place =
+    command.installer === 'npm' ? "the entry's NPM_TOKEN" : `the index URL in the entry's UV_DEFAULT_INDEX${named}`
   if (tokens.size > 0) return `; the registry has refused the install's credentials; check the token in ${place}`
   const isPersonal = Object.entries(link.env).some(
     ([name, value]) => /^(?:NPM_|UV_)/i.test(name) && value.includes('${personal:'),

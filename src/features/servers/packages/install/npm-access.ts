@@ -29,7 +29,19 @@ export type NpmAccess = {
 const isCredentialKey = (key: string): boolean =>
   /^(?:\/\/.+:)?(?:_auth|_authToken|_password|username|certfile|keyfile)$/i.test(key)
 
-export function npmAccessOf({ server, link, command }: InstallSubject, site: NpmSite): NpmAccess {
+/** The settings of an upload's `.npmrc` that apply. Others could choose the programs that run beside the credentials. */
+const isProjectKey = (key: string): boolean =>
+  isRegistryKey(key) ||
+  /^(?:(?:legacy|strict)-peer-deps|install-(?:links|strategy)|engine-strict|ignore-scripts|force|omit|allow-\w+)$/.test(
+    key,
+  )
+
+/** `own` is the `.npmrc` of an upload. Its credentials may refer to the entry's variables, but never to the node's. */
+export function npmAccessOf(
+  { server, link, command }: InstallSubject,
+  site: NpmSite,
+  own: NpmSettings = {},
+): NpmAccess {
   const shared = only(link.env, (_, value) => !value.includes('${personal:'))
   const fromEntry = npmVariables(shared)
   const flagged: NpmSettings = Object.fromEntries(command.options.map((option) => option.slice(2).split(/=(.*)/s)))
@@ -43,7 +55,11 @@ export function npmAccessOf({ server, link, command }: InstallSubject, site: Npm
   }
   const effective = { ...settings, ...fromEntry, ...flagged }
   const registry = registryOf(command.specs[0] ?? '', effective)
-  const token = shared['NPM_TOKEN']
+  const ownCredentials = only(own, (key) => isCredentialKey(key) && /^\/\/.*(?<!file)$/.test(key))
+  const ownSettings = only(own, (key, value) => isProjectKey(key) && !value.includes('${'))
+  // If the upload says which registry the token is for, no other one gets it.
+  const isTokenPlaced = Object.values(ownCredentials).some((value) => value.includes('${NPM_TOKEN'))
+  const token = isTokenPlaced ? undefined : shared['NPM_TOKEN']
   // A sandbox passes them on by itself. Otherwise, npm does not see the node's variables or its directory.
   const isMissing = (key: string): boolean => !server.sandbox && site.origins.get(key) !== 'file' && !(key in fromEntry)
   const isWritten = (key: string): boolean =>
@@ -51,11 +67,15 @@ export function npmAccessOf({ server, link, command }: InstallSubject, site: Npm
   const credentials = {
     ...(token && registry !== null && { [`${registry}:_authToken`]: token }),
     ...inherited,
+    ...expanded(
+      only(ownCredentials, (key) => !key.includes('${')),
+      shared,
+    ),
   }
   // The key of a credential is a registry's URL.
   const isKeyShown = (key: string): boolean => !server.sandbox || !hasUrlToken(key, site.urlTokens)
   return {
-    settings: only(settings, isWritten),
+    settings: { ...only(settings, isWritten), ...ownSettings },
     proxies: only(settings, (key) => isMissing(key) && isProxyKey(key)),
     variables: asVariables(only(site.places, (key) => isMissing(key) && /^(?:prefix|\w+config)$/.test(key))),
     credentials: {

@@ -12,19 +12,20 @@ import path from 'node:path'
 import type { LauncherCommand } from '../../../../model/server/launcher-command.ts'
 import { npmArchiveOf } from '../../../../process/sandbox/installed-tools.ts'
 import type { NpmSite } from '../../../../process/site/npm.ts'
-import { asVariables, npmrcOf, only } from '../../../../process/site/npmrc.ts'
+import { asVariables, npmrcOf, only, type NpmSettings } from '../../../../process/site/npmrc.ts'
 import { withoutUrlCredentials } from '../../../../model/secrets.ts'
 import { removeNoFollow } from '../../../../std/os/no-follow.ts'
 import { anyKind, runtimeOf } from '../runtime.ts'
 import { urlCredentialsIn, type Installed, type Installer } from './installer.ts'
-import { npmAccessOf, removeCredentialsFromCache } from './npm-access.ts'
+import { npmAccessOf, removeCredentialsFromCache, type NpmAccess } from './npm-access.ts'
 import { failure, type Workspace } from './workspace.ts'
 
-type Locked = {
+export type Locked = {
   readonly name?: string
   readonly version?: string
   readonly resolved?: string
   readonly hasInstallScript?: boolean
+  readonly dev?: boolean
   readonly bin?: Readonly<Record<string, string>>
   readonly dependencies?: Readonly<Record<string, string>>
 }
@@ -32,7 +33,7 @@ type Lock = { readonly packages?: Readonly<Record<string, Locked>> }
 type Variables = Readonly<Record<string, string>>
 
 /** Install scripts that download a browser put it here, so that it travels with the package. */
-const downloads = { PUPPETEER_CACHE_DIR: '.cache/puppeteer', PLAYWRIGHT_BROWSERS_PATH: '.cache/ms-playwright' }
+export const downloads = { PUPPETEER_CACHE_DIR: '.cache/puppeteer', PLAYWRIGHT_BROWSERS_PATH: '.cache/ms-playwright' }
 
 /** Takes the place of the server's arguments, so that the script shell knows the command that it must not run. */
 const serverMark = 'quorate-install-only'
@@ -42,14 +43,54 @@ case "$2" in *${serverMark}*) exit ;; esac
 exec "$QUORATE_SHELL" "$@"
 `
 
-export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
-  const { code, home, project, cache, settings, tokens, subject } = workspace
+type Prepared = { readonly access: NpmAccess; readonly common: Variables; readonly withoutScripts: Variables }
+
+/** The settings and variables of every run of npm. Also notes their credentials. `own` is an upload's `.npmrc`. */
+export function prepareNpm(workspace: Workspace, site: NpmSite, own: NpmSettings = {}): Prepared {
+  const { settings, tokens, subject } = workspace
   const { command } = subject
-  const access = npmAccessOf(subject, site)
+  const access = npmAccessOf(subject, site, own)
   for (const warning of access.warnings) workspace.warnings.add(warning)
   const given = [...command.specs, ...command.options, ...Object.values({ ...access.settings, ...settings })]
   for (const token of given.flatMap(urlCredentialsIn)) tokens.add(token)
   for (const [key, token] of Object.entries(access.credentials)) if (!key.endsWith('username')) tokens.add(token)
+  // A registry that is down should fail the install soon, unless the site has chosen otherwise.
+  const retries = only({ 'fetch-retries': '1', 'fetch-retry-mintimeout': '1000' }, (key) => !(key in site.settings))
+  const common = { ...asVariables(retries), ...access.variables, ...settings }
+  // npm 10 prepares a git repository even so, and the repository's own .npmrc could name any program as git.
+  const withoutScripts = { ...common, npm_config_ignore_scripts: 'true', npm_config_git: 'git' }
+  return { access, common, withoutScripts }
+}
+
+/** Learns from npm's log whose install scripts it has run. */
+export class ScriptRuns {
+  readonly #places = new Set<string>()
+
+  get count(): number {
+    return this.#places.size
+  }
+
+  note(line: string): void {
+    const place = /^npm info run \S+ \w+ (\S*node_modules\/\S+)/.exec(line)?.[1]
+    if (place !== undefined) this.#places.add(place)
+  }
+
+  /** The names of some packages in `root` whose scripts have not run. */
+  skipped(locked: readonly (readonly [string, Locked])[], root: string): string[] {
+    const names = locked
+      .filter(([place, each]) => each.hasInstallScript && place.includes('node_modules/'))
+      .filter(([place]) => existsSync(path.join(root, place)) && !this.#places.has(place))
+      .map(([place, { name }]) => name ?? place.replace(/.*node_modules\//, ''))
+    return [...new Set(names)].slice(0, 20)
+  }
+}
+
+export const isPlatformSpecific = (locked: Locked): boolean => ['os', 'cpu', 'libc'].some((key) => key in locked)
+
+export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
+  const { code, home, project, cache, tokens, subject } = workspace
+  const { command } = subject
+  const { access, common, withoutScripts } = prepareNpm(workspace, site)
   const shell = path.join(home, 'script-shell')
   const flags = [
     [`--cache=${workspace.cacheAsSeen}`, `--script-shell=${shell}`, '--loglevel=info', '--logs-max=0'],
@@ -57,11 +98,6 @@ export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
     // Each node installs from its own registry or mirror, and none has the directory that a path names.
     ['--omit-lockfile-registry-resolved', '--install-links', '--install-strategy=hoisted'],
   ].flat()
-  // A registry that is down should fail the install soon, unless the site has chosen otherwise.
-  const retries = only({ 'fetch-retries': '1', 'fetch-retry-mintimeout': '1000' }, (key) => !(key in site.settings))
-  const common = { ...asVariables(retries), ...access.variables, ...settings }
-  // npm 10 prepares a git repository even so, and the repository's own .npmrc could name any program as git.
-  const withoutScripts = { ...common, npm_config_ignore_scripts: 'true', npm_config_git: 'git' }
   const write = (folder: string, name: string, text: string): void =>
     writeFileSync(path.join(folder, name), text, { mode: 0o600 })
   let lock = ''
@@ -157,28 +193,21 @@ export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
         ...named,
         serverMark,
       ]
-      const ran = new Set<string>()
-      const onLine = (line: string): void => {
-        const place = /^npm info run \S+ \w+ (node_modules\/\S+)/.exec(line)?.[1]
-        if (place !== undefined) ran.add(place)
-      }
+      const runs = new ScriptRuns()
       const variables = {
         ...(!('nodedir' in site.settings) && localHeaders()),
         ...env,
         ...mirrors,
         QUORATE_SHELL: access.scriptShell,
       }
-      await workspace.run(subject.link.command, args, variables, signal, onLine)
+      await workspace.run(subject.link.command, args, variables, signal, (line) => runs.note(line))
       workspace.adopt(path.join(cache, folder))
       if (workspace.read(`${main.own}/package.json`) === null)
         throw failure(`npx has not installed ${main.name} in its cache, so it would run other code than the package's`)
-      const skipped = all
-        .filter(([place, each]) => each.hasInstallScript && existsSync(path.join(code, place)))
-        .filter(([place]) => !ran.has(place))
-        .map(([place, { name }]) => name ?? place.replace(/.*node_modules\//, ''))
+      const skipped = runs.skipped(all, code)
       const { kind } = await runtimeOf({ python: null }, subject.server)
-      const isBuilt = hasScripts || ran.size > 0
-      const isSpecific = isBuilt || all.some(([, each]) => ['os', 'cpu', 'libc'].some((key) => key in each))
+      const isBuilt = hasScripts || runs.count > 0
+      const isSpecific = isBuilt || all.some(([, each]) => isPlatformSpecific(each))
       const isFilled = ([, place]: [string, string]): boolean => existsSync(path.join(code, place))
       return {
         ...main,
@@ -187,7 +216,7 @@ export function npmInstaller(workspace: Workspace, site: NpmSite): Installer {
         directories: Object.fromEntries(Object.entries(downloads).filter(isFilled)),
         leaveOut: (file) => /^(?:package-lock\.json|concurrency\.lock|node_modules\/\.package-lock\.json)$/.test(file),
         ...(isBuilt && { builtAt: seen }),
-        ...(skipped.length > 0 && { notice: skippedNotice([...new Set(skipped)].slice(0, 20)) }),
+        ...(skipped.length > 0 && { notice: skippedNotice(skipped) }),
       }
     },
   }
@@ -274,7 +303,7 @@ function mainOf(
 }
 
 /** With the headers of the system's Node.js, a native module compiles without a download. */
-function localHeaders(): Record<string, string> {
+export function localHeaders(): Record<string, string> {
   const prefix = path.resolve(process.execPath, '../..')
   const isThere = prefix.startsWith('/usr') && lstatSync(`${prefix}/include/node/node.h`, { throwIfNoEntry: false })
   return isThere && process.env['PATH']?.split(':').find((folder) => existsSync(`${folder}/node`)) === `${prefix}/bin`

@@ -15,26 +15,9 @@ import { failure, type Workspace } from './workspace.ts'
 
 /** `interpreter` is set for a further build of a package. Otherwise uvx chooses one. */
 export function uvInstaller(workspace: Workspace, site: UvSite, interpreter: string | null): Installer {
-  const { home, cache, cacheAsSeen, settings, tokens, subject } = workspace
+  const { home, cache, cacheAsSeen, subject } = workspace
   const { specs, options, runtimeOption } = subject.command
-  // A sandbox passes on the node's settings by itself, and a build's code must not see their credentials there.
-  const fromNode = subject.server.sandbox ? [] : nodeVariablesFor(workspace, site)
-  const fromEntry = Object.entries(subject.link.env).filter(([name]) => name.startsWith('UV_') && isRegistryToken(name))
-  const env: Record<string, string> = {
-    ...(Object.fromEntries([...fromNode, ...fromEntry]) as Record<string, string>),
-    ...settings,
-    UV_CACHE_DIR: cacheAsSeen,
-    UV_NO_CACHE: '0',
-    UV_LINK_MODE: 'copy',
-    UV_COMPILE_BYTECODE: '1',
-    UV_SHOW_RESOLUTION: '1',
-    UV_NO_PROGRESS: '1',
-    // An archive has no times, so bytecode that is checked by time would be compiled again in every copy.
-    PYC_INVALIDATION_MODE: 'CHECKED_HASH',
-    ...(subject.server.sandbox && { UV_PYTHON_DOWNLOADS: 'never' }),
-  }
-  for (const [name, value] of Object.entries(env)) if (name.endsWith('_PASSWORD')) tokens.add(value)
-  for (const token of [...specs, ...options, ...Object.values(env)].flatMap(urlCredentialsIn)) tokens.add(token)
+  const env = uvVariablesFor(workspace, site)
   let python = ''
 
   return {
@@ -63,7 +46,7 @@ export function uvInstaller(workspace: Workspace, site: UvSite, interpreter: str
       )
       const place = environment.replace(cacheAsSeen, () => cache)
       workspace.adopt(place)
-      python = /^version(?:_info)? *= *(\d+\.\d+)/m.exec(workspace.read('pyvenv.cfg') ?? '')?.[1] ?? ''
+      python = pythonVersionIn(workspace.read('pyvenv.cfg'))
       return withoutUrlCredentials(frozen)
     },
 
@@ -73,10 +56,50 @@ export function uvInstaller(workspace: Workspace, site: UvSite, interpreter: str
         python,
         kind: pythonKind(python),
         directories: {},
-        leaveOut: (file) => /^(?:pyvenv\.cfg|\.lock|bin\/python[\d.]*)$/.test(file),
+        leaveOut: isOfThisMachine,
       }
     },
   }
+}
+
+export const pythonVersionIn = (pyvenv: string | null): string =>
+  /^version(?:_info)? *= *(\d+\.\d+)/m.exec(pyvenv ?? '')?.[1] ?? ''
+
+/** Whether a file of an environment names this machine's Python, or belongs to the install. */
+export const isOfThisMachine = (file: string): boolean => /^(?:pyvenv\.cfg|\.lock|bin\/python[\d.]*)$/.test(file)
+
+/**
+ * The variables of every run of uv. Also notes the credentials among them. `foreignIndexes` are the names of indexes
+ * that an upload defines. uv finds a password by an index's name, so the node's passwords for those are left out.
+ */
+export function uvVariablesFor(
+  workspace: Workspace,
+  site: UvSite,
+  foreignIndexes: readonly string[] = [],
+): Record<string, string> {
+  const { cacheAsSeen, settings, tokens, subject } = workspace
+  const { specs, options } = subject.command
+  const foreign = foreignIndexes.map((name) => `UV_INDEX_${name.toUpperCase().replaceAll(/[^A-Z\d]/g, '_')}`)
+  const isWithheld = (name: string): boolean => foreign.includes(name.replace(/_(?:USERNAME|PASSWORD)$/, ''))
+  // A sandbox passes on the node's settings by itself, and a build's code must not see their credentials there.
+  const fromNode = subject.server.sandbox ? [] : nodeVariablesFor(workspace, site).filter(([name]) => !isWithheld(name))
+  const fromEntry = Object.entries(subject.link.env).filter(([name]) => name.startsWith('UV_') && isRegistryToken(name))
+  const env: Record<string, string> = {
+    ...(Object.fromEntries([...fromNode, ...fromEntry]) as Record<string, string>),
+    ...settings,
+    UV_CACHE_DIR: cacheAsSeen,
+    UV_NO_CACHE: '0',
+    UV_LINK_MODE: 'copy',
+    UV_COMPILE_BYTECODE: '1',
+    UV_SHOW_RESOLUTION: '1',
+    UV_NO_PROGRESS: '1',
+    // An archive has no times, so bytecode that is checked by time would be compiled again in every copy.
+    PYC_INVALIDATION_MODE: 'CHECKED_HASH',
+    ...(subject.server.sandbox && { UV_PYTHON_DOWNLOADS: 'never' }),
+  }
+  for (const [name, value] of Object.entries(env)) if (name.endsWith('_PASSWORD')) tokens.add(value)
+  for (const token of [...specs, ...options, ...Object.values(env)].flatMap(urlCredentialsIn)) tokens.add(token)
+  return env
 }
 
 /** With these, uv finds the node's files by itself. */

@@ -3,7 +3,7 @@
  * have a home of their own that is deleted afterwards, so no install inherits anything. Once a package's code has run,
  * the directory's content is untrusted: the node reads it only through `read`, which follows no link out of it.
  */
-import { mkdirSync, readFileSync, realpathSync, renameSync, statSync } from 'node:fs'
+import { mkdirSync, readFileSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { makeMask, type Mask } from '../../../../mcp/upstream/mask.ts'
@@ -22,10 +22,14 @@ import type { SiteSettings } from '../../../../process/site/settings.ts'
 import { toolOf } from '../../../../process/site/tools.ts'
 import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { isInstallSetting, sourceHostsOf, type LauncherCommand } from '../../../../model/server/launcher-command.ts'
+import type { ProjectCommand } from '../../../../model/server/project-command.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { isWithin } from '../../../../model/server/sandbox.ts'
 import { deferred } from '../../../../std/deferred.ts'
+import { removeNoFollow } from '../../../../std/os/no-follow.ts'
 import { sandboxCache } from '../origin.ts'
+import { isReal } from '../safe-paths.ts'
+import { installerProgramOf } from './installer.ts'
 
 export type ProcessPorts = Pick<ChildOptions, 'records' | 'resources' | 'limits' | 'clock' | 'log'> & {
   readonly sandboxHost: SandboxHost
@@ -35,7 +39,7 @@ export type ProcessPorts = Pick<ChildOptions, 'records' | 'resources' | 'limits'
 export type InstallSubject = {
   readonly server: ConfiguredServer
   readonly link: ChildOptions['link']
-  readonly command: LauncherCommand
+  readonly command: LauncherCommand | ProjectCommand
 }
 
 type Variables = Readonly<Record<string, string>>
@@ -49,14 +53,16 @@ const memoryMin = 2 ** 31
 export class Workspace {
   readonly subject: InstallSubject
   readonly home: string
-  /** The working directory of every process. */
+  /** Where npm gets its settings, and where an upload is unpacked. */
   readonly project: string
+  /** The working directory of every process: `project`, or a directory in it. */
+  directory: string
   /** The launcher's cache, in which it installs, and the path at which its processes see that. */
   readonly cache: string
   readonly cacheAsSeen: string
   /** What becomes the package. It exists after `adopt`, and no sandbox sees it. */
   readonly code: string
-  /** npm or uv, from the directory of the launcher if the entry names one. */
+  /** npm or uv. */
   readonly installer: string
   /** The entry's variables that every step gets. */
   readonly settings: Variables
@@ -78,10 +84,11 @@ export class Workspace {
     this.#ports = ports
     this.home = homeOf(this.#root, { name: subject.server.name })
     this.project = path.join(this.home, 'project')
+    this.directory = this.project
     this.cache = path.join(this.#root, 'cache')
     this.cacheAsSeen = subject.server.sandbox ? sandboxCache : this.cache
     this.code = path.join(this.#root, 'package')
-    this.installer = subject.link.command.replace(/[^/]*$/, subject.command.installer)
+    this.installer = installerProgramOf(subject.link.command, subject.command)
     for (const directory of [this.project, this.cache]) mkdirSync(directory, { recursive: true, mode: 0o700 })
     const isShared = ([name, value]: [string, string]): boolean =>
       isInstallSetting(name) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
@@ -115,6 +122,14 @@ export class Workspace {
     } catch {
       return null
     }
+  }
+
+  /** Replaces a file below `root`, without following a link. */
+  async write(relative: string, text: string, root = this.project): Promise<void> {
+    const file = path.join(realpathSync(path.dirname(path.join(root, relative))), path.basename(relative))
+    if (!isReal(root) || !isWithin(file, root)) throw failure(`the install has replaced the directory of ${relative}`)
+    await removeNoFollow(Buffer.from(file))
+    writeFileSync(file, text, { flag: 'wx', mode: 0o600 })
   }
 
   /** Returns the program's stdout. Rejects with its last words, or with the signal's reason. */
@@ -186,7 +201,7 @@ export class Workspace {
     const { server, link: given } = this.subject
     const { records, resources, limits, clock, log } = this.#ports
     const place = { directory: this.cache, shownAt: this.cacheAsSeen, programs: [] }
-    const link = { ...given, command, args, env, cwd: this.project, package: place }
+    const link = { ...given, command, args, env, cwd: this.directory, package: place }
     const { trustDomain: _domain, ...rest } = server
     const site = toolOf(command) === null ? undefined : this.site
     return {
@@ -223,13 +238,20 @@ export class Workspace {
   }
 }
 
+/** uv prints what has failed, then a chain of causes, and then hints. Null for any other output. */
+function uvCauseIn(lines: readonly string[]): string | null {
+  const error = lines.findLast((line) => line.startsWith('error: '))
+  const cause = lines.findLast((line) => /^\s*cause: (?:.*\(os error \d+\)|HTTP status .*)$/.test(line))
+  return error && cause ? `${error}: ${cause.replace(/^\s*cause: /, '')}`.slice(0, 2 * lineLengthMax) : null
+}
+
 /** npx says nothing when a script has failed, apart from the line that follows the script's own output. */
 function causeIn(lines: readonly string[]): string {
   const wordsIn = (some: readonly string[]): string =>
     lastWordsOf(some.filter((line) => !/^npm (?:http|info|warn) |^ \+ |Log files were not written/.test(line)))
   const end = lines.findLastIndex((line) => line.startsWith('npm info run '))
   const [, name] = /^npm info run (\S+)@\S+ \w+ \{ code: (?!0,)/.exec(lines[end] ?? '') ?? []
-  if (name === undefined) return wordsIn(lines)
+  if (name === undefined) return uvCauseIn(lines) ?? wordsIn(lines)
   const words = wordsIn(
     lines.slice(lines.findLastIndex((line, at) => at < end && line.startsWith('npm info run ')) + 1, end),
   )

@@ -36,39 +36,42 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
   let cleaned: Promise<void> | undefined
   let running = 0
 
-  operations.register(serverUpload, async ({ archive, program = [] }, { signal, timeoutMs, request }) => {
-    if (registry.config.registry.allowCommands === false) {
-      const needs = 'needs registry.allowCommands: sandboxed or true'
-      throw new OperatingError(
-        'denied',
-        `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs, []) ?? ''}`,
-      )
-    }
-    await state.requireLevel(levelOf.uploads, 'an upload', timeoutMs)
-    await (cleaned ??= remove(folder))
-    if (running >= concurrentMax)
-      throw new OperatingError('overloaded', `this node is receiving ${concurrentMax} uploads; try again`, {
-        retry: 'after',
-      })
-    const workspace = path.join(folder, randomUUID())
-    running += 1
-    let unpin: (() => void) | undefined
-    try {
-      const options = { workspace, programs: program, reserveBytes, clock, signal }
-      const { stored, ...facts } = await disk.receiveUpload(archive, options, (packed) =>
-        blobs.write(uploadPrefix, packed),
-      )
-      const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
-      unpin = blobs.pin([stored.key])
-      await blobs.replicate(stored)
-      await (state.supports('addUploadBy')
-        ? state.propose('addUploadBy', { ...upload, by: callerKeys.author(request) ?? '' }, { timeoutMs })
-        : state.propose('addUpload', upload, { timeoutMs }))
-      return { ...upload, ...facts }
-    } finally {
-      unpin?.()
-      await remove(workspace)
-      running -= 1
-    }
-  })
+  operations.register(
+    serverUpload,
+    async ({ archive, program = [], install = false }, { signal, timeoutMs, request }) => {
+      if (registry.config.registry.allowCommands === false) {
+        const needs = 'needs registry.allowCommands: sandboxed or true'
+        throw new OperatingError(
+          'denied',
+          `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs, []) ?? ''}`,
+        )
+      }
+      await state.requireLevel(levelOf.uploads, 'an upload', timeoutMs)
+      await (cleaned ??= remove(folder))
+      if (running >= concurrentMax)
+        throw new OperatingError('overloaded', `this node is receiving ${concurrentMax} uploads; try again`, {
+          retry: 'after',
+        })
+      const workspace = path.join(folder, randomUUID())
+      running += 1
+      let unpin: (() => void) | undefined
+      try {
+        const options = { workspace, programs: program, installs: install, reserveBytes, clock, signal }
+        const { stored, ...facts } = await disk.receiveUpload(archive, options, (packed) =>
+          blobs.write(uploadPrefix, packed),
+        )
+        const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
+        unpin = blobs.pin([stored.key])
+        await blobs.replicate(stored)
+        await (state.supports('addUploadBy')
+          ? state.propose('addUploadBy', { ...upload, by: callerKeys.author(request) ?? '' }, { timeoutMs })
+          : state.propose('addUpload', upload, { timeoutMs }))
+        return { ...upload, ...facts }
+      } finally {
+        unpin?.()
+        await remove(workspace)
+        running -= 1
+      }
+    },
+  )
 }

@@ -11,7 +11,7 @@ export const serverUpload = defineOperation({
     'The body is a tar, tar.gz or zip file. If everything is in one folder, that folder becomes the top. An entry runs in a copy of the upload when its `package.upload` is the `digest`. Needs registry.allowCommands.',
   method: 'POST',
   path: '/v1/packages',
-  query: ['program'],
+  query: ['program', 'install'],
   input: z.strictObject({
     archive: byteUpload,
     program: z
@@ -19,6 +19,10 @@ export const serverUpload = defineOperation({
       .max(programsMax)
       .optional()
       .describe('Files that the command will run. The response warns of each one that is missing.'),
+    install: z
+      .boolean()
+      .optional()
+      .describe('The entry will have `package.install`, so the response does not warn of missing dependencies.'),
   }),
   body: { field: 'archive', format: 'bytes' },
   output: z.object({

@@ -20,6 +20,8 @@ export type ReceiveOptions = ArchiveOptions & {
   readonly workspace: string
   /** Files that the server's command will run. */
   readonly programs: readonly string[]
+  /** Whether the cluster will install the upload's dependencies. */
+  readonly installs?: boolean
   readonly reserveBytes: number
 }
 
@@ -49,7 +51,7 @@ export async function receiveUpload<Stored>(
     const tree = await scanDirectory(directory, options)
     const files = [...tree.entries.values()].filter(({ kind }) => kind === 'file').length
     if (files === 0) throw invalidPackage('it has no files')
-    const warnings = await reviewUpload(directory, tree, programs)
+    const warnings = await reviewUpload(directory, tree, programs, { installs: options.installs })
     const found = tree.entries.get('manifest.json')
     const hasManifest = isZip(head) && found?.kind === 'file' && found.bytes <= serverFileLengthMax
     const bundle = hasManifest && { manifest: decodeText(await readFile(path.join(directory, 'manifest.json'))) }

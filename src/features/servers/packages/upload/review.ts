@@ -12,6 +12,9 @@ import { runtimeWarnings } from './runtimes.ts'
 
 export type Machine = { readonly platform: string; readonly arch: string; readonly abi: string }
 
+/** With `installs`, the cluster replaces the upload's `node_modules`. */
+type Circumstances = { readonly machine?: Machine; readonly installs?: boolean | undefined }
+
 const thisMachine: Machine = { platform: process.platform, arch: process.arch, abi: process.versions.modules }
 const namedMax = 5
 
@@ -19,16 +22,17 @@ export async function reviewUpload(
   directory: string,
   tree: PackageTree,
   programs: readonly string[],
-  machine = thisMachine,
+  { machine = thisMachine, installs = false }: Circumstances = {},
 ): Promise<string[]> {
-  const files = [...tree.entries].filter(([, { kind }]) => kind === 'file').map(([name]) => name)
+  const isUsed = (name: string): boolean => !installs || !/(?:^|\/)node_modules\//.test(name)
+  const files = [...tree.entries].filter(([name, { kind }]) => kind === 'file' && isUsed(name)).map(([name]) => name)
   const found = programs
     .map((program) => tree.resolve(program) ?? '')
     .filter((name) => files.includes(name) && !name.endsWith('.dll'))
   const foreign = await foreignBinaries(directory, [...files.filter(isNativeModule), ...found], machine)
   return [
     listed(
-      programs.filter((program) => !tree.entries.has(tree.resolve(program) ?? '')).map(quotedPath),
+      programs.filter((program) => isUsed(program) && !tree.entries.has(tree.resolve(program) ?? '')).map(quotedPath),
       (names) =>
         `the command names ${names}, which the upload lacks; its top has ${namesOf([...tree.entries.keys()].filter((name) => !name.includes('/')).map(quotedPath))}`,
     ),
@@ -38,9 +42,9 @@ export async function reviewUpload(
         `the upload includes ${names}, which every node and every backup stores unencrypted; leave it out, and give secrets to the server as variables or credentials`,
     ),
     listed(
-      await missingDependencies(directory, tree),
+      installs ? [] : await missingDependencies(directory, tree),
       (names) =>
-        `package.json depends on ${names}, which node_modules lacks; nodes install nothing for an upload, so run "npm install" first unless the code is bundled`,
+        `package.json depends on ${names}, which node_modules lacks; unless the code is bundled, use --install, or run "npm install" first`,
     ),
     listed(
       foreign,

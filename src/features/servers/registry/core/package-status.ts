@@ -3,7 +3,7 @@
  * registry how far that has come: what was stored, and why a node cannot run it yet.
  */
 import type { PackageSettings } from '../../../../model/server/package.ts'
-import type { JobFailure, PackageTables } from '../state/packages.ts'
+import type { Holding, JobFailure, PackageTables } from '../state/packages.ts'
 
 /**
  * How a registered version names its package. `request` is the id of one install. A rollback restores it with the rest
@@ -13,7 +13,7 @@ export type PackageReference = {
   readonly request: string
   /**
    * An earlier request with the same recipe. Its package is kept if the result is the same, or if the registry does not
-   * answer.
+   * answer. For an upload, it is the last request that was answered, whose package is kept if the install would read the same.
    */
   readonly basis?: string | undefined
   /** The update skips its rollout once the package is installed. */
@@ -23,6 +23,8 @@ export type PackageReference = {
 export type PackageStatus = PackageReference & {
   /** The key of the installed package, or the digest of the upload. Null while there is none. */
   readonly stored: string | null
+  /** For an upload whose dependencies are installed: its digest. `stored` is then the package with the dependencies. */
+  readonly codeUpload?: string
   /** Differs between two definitions whose processes must not share a copy. Null while nothing is stored. */
   readonly id: string | null
   /** Why nothing is stored, if an attempt has failed. */
@@ -35,7 +37,19 @@ export type PackageStatus = PackageReference & {
 
 /** A file has no versions, so its request follows from what it asks for. */
 export function fileReference(server: string, { recipe, upload }: PackageSettings): PackageReference {
-  return { request: `file-${server}-${(upload ?? recipe ?? '').slice(0, 16)}` }
+  const id = upload !== undefined && recipe !== undefined ? upload.slice(0, 8) + recipe : (upload ?? recipe ?? '')
+  return { request: `file-${server}-${id.slice(0, 16)}` }
+}
+
+/** The request of a server from a file that was answered last. */
+export function lastFileRequest({ resolutions }: PackageTables, server: string): string | undefined {
+  const answered = resolutions.entries().filter(([request]) => fileServerOf(request) === server)
+  return answered.toSorted(([, a], [, b]) => b.index - a.index)[0]?.[0]
+}
+
+/** The keys under which a node reports that it holds a version's code. It is ready once it holds all of them. */
+export function holdingIdsOf({ stored, codeUpload }: Pick<PackageStatus, 'stored' | 'codeUpload'>): string[] {
+  return stored === null ? [] : codeUpload === undefined ? [stored] : [stored, codeUpload]
 }
 
 /** Undefined for the request of a registered server. */
@@ -43,25 +57,31 @@ export const fileServerOf = (request: string): string | undefined => /^file-(.+)
 
 export function packageStatusOf(
   tables: PackageTables,
-  { upload }: PackageSettings,
+  { upload, install }: PackageSettings,
   reference: PackageReference,
 ): PackageStatus {
   const { request } = reference
   const answer = tables.resolutions.get(request)?.package ?? null
-  const stored = upload === undefined ? answer : tables.uploads.has(upload) ? upload : null
+  const isMissing = upload !== undefined && !tables.uploads.has(upload)
+  const stored = isMissing ? null : upload === undefined || install ? answer : upload
   const failed = tables.jobs.get(request)?.failure
-  const failure = upload === undefined ? failed && failureText(failed) : missingUpload(upload)
+  const failure = isMissing ? missingUpload(upload) : failed && failureText(failed)
+  const held = { stored, ...(install && upload !== undefined && { codeUpload: upload }) }
+  const holdingsOn = (node: string): (Holding | undefined)[] =>
+    holdingIdsOf(held).map((id) => tables.holdings.get(`${id}/${node}`))
   return {
     ...reference,
-    stored,
+    ...held,
     // Two servers may name the same upload, and so may a server that is removed and added again.
     id: stored !== null && upload !== undefined ? request : stored,
     failure: stored === null ? (failure ?? null) : null,
-    isReadyOn: (node) => tables.holdings.get(`${stored}/${node}`)?.isReady === true,
+    isReadyOn: (node) => stored !== null && holdingsOn(node).every((holding) => holding?.isReady),
     obstacleOn(node) {
-      const holding = tables.holdings.get(`${stored}/${node}`)
+      const holdings = holdingsOn(node)
+      const problem = holdings.find((each) => each?.problem)?.problem
+      if (problem) return `cannot run its package: ${problem}`
+      const [holding] = holdings
       if (holding === undefined) return null
-      if (holding.problem !== null) return `cannot run its package: ${holding.problem}`
       const error = tables.jobs.get(`${stored}/${holding.kind}`)?.failure?.error
       return error === undefined ? null : `cannot install its package for ${holding.kind}: ${error}`
     },
@@ -92,6 +112,7 @@ export type NextFacts = {
  * the package is to be resolved again. It then gets a new request, with the earlier one as its `basis`.
  */
 export function nextReference(tables: PackageTables, settings: PackageSettings, facts: NextFacts): PackageReference {
+  if (settings.install) return nextUploadInstall(tables, settings, facts)
   const { recipe, upload } = settings
   const basis = facts.earlier.find(
     ({ settings: other, reference }) =>
@@ -102,4 +123,18 @@ export function nextReference(tables: PackageTables, settings: PackageSettings, 
   )?.reference?.request
   if (basis !== undefined && (upload !== undefined || !facts.resolvesAgain)) return { request: basis }
   return { request: facts.newRequest, ...(basis !== undefined && { basis }) }
+}
+
+/**
+ * Only the installing node reads the upload, so only it can tell whether the dependencies have changed. Each new upload
+ * therefore gets a new request, which that node answers with the package of the `basis` if they have not.
+ */
+function nextUploadInstall(tables: PackageTables, settings: PackageSettings, facts: NextFacts): PackageReference {
+  const answered = facts.earlier.flatMap(({ settings: other, reference }) =>
+    other?.install && reference && tables.resolutions.has(reference.request) ? { ...other, ...reference } : [],
+  )
+  const same = answered.find(({ recipe, upload }) => recipe === settings.recipe && upload === settings.upload)
+  if (same !== undefined) return { request: same.request }
+  const [latest] = answered
+  return { request: facts.newRequest, ...(latest !== undefined && { basis: latest.request }) }
 }

@@ -27,6 +27,20 @@ export type Package = {
   readonly python: string | null
   /** By kind of node. `any` runs on all. */
   readonly builds: Readonly<Record<string, Build>>
+  /** Set if the package holds the dependencies of an upload. */
+  readonly project?: InstalledProject
+}
+
+export type InstalledProject = {
+  /** A hash of all that the install has read. An upload with the same one needs no install. */
+  readonly identity: string
+  /** The file that declares the dependencies. */
+  readonly source: string
+  /** The `.python-version` that has chosen the Python. A node with another version cannot run the package. */
+  readonly versionFile?: string
+  readonly seesSystemPackages?: true
+  /** Why the versions are not those of the upload's lock file. */
+  readonly note?: string
 }
 
 export type Build = StoredBlob & {

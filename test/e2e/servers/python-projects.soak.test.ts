@@ -1,0 +1,264 @@
+/** Uploaded Python projects on three nodes, with a private index on loopback. Needs uv and Python 3. */
+import { execFile, spawnSync } from 'node:child_process'
+import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
+import { api, hostsOf, serverWhen } from '../server-api.ts'
+import {
+  cluster,
+  env,
+  hasSandbox,
+  quorate,
+  registry,
+  run,
+  running,
+  scratch,
+  token,
+  usePackageCluster,
+} from './package-bed.ts'
+import { consoleScript, hasUv, manifest, publishWheel, serve, write } from './python-bed.ts'
+
+const listed = hasUv
+  ? spawnSync('uv', ['python', 'list', '--only-installed', '--offline'], { encoding: 'utf8' }).stdout
+  : ''
+/** n3 finds another version of Python first, if this machine has two. */
+const pythons = [
+  ...new Map(Array.from(listed.matchAll(/^cpython-(3\.\d\d)\S+ +(\/\S+)/gm), ([, version, file]) => [version, file])),
+]
+
+const config = { registry: { allowCommands: true } }
+const acme = { UV_INDEX_ACME_USERNAME: 'ci', UV_INDEX_ACME_PASSWORD: token }
+
+usePackageCluster(() => {
+  const tools = (id: string): string => {
+    const folder = path.join(scratch, `bin-${id}`)
+    mkdirSync(folder)
+    symlinkSync(spawnSync('sh', ['-c', 'command -v uv'], { encoding: 'utf8' }).stdout.trim(), `${folder}/uv`)
+    symlinkSync((id === 'n3' ? pythons.at(-1) : pythons[0])[1], `${folder}/python3`)
+    return folder
+  }
+  return {
+    config,
+    envOf: (id: string) => (hasUv ? { PATH: `${tools(id)}:/usr/bin:/bin`, ...acme } : {}),
+  }
+})
+
+const lock = (name: string, variables = {}) =>
+  promisify(execFile)('uv', ['lock', '--no-cache'], {
+    cwd: path.join(scratch, name),
+    env: { PATH: process.env.PATH, ...env, ...variables },
+  })
+const add = (name: string, ...args: string[]) =>
+  quorate(
+    'server',
+    'add',
+    name,
+    '--upload',
+    path.join(scratch, name),
+    '--set',
+    'rollout.healthyMs=0',
+    '--set',
+    `sandbox=${hasSandbox}`,
+    ...args,
+  )
+const update = (name: string, ...args: string[]) =>
+  quorate('server', 'update', name, '--upload', path.join(scratch, name), ...args)
+const answer = (name: string) => run(name, '[version, part.version]')
+
+async function succeeds(command: ReturnType<typeof quorate>): Promise<void> {
+  const { code, stderr } = await command
+  expect([code, stderr.includes('warning')], stderr).toEqual([0, false])
+}
+
+async function failOver(name: string): Promise<void> {
+  await registry.stop()
+  const [host] = await hostsOf(running(), name)
+  await cluster.node(host).kill('SIGKILL')
+  await hostsOf(running(), name, 1, host)
+  await cluster.node(host).restart()
+}
+
+/** Waits until every node has a build, so that the index can be switched off. */
+const isReadyEverywhere = (name: string) => serverWhen(running(), name, (server) => server.package.nodes.length === 3)
+
+describe.runIf(hasUv)('an uploaded Python project', () => {
+  afterEach(async () => {
+    await registry.resume()
+    for (const { name } of (await api(running(), 'GET /servers')).body.servers) await quorate('server', 'remove', name)
+  })
+
+  it('is installed from its lock file, and changes, rolls back and fails over without the index', async () => {
+    registry.token = null
+    for (const name of ['part', 'linter']) publishWheel(name, '1.0')
+    const other = await LocalRegistry.start()
+    for (const name of ['part', 'linter']) publishWheel(name, '1.0', other)
+    write('weather', {
+      'pyproject.toml': manifest('"part"', '[dependency-groups]\ndev = ["linter"]'),
+      'server.py': serve(1),
+    })
+    await lock('weather', { UV_DEFAULT_INDEX: other.indexUrl })
+    await other.stop()
+    publishWheel('part', '1.1')
+    await succeeds(add('weather', '--', 'uv', 'run', 'server.py'))
+    expect(await run('weather', '[part.version, __import__("linter").version]')).toEqual(['1.0', '1.0'])
+    await isReadyEverywhere('weather')
+
+    await registry.stop()
+    write('weather', { 'server.py': serve(2) })
+    await succeeds(update('weather'))
+    expect(await answer('weather')).toEqual([2, '1.0'])
+
+    write('weather', { 'server.py': serve(3), 'pyproject.toml': manifest('"part>=1.1"') })
+    expect(await update('weather')).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/failed to install.*Connection re/),
+    })
+    expect(await answer('weather')).toEqual([2, '1.0'])
+
+    await registry.resume()
+    expect(await update('weather')).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(/warning: .*uv\.lock does not match.*part/),
+    })
+    expect(await answer('weather')).toEqual([3, '1.1'])
+    await lock('weather')
+    await succeeds(update('weather'))
+    await isReadyEverywhere('weather')
+
+    await registry.stop()
+    expect(await quorate('server', 'rollback', 'weather', '2')).toMatchObject({ code: 0 })
+    await failOver('weather')
+    expect(await answer('weather')).toEqual([2, '1.0'])
+
+    const [backup, dir] = [path.join(scratch, 'backup'), path.join(scratch, 'restored')]
+    expect(await quorate('snapshot', 'save', backup)).toMatchObject({ code: 0 })
+    const restore = await quorate('snapshot', 'restore', backup, '--data-dir', `${dir}/n1/data`, '--node-id', 'n1')
+    expect(restore).toMatchObject({ code: 0 })
+    const secret = { QUORATE_CLUSTER_SECRET_FILE: `${cluster.dir}/secret` }
+    const restored = await startLocalCluster({ nodes: 1, dir, env: { ...env, ...secret }, config })
+    onTestFinished(() => restored.stop().then(() => undefined))
+    expect(await run('weather', '[version, part.version]', { node: restored.nodes[0] })).toEqual([2, '1.0'])
+  })
+
+  it('runs a console script from a src layout, and keeps only its data in the volume', async () => {
+    write('notes', { 'pyproject.toml': manifest('"part==1.0"', consoleScript), 'src/app/__init__.py': serve(1) })
+    await lock('notes')
+    await succeeds(add('notes', '--volume', '--', 'uv', 'run', 'app'))
+    const data = 'pathlib.Path(__file__).with_name("notes.txt")'
+    await run('notes', `${data}.write_text("saved")`, { tool: 'write' })
+    await isReadyEverywhere('notes')
+    await registry.stop()
+    write('notes', { 'src/app/__init__.py': serve(2) })
+    await succeeds(update('notes'))
+    await failOver('notes')
+    expect(await run('notes', `[version, ${data}.read_text(), sorted(os.listdir())]`)).toEqual([
+      2,
+      'saved',
+      ['pyproject.toml', 'src', 'uv.lock'],
+    ])
+  })
+
+  it("keeps the versions of a script's metadata on every node, after the index has published newer ones", async () => {
+    write('script', {
+      'server.py': `# /// script\n# requires-python = ">=3.10"\n# dependencies = ["part"]\n# ///${serve(1)}`,
+    })
+    await succeeds(add('script', '--where', 'node=n1', '--', 'uv', 'run', 'server.py'))
+    publishWheel('part', '1.2')
+    expect(await quorate('server', 'update', 'script', '--where', 'node=n3')).toMatchObject({ code: 0 })
+    expect(await quorate('server', 'restart', 'script')).toMatchObject({ code: 0 })
+    expect(await answer('script')).toEqual([1, '1.1'])
+    expect(await hostsOf(running(), 'script')).toEqual(['n3'])
+  })
+
+  it('installs requirements.txt with --install, which the error names', async () => {
+    write('listed', { 'requirements.txt': '-r base.txt\n', 'base.txt': 'part<1.2\n', 'server.py': serve(1) })
+    expect((await add('listed', '--', 'python3', 'server.py')).stdout).toMatch(/No module named 'part'.*--install/)
+    expect(await quorate('server', 'update', 'listed', '--install')).toMatchObject({ code: 0 })
+    await isReadyEverywhere('listed')
+    await failOver('listed')
+    expect(await answer('listed')).toEqual([1, '1.1'])
+  })
+
+  it('keeps what a build has written into the project, and builds again after any change', async () => {
+    const backend = `import pathlib, zipfile
+def build_editable(folder, *args, **more):
+    pathlib.Path('built.py').write_text('text = %r' % pathlib.Path('source.txt').read_text())
+    with zipfile.ZipFile(folder + '/app-1-py3-none-any.whl', 'w') as wheel:
+        wheel.writestr('app-1.dist-info/METADATA', 'Metadata-Version: 2.1\\nName: app\\nVersion: 1\\n')
+        wheel.writestr('app-1.dist-info/WHEEL', 'Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n')
+        wheel.writestr('app-1.dist-info/RECORD', '')
+    return 'app-1-py3-none-any.whl'`
+    const build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
+    write('built', {
+      'pyproject.toml': manifest('"part"', build),
+      'backend.py': backend,
+      'source.txt': 'one',
+      'server.py': serve(1),
+    })
+    await succeeds(add('built', '--volume', '--', 'uv', 'run', 'server.py'))
+    expect(await run('built', '__import__("built").text')).toBe('one')
+    write('built', { 'source.txt': 'two' })
+    await succeeds(update('built'))
+    expect(await run('built', '__import__("built").text')).toBe('two')
+  })
+
+  it('adds the packages of --with', async () => {
+    write('added', { 'server.py': serve(1) })
+    await succeeds(add('added', '--', 'uv', 'run', '--with', 'part<1.1', 'python', 'server.py'))
+    expect(await answer('added')).toEqual([1, '1.0'])
+  })
+
+  // A registered server's sandbox never reaches the node's loopback, so these indexes need a server without one.
+  it("installs from a private index with the entry's token, never with the node's, and stores none", async () => {
+    const own = await LocalRegistry.start({ token })
+    publishWheel('part', '0.9', own)
+    const unconfined = ['--set', 'sandbox=false']
+    const index = `[tool.uv.sources]\npart = { index = "acme" }\n[[tool.uv.index]]\nname = "acme"\nurl = "${own.indexUrl}"\nexplicit = true`
+    write('private', { 'pyproject.toml': manifest('"part"', index), 'server.py': serve(1) })
+    await lock('private', acme)
+    own.requests.length = 0
+    const added = await add('private', '--', 'uv', 'run', 'server.py')
+    expect([added.code, own.requests.length > 0]).toEqual([1, !hasSandbox])
+    expect((await update('private', ...unconfined)).stderr).toMatch(
+      /^error: the package .*401.*UV_INDEX_NAME_USERNAME/m,
+    )
+    const variables = Object.entries(acme).flatMap((pair) => ['-e', pair.join('=')])
+    expect(await update('private', ...variables)).toMatchObject({ code: 0 })
+    expect(await answer('private')).toEqual([1, '0.9'])
+
+    write('named', { 'pyproject.toml': manifest('"part"'), 'server.py': serve(1) })
+    const variable = `UV_DEFAULT_INDEX=${own.indexUrl.replace('//', `//ci:${token}@`)}`
+    expect(await add('named', ...unconfined, '-e', variable, '--', 'uv', 'run', 'server.py')).toMatchObject({ code: 0 })
+    expect(await answer('named')).toEqual([1, '0.9'])
+
+    own.token = null
+    write('listed', { 'requirements.txt': `--index-url ${own.indexUrl}\npart\n`, 'server.py': serve(1) })
+    await succeeds(add('listed', ...unconfined, '--install', '--', 'python', 'server.py'))
+    expect(await answer('listed')).toEqual([1, '0.9'])
+    await own.stop()
+    const stored = readdirSync(`${running().dataDir}/blobs`, { recursive: true, withFileTypes: true })
+    const blobs = stored
+      .filter((each) => each.isFile())
+      .map((each) => readFileSync(path.join(each.parentPath, each.name)))
+    expect(blobs.filter((blob) => blob.includes('"locked"')).length).toBeGreaterThan(2)
+    expect(blobs.some((blob) => blob.includes(token))).toBe(false)
+  })
+
+  it('names .python-version, and the versions of the nodes, if none has that Python', async () => {
+    write('future', { 'pyproject.toml': manifest(''), '.python-version': '3.99\n', 'server.py': serve(1) })
+    const { stderr } = await add('future', '--', 'uv', 'run', 'server.py')
+    expect(stderr).toMatch(
+      /\.python-version asks for Python 3\.99, which this node lacks \(n1 has 3\.\d+.*; n3 has 3\./,
+    )
+    expect(stderr).not.toContain('--install-host')
+  })
+
+  it('says that a command must speak over stdio, if it only listens', async () => {
+    write('listens', { 'server.py': 'import time\ntime.sleep(600)' })
+    const { stdout } = await add('listens', '--set', 'startTimeoutMs=2000', '--', 'uv', 'run', 'server.py')
+    expect(stdout).toContain('a command must speak MCP over stdio')
+  })
+})
