@@ -125,7 +125,7 @@ export const refusalMutants: readonly Mutant[] = [
     file: 'src/features/observability/status/core/quorum.ts',
     search: 'toleranceWithout(facts, facts.fetchingVoters)',
     replace: 'toleranceWithout(facts, [])',
-    within: restored('as soon as any verdict'),
+    within: restored('names the voter'),
   },
   {
     name: 'missing-blobs-are-confirmed',

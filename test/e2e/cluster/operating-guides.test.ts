@@ -59,7 +59,8 @@ it('reboots a machine', async () => {
 
 it('replaces a dead machine', async () => {
   const [before, token, join, after, ...rest] = guideSteps(membership, 'Replace a dead machine')
-  expect(rest).toEqual([])
+  // These need systemd: see test/deploy/hosts/refused.soak.test.ts.
+  expect(rest).toEqual(guideSteps(membership, 'If the old machine starts again'))
   await cluster.stop('c')
   await follow(before)
   await follow(token)
