@@ -237,13 +237,20 @@ describe('a stateless server', () => {
   )
 
   it("does not give a log message to the next holder of a key's name", () =>
-    scenario({ isolation: 'shared' }, async (office) => {
-      await (await office.connect('ann')).call('logLater', { text: 'a' })
+    scenario({ isolation: 'shared', placement: { replicas: 1 } }, async (office) => {
+      const hearsLog = async (client: McpClient): Promise<boolean> => {
+        const waiting = client.call('wait', { ms: 1000 })
+        await office.cluster.time.sleep(500)
+        office.processes[0].send({ method: logMessage, params: { level: 'error', data: 'of the first holder' } })
+        expect(await waiting).toBe('waited')
+        return client.received.length > 0
+      }
+      expect(await hearsLog(await office.connect('ann'))).toBe(true)
       await office.cluster.admin('DELETE /keys/ann')
       const { key } = await office.cluster.admin('POST /keys', { name: 'ann', roles: ['client'] })
+      await office.cluster.time.sleep(500)
       const next = await McpClient.connect(office.cluster, { key, path: '/mcp/files' })
-      await next.call('wait', { ms: 1000 })
-      expect(next.received).toEqual([])
+      expect(await hearsLog(next)).toBe(false)
     }))
 
   it('adds its note to an error, and never changes a successful result', async () => {
