@@ -108,11 +108,18 @@ export function callerOwner({ isolation }: FixedDefinition, key: string, version
 export const everybody = 'everybody'
 
 /** `user` is `everybody`, or the `userOf` a call. */
-export function answeringOwner(user: string, { name, capabilities }: AnswerAbilities, version: string): Owner {
-  const node = nodeIdentity(version)
-  const identity = { ...node, capabilities: patched(node.capabilities, capabilities) }
-  return { key: `${user}+${name}`, kind: 'answering', identity, idleMs: answeringIdleMs }
+export function answeringOwner(user: string, abilities: AnswerAbilities, version: string): Owner {
+  let identity = answeringIdentities.get(abilities)
+  if (identity === undefined) {
+    const node = nodeIdentity(version)
+    identity = { ...node, capabilities: patched(node.capabilities, abilities.capabilities) }
+    answeringIdentities.set(abilities, identity)
+  }
+  return { key: `${user}+${abilities.name}`, kind: 'answering', identity, idleMs: answeringIdleMs }
 }
+
+/** Every call needs its owner, so the JSON is built only once. */
+const answeringIdentities = new WeakMap<AnswerAbilities, Identity>()
 
 /** Whether the calls of several users may reach this owner's process. */
 export function isOfSeveralUsers({ key }: Owner): boolean {
