@@ -76,13 +76,13 @@ export class AnsweringProcesses {
     return true
   }
 
-  /** Gives the shared process to the only user who has called it, and so spares that user a start. */
+  /** Gives the shared process to this user if nobody else has called it, and so spares the user a start. */
   #handOver(call: Call, owner: Owner): void {
     const { table, version } = this.#host.options
     const abilities = this.#abilitiesOf(call)
     if (abilities === null || table.find(owner.key, this.#host) !== undefined) return
     const shared = table.find(answeringOwner(everybody, abilities, version).key, this.#host)
-    if (shared?.soleUser.is(userOf(call)) !== true) return
+    if (shared === undefined || (shared.wasCalled && !shared.soleUser.is(userOf(call)))) return
     table.reassign(shared, owner)
     // It may hold the restored subscriptions of other users, whose sessions must not reach it any more.
     for (const session of shared.sessions) {
