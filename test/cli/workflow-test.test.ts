@@ -44,7 +44,8 @@ describe('workflow test', () => {
   })
 
   it('passes the tests in the manual', async () => {
-    const [write, test] = ['write', 'test'].map((page) => inRepository(`docs/workflows/${page}.md`))
+    const write = inRepository('docs/workflows/write.md')
+    const test = inRepository('docs/reference/workflows/test.md')
     const folder = folderWith({
       'report.yaml': guideExample(write, 'Write and run your first workflow', 'yaml'),
       'report.test.yaml': guideExample(test, 'Write a test', 'yaml'),

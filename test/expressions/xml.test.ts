@@ -50,6 +50,8 @@ it.each([
 })
 
 it.each(['rel="alternate"', ''])("finds an Atom entry's link with %j by the manual's recipe", (rel) => {
-  const [, recipe] = /\$\{\{ item(\.children\.filter.*?)\}\}/s.exec(readFileSync('docs/workflows/data.md', 'utf8'))
+  const [, recipe] = /\$\{\{ item(\.children\.filter.*?)\}\}/s.exec(
+    readFileSync('docs/reference/workflows/data.md', 'utf8'),
+  )
   expect(read(`<entry><link rel="replies" href="comments"/><link ${rel} href="post"/></entry>`, recipe)).toBe('post')
 })

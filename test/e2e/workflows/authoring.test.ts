@@ -12,7 +12,7 @@ import { runAgainst } from '../../cli/fake-node.ts'
 import { captures } from '../../markdown.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-authoring-'))
-const page = readFileSync(path.join(repositoryRoot, 'docs/workflows/runs.md'), 'utf8')
+const page = readFileSync(path.join(repositoryRoot, 'docs/reference/workflows/runs.md'), 'utf8')
 const example = (language) => captures(page, new RegExp(`\`\`\`${language}\n(.*?)\`\`\``, 'gs'))[0]
 const keyOf = (role) => `${role}-key-for-the-authoring-tests-0123456789`
 let cluster, url

@@ -329,7 +329,7 @@ describe('remember', () => {
   })
 
   it('works as the guide shows', async () => {
-    const guide = readFileSync(new URL('../../../docs/workflows/memory.md', import.meta.url), 'utf8')
+    const guide = readFileSync(new URL('../../../docs/reference/workflows/memory.md', import.meta.url), 'utf8')
     const definition = /```yaml\n(name: changes[^`]*)/
       .exec(guide)[1]
       .replace('tracker__list', 't')

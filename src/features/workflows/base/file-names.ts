@@ -1,4 +1,4 @@
-/** The names and limits of workflow files. docs/workflows/files.md lists them. */
+/** The names and limits of workflow files. docs/reference/workflows/files.md lists them. */
 export const fileLimits = {
   bytes: 4 * 1024 ** 3,
   /** Input files of one step, and output files. */

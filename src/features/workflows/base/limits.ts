@@ -1,4 +1,4 @@
-/** Fixed limits of the workflow engine. docs/workflows/write.md lists them. */
+/** Fixed limits of the workflow engine. docs/reference/workflows/write.md lists them. */
 import { jsonBudget } from '../../../std/json/json-budget.ts'
 
 const KiB = 1024
