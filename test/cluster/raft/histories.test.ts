@@ -92,10 +92,10 @@ describe('a follower with committed entries that its leader lacks', () => {
   })
 
   it('confirms no read of that leader', () => {
-    const lab = twoLeadersOfOneTerm()
-    lab.read('n2')
-    lab.settle(without('n1'))
-    expect(lab.node('n2').readable).toEqual([])
+    const lab = twoLeadersOfOneTerm({ leader: 'n1' })
+    lab.read('n1')
+    lab.settle(without('n2'))
+    expect(lab.node('n1').readable).toEqual([])
   })
 
   it('neither votes nor campaigns afterwards', () => {
