@@ -75,7 +75,7 @@ mcpServers:
     # headers: { Authorization: 'Bearer ${REMOTE_TOKEN}' }
     disabled: true
 
-# Any key turns authentication on for the whole cluster, permanently. See docs/security/authentication.md.
+# Any key turns authentication on for the whole cluster, permanently. See docs/security/roles.md.
 # auth:
 #   apiKeys:
 #     - { name: admin, key: '${ADMIN_KEY}', roles: [admin] }

@@ -253,7 +253,7 @@ it('shows no planted secret, except where the threat model says so', () => {
     }),
   )
   expect(leaks.slice(0, 20)).toEqual([])
-  const model = readFileSync('docs/security/threat-model.md', 'utf8').replaceAll(/\s+/g, ' ')
+  const model = readFileSync('docs/reference/security/threat-model.md', 'utf8').replaceAll(/\s+/g, ' ')
   expect(allowances.filter(({ sentence }) => !model.includes(sentence))).toEqual([])
 })
 
