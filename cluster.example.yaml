@@ -80,7 +80,7 @@ mcpServers:
 #   apiKeys:
 #     - { name: admin, key: '${ADMIN_KEY}', roles: [admin] }
 
-# A selection of tools, served at /mcp/group/reading. See docs/clients/groups.md.
+# A selection of tools, served at /mcp/group/reading. See docs/clients/connect.md#give-an-agent-fewer-tools.
 # groups:
 #   reading:
 #     include: [files__list, files__read]

@@ -21,15 +21,16 @@ export async function compilePrograms(app: string): Promise<string> {
   cpSync(inRepository('test/library/fastmcp-programs'), path.join(app, 'fastmcp'), { recursive: true })
   cpSync(inRepository('examples/library'), app, { recursive: true })
   cpSync(inRepository('test/library/types.fixture.ts'), path.join(app, 'types.ts'))
-  for (const page of [
-    'README.md',
-    'docs/library/servers.md',
-    'docs/library/proxies.md',
-    'docs/library/embedding.md',
-    'docs/library/fastmcp.md',
-  ]) {
-    const blocks = [...readFileSync(inRepository(page), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)]
-    writeFileSync(path.join(app, `${path.basename(page)}.ts`), blocks.map(([, code]) => code).join('\n'))
+  // The reference on servers continues the program of the guide.
+  for (const pages of [
+    ['README.md'],
+    ['docs/library/servers.md', 'docs/reference/library/servers.md'],
+    ['docs/reference/library/proxies.md'],
+    ['docs/reference/library/embedding.md'],
+    ['docs/reference/library/fastmcp.md'],
+  ] as const) {
+    const blocks = pages.flatMap((page) => captures(readFileSync(inRepository(page), 'utf8'), /^```ts\n(.*?)^```/gms))
+    writeFileSync(path.join(app, `${path.basename(pages[0])}.ts`), blocks.join('\n'))
   }
   writeFileSync(path.join(app, 'comments.ts'), examplesOfComments())
   writeFileSync(path.join(app, 'package.json'), JSON.stringify({ type: 'module' }))
