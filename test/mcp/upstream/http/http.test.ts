@@ -498,7 +498,7 @@ describe('a Streamable HTTP server', () => {
     ['http://127.0.0.1:CLOSED/mcp', {}, 'server http is unreachable (ECONNREFUSED)'],
     ['http://host.invalid/mcp', {}, /^server http is unreachable \((ENOTFOUND|EAI_AGAIN)\)$/],
     ['https://127.0.0.1:PORT/mcp', {}, /^server http is unreachable \(\w+: it does not serve TLS/],
-    ['http://127.0.0.1:PORT/mcp', { 'X-Bad': 'a\nb' }, /^server http is unreachable \(UND_ERR_INVALID_ARG\)$/],
+    ['http://127.0.0.1:PORT/mcp', { 'X-Bad': 'a\nb' }, /^server http cannot be started: the header "X-Bad" has/],
   ])('at %s with headers %o fails with the cause and does not block startup', async (url, headers, reason) => {
     const closed = await listen(() => undefined)
     await closed.close()
