@@ -4,6 +4,7 @@ import { isJoint } from './configuration.ts'
 import { promoteCaughtUp, settleConfiguration } from './configuration-change.ts'
 import type { Core } from './core.ts'
 import { transferIfDiskFull } from './full-disk.ts'
+import { countsTowardQuorum } from './progress.ts'
 import { tallyVotes } from './quorum.ts'
 import { renewLease } from './reads.ts'
 import { sendRecoveryIndex } from './recovery.ts'
@@ -55,10 +56,14 @@ export function tickLeader(core: Core): void {
   promoteCaughtUp(core)
 }
 
-/** CheckQuorum: whether a majority responded within an election timeout (thesis 6.2). */
+/**
+ * CheckQuorum: whether a majority responded within an election timeout (thesis 6.2). A recovering member responds too, but
+ * cannot help to commit. A leader that stayed for such members would accept writes that never end.
+ */
 function hasQuorum(core: Core): boolean {
   const answers = new Map([[core.id, true]])
-  for (const [member, progress] of core.progress) if (isActive(core, progress)) answers.set(member, true)
+  for (const [member, progress] of core.progress)
+    if (isActive(core, progress) && countsTowardQuorum(progress)) answers.set(member, true)
   return tallyVotes(core.log.configuration, answers) === 'won'
 }
 

@@ -15,6 +15,7 @@ export function startSelfChecks(
   checks.add('disk', () => (consensus.status().isDiskFull ? diskFinding(node) : null))
   checks.add('log', () => (consensus.status().quarantine?.isOver === false ? logFinding(node) : null))
   consensus.onStatus(() => checks.run('disk'))
+  consensus.onStatus(() => checks.run('log'))
   // Until it has caught up, a node with the right secret may not have replayed the rotation to it.
   checks.add('secrets', () => (catchUp.isDone && consensus.sealer.isLocked ? secretsFinding(node) : null))
   if (checkProgram !== undefined) checks.add('program', () => checkProgram(node))

@@ -294,6 +294,27 @@ it('two restored images that leave no majority make the verdict name the node to
     await Promise.all(ends.map((end) => end()))
   }))
 
+it('a leader whose followers are all old copies says that writes fail', () =>
+  play(async (cluster) => {
+    const leader = leaderOf(cluster)
+    const followers = cluster.machines.filter((machine) => machine !== leader)
+    const images = followers.map(imageOf)
+    await put(cluster, leader, 'kept')
+    // No time passes, so the leader hears from them without a gap.
+    for (const [at, machine] of followers.entries()) {
+      machine.kill()
+      images[at](machine)
+    }
+    await start(followers)
+    await cluster.time.sleep(10_000)
+    expect((await cluster.send(adminKey, 'PUT /kv/more', 1, { machine: leader })).status).toBe(503)
+    for (const machine of cluster.machines) {
+      const { state, problems } = await verdictOf(cluster, machine)
+      expect(state).toBe('unavailable')
+      expect(problems.at(-1).advice).toContain(`run "quorate raft recover" on ${leader.id}.`)
+    }
+  }))
+
 it('of two halves that each have a leader, the one that has branched off stops', () =>
   play(async (cluster) => {
     const leader = leaderOf(cluster)

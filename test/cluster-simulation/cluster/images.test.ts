@@ -25,6 +25,8 @@ class Site {
   readonly acknowledged: string[] = []
   /** For each machine that has stopped with another history, what it had committed when it said so. */
   readonly diverged = new Map()
+  /** Those of them that the running nodes must name. A later copy may have forgotten them. */
+  readonly remembered = new Set()
   isWriting = true
   isOpen = true
 
@@ -39,6 +41,7 @@ class Site {
       const machine = cluster.machine(line.node)
       const isOwn = line.event === 'history-diverged' && line.fields.node === machine.config.node.id
       if (isOwn) this.diverged.set(machine, committedOn(machine))
+      if (isOwn) this.remembered.add(machine)
       record(line)
     }
   }
@@ -78,7 +81,11 @@ class Site {
 
   switchOff(machines): void {
     cutPower(machines)
-    for (const machine of machines) this.powered.delete(machine)
+    for (const machine of machines) {
+      this.powered.delete(machine)
+      // It has lost power before it could stop. Its next start decides anew.
+      if (!staysStopped(machine)) this.diverged.delete(machine)
+    }
   }
 
   switchOn(machines): void {
@@ -202,8 +209,12 @@ async function expectOneHistory(site, isMild: boolean): Promise<void> {
     const isServing = (await keysOn(cluster, machine)) !== null
     if (!isServing) expect(verdict.state === 'unavailable' && namesCopies(verdict), text).toBe(true)
     const runs = (id) => running.some(({ config }) => config.node.id === id)
-    const stoppedIds = [...site.diverged.keys()].map(({ config }) => config.node.id).filter((id) => !runs(id))
-    if (stoppedIds.length > 0) expect(verdict.state, text).not.toBe('healthy')
+    for (const stopped of site.diverged.keys()) {
+      const { id } = stopped.config.node
+      if (runs(id)) continue
+      expect(verdict.state, text).not.toBe('healthy')
+      if (isServing && site.remembered.has(stopped)) expect(text).toContain(`${id} has stopped, because it has writes`)
+    }
     if (isMild) expect(verdict.state, text).toBe('healthy')
   }
 
@@ -227,6 +238,7 @@ it.each(seedsOf(byTier(2, 6, 600)))('nodes never hold different data in silence,
         await random.pick(Object.values(ordinaryEvents))(site)
       }
       await site.pause()
+      site.remembered.clear()
       await (isMild ? restoreOne : random.pick([harshEvents.restoreSeveral, ...Object.values(harshEvents)]))(site)
     }
     await time.sleep(30_000)

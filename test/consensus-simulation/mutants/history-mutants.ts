@@ -153,6 +153,14 @@ export const historyMutants: readonly Mutant[] = [
     within: scenario('a moved disk'),
   },
   {
+    name: 'leader-stays-for-old-copies',
+    what: 'a leader without a majority that can commit keeps the verdict from saying Unavailable',
+    file: raft('leader'),
+    search: ' && countsTowardQuorum(progress)',
+    replace: '',
+    within: scenario('followers are all old copies'),
+  },
+  {
     name: 'old-copy-restarts-before-its-quarantine',
     what: 'an old copy raises its generation, and forgets that it is old',
     file: consensus('start-check'),
