@@ -31,13 +31,13 @@ export class SimTransport implements Transport {
   constructor(
     network: SimNetwork,
     process: SimProcess,
-    link: { hello: () => PeerHello; admit: AdmitPeer; watch: SendWatch },
+    link: { hello: () => PeerHello; admit: AdmitPeer; checkHistory?: AdmitPeer; watch: SendWatch },
   ) {
     this.#network = network
     this.process = process
     this.node = process.node
     this.hello = link.hello
-    this.admit = link.admit
+    this.admit = (hello) => link.checkHistory?.(hello) ?? link.admit(hello)
     this.#watch = link.watch
   }
 

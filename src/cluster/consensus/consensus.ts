@@ -8,7 +8,7 @@ import type { Quarantine } from '../storage/log-store.ts'
 import type { ClusterTimeStatus } from './cluster-time.ts'
 import type { OtherHistory } from './history-check.ts'
 import type { RecordedStarts } from './start-check.ts'
-import type { Secrets } from '../../model/cluster/handshake.ts'
+import type { PeerHello, Secrets } from '../../model/cluster/handshake.ts'
 import type { BrokenLink } from '../../model/cluster/links.ts'
 
 /**
@@ -40,6 +40,8 @@ export type Consensus = {
   renewGeneration(): void
   /** The latest start of each member, according to the replicated state (start-check.ts). */
   setRecordedStarts(starts: RecordedStarts): void
+  /** The peer listener has met a node with another history. The Raft listeners may not know each other's addresses. */
+  metOtherHistory(peer: PeerHello): void
   /** Disconnects and refuses peers that do not support this feature level. */
   requireLevel(level: number): void
   /**

@@ -90,7 +90,8 @@ export class HistoryCheck {
       : committedDifference(hello, own)
     if (index === null) return
     const hasLeader = own.leader !== null
-    this.#note(hello, index, history.hasDiverged || (hasLeader && !history.hasLeader))
+    if (!this.#options.isOtherProcess(hello))
+      this.#note(hello, index, history.hasDiverged || (hasLeader && !history.hasLeader))
     if (!history.hasLeader) return
     if (!hasLeader) this.#options.diverged(index)
     else if (isYounger(own.terms, history.terms, index)) this.#disputeWith(hello.node, index)
@@ -157,6 +158,8 @@ export type HistoryCheckOptions = {
   readonly electionTimeoutMs: number
   /** Null until Raft runs. */
   readonly status: () => RaftStatus | null
+  /** Whether another process with the peer's id is part of this node's cluster. The member itself then has no fault. */
+  readonly isOtherProcess: (peer: PeerHello) => boolean
   /** This node's committed entries from this index on are not in the history that goes on. */
   readonly diverged: (index: Index) => void
   /** `others` has changed. */

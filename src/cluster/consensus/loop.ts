@@ -113,6 +113,8 @@ export class ConsensusLoop implements Consensus {
       clock,
       electionTimeoutMs: options.electionTimeoutMs,
       status: () => this.#raft?.status ?? null,
+      isOtherProcess: ({ node, boot }) =>
+        node === self || this.#links.hellos().some((linked) => linked.node === node && linked.boot !== boot),
       diverged: (index) => this.#raft?.step({ kind: 'diverged', index }),
       changed: () => this.#report.changed(),
       failed: (error) => this.#fail(error),
@@ -135,7 +137,8 @@ export class ConsensusLoop implements Consensus {
     })
     this.#transport = ports.makeTransport({
       hello: () => this.#hello(),
-      admit: (hello) => refuseOutdated(hello, this.#featureLevel) ?? this.#admit(hello) ?? this.#checkHistory(hello),
+      admit: (hello) => refuseOutdated(hello, this.#featureLevel) ?? this.#admit(hello),
+      checkHistory: (hello) => this.#checkHistory(hello),
       relayPolicy: {
         isEnabled: options.usesRelays === true,
         featureLevel: () => this.#featureLevel,
@@ -160,7 +163,7 @@ export class ConsensusLoop implements Consensus {
       clockReading: (from, systemNow) => this.#guard(() => this.#time.received(from, systemNow)),
       watermarks: (from, message) => this.#guard(() => this.#raft?.rollbacks.received(from, message)),
       recordedStart: (start) => this.#guard(() => this.#raft?.starts.received(start)),
-      otherHistory: (peer) => this.#guard(() => this.#histories.met(peer)),
+      otherHistory: (peer) => this.metOtherHistory(peer),
       denied: (...denial) => this.#guard(() => this.#denied(...denial)),
       fatal: (error) => (awaitsAdmission && error.code === 'wiped-node' ? undefined : this.#fail(error)),
     })
@@ -240,6 +243,10 @@ export class ConsensusLoop implements Consensus {
   setRecordedStarts(starts: RecordedStarts): void {
     this.#recordedStarts = starts
     this.#guard(() => this.#raft?.setRecordedStarts(starts))
+  }
+
+  metOtherHistory(peer: PeerHello): void {
+    this.#guard(() => this.#histories.met(peer))
   }
 
   requireLevel(level: number): void {
@@ -443,7 +450,7 @@ export class ConsensusLoop implements Consensus {
 
   #checkHistory(hello: PeerHello): OperatingError | null {
     const refusal = refuseOtherHistory(hello, this.#raft?.status ?? null)
-    if (refusal !== null) this.#guard(() => this.#histories.met(hello))
+    if (refusal !== null) this.metOtherHistory(hello)
     return refusal
   }
 

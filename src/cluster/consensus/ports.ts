@@ -12,6 +12,7 @@ export type ConsensusPorts = {
   readonly makeTransport: (link: {
     hello: () => PeerHello
     admit: AdmitPeer
+    checkHistory: AdmitPeer
     relayPolicy: RelayPolicy
     frameRejected: () => void
   }) => Transport

@@ -9,7 +9,7 @@ import { OperatingError, describeError } from '../../model/operating-error.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 import type { ConsensusEvents, ConsensusStarted, ConsensusStatus } from './consensus.ts'
 import type { RecordedStarts } from './start-check.ts'
-import type { Secrets } from '../../model/cluster/handshake.ts'
+import type { PeerHello, Secrets } from '../../model/cluster/handshake.ts'
 
 /**
  * The ordered messages between the main thread and the consensus thread. Commands and entries are packed into blocks,
@@ -30,6 +30,7 @@ export type ToThread =
   | { readonly kind: 'mark-for-deletion'; readonly why: string }
   | { readonly kind: 'renew-generation' }
   | { readonly kind: 'set-recorded-starts'; readonly starts: RecordedStarts }
+  | { readonly kind: 'met-other-history'; readonly peer: PeerHello }
   | { readonly kind: 'release-memory' }
   | { readonly kind: 'stop' }
 

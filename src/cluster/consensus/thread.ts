@@ -10,7 +10,7 @@ import type { Consensus, ConsensusEvents, ConsensusOptions, ConsensusStarted } f
 import { appliedLagMax, appliedLagMs, portBytesMax, portProposalsMax, portReadsMax, stopDeadlineMs } from './limits.ts'
 import { fromPlainError, ownBytes, packCommands, unpackEntries } from './thread-messages.ts'
 import type { Command, FromThread, Taken, ToThread } from './thread-messages.ts'
-import type { Secrets } from '../../model/cluster/handshake.ts'
+import type { PeerHello, Secrets } from '../../model/cluster/handshake.ts'
 
 /**
  * Runs consensus in a worker thread, so that the main thread cannot delay heartbeats. If the thread dies, the node
@@ -129,6 +129,10 @@ class ConsensusThread implements Consensus {
 
   setRecordedStarts(starts: RecordedStarts): void {
     if (this.#state === 'running') this.#post({ kind: 'set-recorded-starts', starts })
+  }
+
+  metOtherHistory(peer: PeerHello): void {
+    if (this.#state === 'running') this.#post({ kind: 'met-other-history', peer })
   }
 
   learnPeer(node: NodeId, raftAddress: string): void {

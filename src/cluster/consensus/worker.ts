@@ -94,6 +94,8 @@ function receive(consensus: Consensus, message: ToThread): void {
       return consensus.renewGeneration()
     case 'set-recorded-starts':
       return consensus.setRecordedStarts(message.starts)
+    case 'met-other-history':
+      return consensus.metOtherHistory(message.peer)
     case 'release-memory':
       void releaseMemory()
       return undefined

@@ -48,6 +48,7 @@ export class PeerLinks {
       },
       gone: (node) => events.gossip.gone(node),
       denied: (_peer, _clusterId, isReplaced) => isReplaced === true && events.replaced?.(),
+      otherHistory: (hello) => events.otherHistory?.(hello),
       refused: ({ address, peer, error, fatal }) => {
         log[fatal ? 'error' : 'warn']('peer-refused', {
           address,
@@ -115,6 +116,8 @@ export type PeerLinksEvents = {
   closed(node: NodeId): void
   /** The peer is authenticated but shares no wire version with this node. */
   incompatible(peer: NodeId, error: OperatingError): void
+  /** A peer has refused this node, because they have committed different entries. */
+  otherHistory?(peer: PeerHello): void
   /** A peer has refused this node, because another data directory has its id. */
   replaced?(): void
   /** This node must stop: another live process has its id, it restarted without its data, or it needs a new generation. */

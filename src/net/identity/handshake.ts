@@ -148,6 +148,8 @@ export class Handshake {
       return this.#refuse(new OperatingError('wrong-cluster', message), false)
     }
     if (peer.boot === own.peer.boot) return this.#end({ why: 'self' }, [])
+    const otherHistory = this.#options.checkHistory?.(peer) ?? null
+    if (otherHistory !== null) return this.#refuse(otherHistory, false)
     if (peer.node === own.peer.node && areNamesakes(peer, own.peer)) {
       const message = `two data directories have the node id ${peer.node}; the members admit one of them, and tell the other to stop`
       return this.#refuse(new OperatingError('bad-config', message), false)
@@ -248,6 +250,8 @@ export type HandshakeOptions = {
   readonly own: SentHello
   readonly secret: ClusterSecret
   readonly admit: AdmitPeer
+  /** Runs before the checks for a duplicate, which could stop the wrong one of two processes with different histories. */
+  readonly checkHistory?: AdmitPeer | undefined
   /**
    * True if this node has joined a cluster, or agreed to create one, since it sent its hello. A stale hello can make a
    * node look wiped, so the handshake must be repeated.

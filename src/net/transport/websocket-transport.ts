@@ -278,7 +278,14 @@ export class WebSocketTransport implements Transport {
       const { clusterId, promised } = this.#options.hello()
       return clusterId !== hello.clusterId || promised !== hello.promised
     }
-    const handshake = new Handshake({ role, own, secret, admit, isHelloStale })
+    const handshake = new Handshake({
+      role,
+      own,
+      secret,
+      admit,
+      checkHistory: this.#options.checkHistory,
+      isHelloStale,
+    })
     const connection = new LaneConnection({
       socket,
       raw,
@@ -407,6 +414,8 @@ export type WebSocketTransportOptions = Secrets<ClusterSecret> & {
   /** Whether the cluster may still have nodes without TLS. Default: no. */
   readonly dialsPlaintext?: () => boolean
   readonly admit: AdmitPeer
+  /** See `HandshakeOptions`. */
+  readonly checkHistory?: AdmitPeer
   /** A refusal that applies only while another process with the peer's id is connected, and answers a ping. */
   readonly refuseBeside?: AdmitPeer
   /** Without it, the transport neither uses nor serves relays. */

@@ -167,6 +167,11 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     ...parseSecrets(secrets.texts),
     dialsPlaintext: () => levels.current < levelOf.peerTls,
     admit,
+    checkHistory(hello) {
+      const refusal = refuseOtherHistory(hello, consensus.status().raft)
+      if (refusal !== null) thread.metOtherHistory(hello)
+      return refusal
+    },
     refuseBeside: (hello) => refuseEmptyBeside(hello, linked.get(hello.node), consensus.status().raft),
     relayPolicy: {
       isEnabled: cluster.relay,
@@ -245,6 +250,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
       linked.delete(peer)
       levels.peerDisconnected(peer)
     },
+    otherHistory: (hello) => thread.metOtherHistory(hello),
     incompatible: (peer, error) => mismatch.met(peer, error),
     replaced() {
       if ((consensus.status().raft?.commitIndex ?? 0) === 0) failed(emptyBesideError(node))

@@ -26,6 +26,12 @@ const exitOf = (cluster, machine) =>
 const isHealthy = ({ state }) => state === 'healthy'
 const namesLostWrites = ({ summary }) => /n3 has stopped, because it has writes that the other nodes lack/.test(summary)
 
+function cloneOf(cluster, original) {
+  const clone = strangerAs(cluster, original.id)
+  imageOf(original)(clone)
+  return clone
+}
+
 async function put(cluster, machine, ...keys) {
   for (const key of keys) await cluster.admin(`PUT /kv/${key}`, 1, { machine })
   await cluster.time.sleep(1000)
@@ -313,6 +319,36 @@ it('a leader whose followers are all old copies says that writes fail', () =>
       expect(state).toBe('unavailable')
       expect(problems.at(-1).advice).toContain(`run "quorate raft recover" on ${leader.id}.`)
     }
+  }))
+
+it('a node stops if the others have moved, and only their peer listeners meet', () =>
+  play(async (cluster, n1, n2, n3) => {
+    const moved = [n1, n2].map((machine) => cloneOf(cluster, machine))
+    await put(cluster, n3, 'lost')
+    cutPower(cluster.machines)
+    await start(moved)
+    await put(cluster, moved[0], 'later')
+    // The Raft address that they have for n3 is outdated too.
+    const returned = cloneOf(cluster, n3)
+    await expectDiverged(cluster, returned)
+    await verdictWhen(cluster, moved[1], namesLostWrites)
+    cutPower(moved)
+  }))
+
+it('clones of a majority that have run apart stop when they meet the cluster', () =>
+  play(async (cluster, n1, n2, n3) => {
+    const clones = [n1, n2].map((machine) => cloneOf(cluster, machine))
+    const heal = cluster.network.cut(['n1', 'n2', 'n3'], ['n4', 'n5'])
+    await start(clones)
+    await put(cluster, clones[0], 'test')
+    await put(cluster, n3, 'real')
+    heal()
+    await cluster.time.sleep(60_000)
+    expect([...cluster.machines, ...clones].map(staysStopped)).toEqual([false, false, false, true, true])
+    expect(await keysOn(cluster, n1)).toEqual(['first', 'real'])
+    n2.cutPower()
+    await cluster.time.sleep(20_000)
+    expect((await verdictOf(cluster, n3)).summary).toContain('n2 has been down')
   }))
 
 it('of two halves that each have a leader, the one that has branched off stops', () =>

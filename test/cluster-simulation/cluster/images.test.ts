@@ -27,6 +27,7 @@ class Site {
   readonly diverged = new Map()
   /** Those of them that the running nodes must name. A later copy may have forgotten them. */
   readonly remembered = new Set()
+  readonly #refusedAt = new Map()
   isWriting = true
   isOpen = true
 
@@ -35,7 +36,10 @@ class Site {
     this.all = [...cluster.machines]
     this.powered = new Set(this.all)
     const onEnding = cluster.onEnding.bind(cluster)
-    cluster.onEnding = (machine, why) => refusals.includes(why.code) || onEnding(machine, why)
+    cluster.onEnding = (machine, why) => {
+      if (why.code === 'duplicate-node') this.#refusedAt.set(machine, cluster.time.elapsed)
+      if (!refusals.includes(why.code)) onEnding(machine, why)
+    }
     const record = cluster.record.bind(cluster)
     cluster.record = (line) => {
       const machine = cluster.machine(line.node)
@@ -48,6 +52,10 @@ class Site {
 
   get running() {
     return runningMachines({ machines: this.all } as never)
+  }
+
+  wasJustRefused(machine): boolean {
+    return this.cluster.time.elapsed - (this.#refusedAt.get(machine) ?? -Infinity) < 15_000
   }
 
   async supervise(): Promise<void> {
@@ -207,6 +215,8 @@ async function expectOneHistory(site, isMild: boolean): Promise<void> {
     const verdict = await verdictOf(cluster, machine)
     const text = `${machine.id}: ${JSON.stringify(verdict)}`
     const isServing = (await keysOn(cluster, machine)) !== null
+    // A duplicate that only a peer listener refuses is started again and again, and fails with that error each time.
+    if (!isMild && site.wasJustRefused(machine)) continue
     if (!isServing) expect(verdict.state === 'unavailable' && namesCopies(verdict), text).toBe(true)
     const runs = (id) => running.some(({ config }) => config.node.id === id)
     for (const stopped of site.diverged.keys()) {

@@ -14,7 +14,7 @@ import { SimulatedTransport } from './transport.ts'
 import { firstGenerationNow } from '../../../src/cluster/storage/level-log-store.ts'
 
 const commands =
-  'propose read transfer learnPeer applied saveSnapshot markForDeletion renewGeneration setRecordedStarts requireLevel setFounders'.split(
+  'propose read transfer learnPeer applied saveSnapshot markForDeletion renewGeneration setRecordedStarts metOtherHistory requireLevel setFounders'.split(
     ' ',
   )
 

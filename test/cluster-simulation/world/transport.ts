@@ -349,12 +349,16 @@ export class SimulatedTransport implements Transport {
   /** Runs the admission of both ends, and tells them of a refusal. */
   #refusal(address: string, target: SimulatedTransport): OperatingError | null {
     const [own, peer] = [this.options.hello(), target.options.hello()]
-    const byUs = clusterError(own, peer) ?? this.#refuseDuplicate(peer) ?? this.options.admit(peer)
-    const error = byUs ?? target.#refuseDuplicate(own) ?? target.options.admit(own)
+    const byUs = clusterError(own, peer) ?? this.#check(peer)
+    const error = byUs ?? target.#check(own)
     if (error === null) return null
     this.#refused({ address, role: 'dialer', error }, peer, byUs === null)
     target.#refused({ address: formatAddress(this.options.listen), role: 'acceptor', error }, own, byUs !== null)
     return error
+  }
+
+  #check(peer): OperatingError | null {
+    return this.options.checkHistory?.(peer) ?? this.#refuseDuplicate(peer) ?? this.options.admit(peer)
   }
 
   /** As in `Handshake` for a peer with this node's id, and as in `OpenLanes` for one with the id of a connected process. */

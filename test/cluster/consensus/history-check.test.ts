@@ -27,6 +27,7 @@ function nodeWith(terms, leader: string | null) {
     electionTimeoutMs: 1000,
     status: () => ({ terms, commitIndex: 20, leader }),
     diverged: (index) => (node.divergedAt = index),
+    isOtherProcess: () => false,
     changed() {},
     log() {},
   } as never)

@@ -26,6 +26,7 @@ function handshake(role: HandshakeRole, side: Side): Handshake {
     secret: ownSecret = secret,
     versions = { min: 2, max: 2 },
     admit = () => null,
+    checkHistory,
     isHelloStale = () => false,
     lane = 'ctl',
     nonce,
@@ -49,7 +50,7 @@ function handshake(role: HandshakeRole, side: Side): Handshake {
       ...peer,
     },
   })
-  return new Handshake({ role, own, secret: ownSecret, admit, isHelloStale })
+  return new Handshake({ role, own, secret: ownSecret, admit, checkHistory, isHelloStale })
 }
 
 /** Relays encoded messages between both sides until they are done. Each admits a peer that has proven the secret. */
@@ -329,3 +330,11 @@ function sent(step: HandshakeStep): [HandshakeMessage, ...HandshakeMessage[]] {
   if (first === undefined) throw new Error('nothing sent')
   return [first, ...rest]
 }
+
+it('refuses another history before a duplicate, and gives the refused side the hello', () => {
+  const checkHistory = () => new OperatingError('history-diverged', 'other entries')
+  const met = meet(handshake('dialer', { checkHistory }), handshake('acceptor', { node: 'n1' as NodeId }))
+  const refusal = { why: 'refused', error: { code: 'history-diverged' }, fatal: false }
+  expect(endOf(met.dialer)).toMatchObject(refusal)
+  expect(endOf(met.acceptor)).toMatchObject({ ...refusal, hello: { boot: 'boot-dialer' } })
+})
