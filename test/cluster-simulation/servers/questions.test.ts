@@ -43,6 +43,10 @@ function files(deleted: string[]) {
         void process.sleep(500).then(() => confirm(file).catch(() => false))
         return 'later'
       },
+      removeLater({ file }) {
+        tools.remove({ file, afterMs: 500 }).catch(() => undefined)
+        return 'later'
+      },
       logLater({ text }) {
         const log = (level: string) => process.send({ method: logMessage, params: { level, data: `${level} ${text}` } })
         void process.sleep(500).then(() => ['info', 'error'].forEach(log))
@@ -58,7 +62,7 @@ function files(deleted: string[]) {
       Object.keys(tools).filter((name) => name !== 'summarize' || process.clientCapabilities.sampling)
     return {
       tools: { ...tools, begin: () => (tasks.add('t1'), { task: { taskId: 't1', status: 'working' } }) },
-      capabilities: { tools: {}, logging: {}, resources: { subscribe: true } },
+      capabilities: { tools: {}, logging: {}, completions: {}, resources: { subscribe: true } },
       methods: {
         'tools/list': () => ({ tools: listed().map((name) => ({ name, inputSchema: { type: 'object' } })) }),
         'resources/list': () => ({ resources: [] }),
@@ -67,6 +71,7 @@ function files(deleted: string[]) {
         'resources/unsubscribe': ({ uri }) => (subscribed.delete(uri), {}),
         'tasks/get': ({ taskId }) => ({ taskId, status: tasks.has(taskId) ? 'working' : 'failed' }),
         'logging/setLevel': () => ({}),
+        'completion/complete': () => process.sleep(1000).then(() => ({ completion: { values: [] } })),
       },
     }
   }
@@ -159,6 +164,25 @@ describe.each(['legacy', 'modern'])('a stateless server, with %s clients', (era)
       expect((await office.show()).notes).toEqual([expect.stringContaining('has asked a question')])
     }))
 
+  it.each([stateless, { state: 'stateful' }])('does not skip a question because a completion is running: %j', (entry) =>
+    scenario(entry, async (office) => {
+      const ann = await office.connect('ann', { era })
+      const complete = () =>
+        ann.request('completion/complete', {
+          ref: { type: 'ref/prompt', name: 'p' },
+          argument: { name: 'a', value: '' },
+        })
+      await ann.call('pid')
+      const removing = ann.call('remove', { file: 'a', afterMs: 500 })
+      await office.cluster.time.sleep(200)
+      await complete()
+      expect([await removing, office.deleted]).toEqual(['kept', []])
+      await ann.call('removeLater', { file: 'b' })
+      await complete()
+      expect(office.deleted).toEqual([])
+    }),
+  )
+
   it('passes on a request for sampling', () =>
     scenario(stateless, async (office) => {
       const ann = await office.connect('ann', { era, capabilities: { sampling: {} }, answer: () => ({ model: 'm' }) })
@@ -178,6 +202,56 @@ describe.each(['legacy', 'modern'])('a stateless server, with %s clients', (era)
       },
       { auth: {} },
     ))
+})
+
+describe('stateless clients of one type, without authentication', () => {
+  const modern = { era: 'modern' }
+  const withoutAuthentication = (play: (office: Office) => Promise<void>) => scenario(stateless, play, { auth: {} })
+
+  it("never answer the question of each other's running call", () =>
+    withoutAuthentication(async (office) => {
+      const ann = await office.connect('ann', modern)
+      const bob = await office.connect('bob', { ...modern, answer: () => ({ action: 'accept' }) })
+      const overlap = async (): Promise<string> => {
+        const removing = ann.call('remove', { file: 'a', afterMs: 1000 })
+        await office.cluster.time.sleep(500)
+        expect(await bob.call('wait', { ms: 2000 })).toBe('waited')
+        return removing
+      }
+      expect(await overlap()).toMatch(/^failed: .*Later calls can ask/s)
+      expect(await overlap()).toBe('kept')
+      expect([ann.texts(question), bob.received, office.deleted]).toEqual([['Delete a?'], [], []])
+    }))
+
+  it('never get the question of a call that has timed out', () =>
+    scenario(
+      { ...stateless, timeoutMs: 2000, timeoutMaxMs: 2000 },
+      async (office) => {
+        const [ann, bob] = await office.two(modern)
+        expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+        expect(await ann.call('remove', { file: 'b', afterMs: 3000 })).toMatch(/^failed/)
+        expect(await bob.call('wait', { ms: 1500 })).toBe('waited')
+        expect([bob.received, office.deleted]).toEqual([[], []])
+      },
+      { auth: {} },
+    ))
+
+  it('keep one process while they call one after the other', () =>
+    withoutAuthentication(async (office) => {
+      const ann = await office.connect('ann', modern)
+      const pid = await ann.call('pid')
+      expect([await ann.call('remove', { file: 'a' }), await ann.call('pid')]).toEqual(['kept', pid])
+    }))
+
+  it('call a server that never asks in parallel, on one process', () =>
+    withoutAuthentication(async (office) => {
+      const [ann] = await office.two(modern)
+      const began = office.cluster.time.elapsed
+      const results = await Promise.all(Array.from({ length: 80 }, () => ann.call('wait', { ms: 1000 })))
+      expect(new Set(results)).toEqual(new Set(['waited']))
+      expect(office.cluster.time.elapsed - began).toBeLessThan(2000)
+      expect(office.processes.filter(({ clientCapabilities }) => clientCapabilities.elicitation)).toHaveLength(1)
+    }))
 })
 
 describe('a stateless server', () => {

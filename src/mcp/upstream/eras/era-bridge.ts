@@ -183,6 +183,7 @@ export type BridgeOptions = Pick<
   | 'log'
   | 'roots'
   | 'notifyStream'
+  | 'asking'
 > & {
   readonly links: EraLinks
   readonly isolation: () => Isolation

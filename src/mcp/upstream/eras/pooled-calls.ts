@@ -1,5 +1,6 @@
 import type { CallId, ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/server/isolation.ts'
+import { sharesUntilAsked } from '../../../model/server/questions.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
@@ -13,7 +14,7 @@ import { latestSessionRevision } from '../../protocol/revisions.ts'
 import { nodeIdentity } from '../connection/handshake.ts'
 import type { PooledClient } from '../connection/clients.ts'
 import { timeOf } from '../server/call-time.ts'
-import { callerKeyOf, statelessKeyOf } from '../server/owners.ts'
+import { answeringIdleMs, callerKeyOf, statelessKeyOf } from '../server/owners.ts'
 import type { BridgeOptions } from './era-bridge.ts'
 import { unpacedFlow } from './input-rounds.ts'
 import { SessionLeases, type PooledSession } from './session-leases.ts'
@@ -23,7 +24,8 @@ import { StreamSubscriptions } from './stream-subscriptions.ts'
  * A stateless client has no session. If its call to a legacy server needs one, this class runs it in a session that
  * exists only on this node. There is one for each caller and envelope (the client's name, capabilities and log level).
  * If the operator has chosen an isolation, all such calls use that session, and so reach the same state. Under `auto`,
- * a call that may be asked for input leases a session for itself; see session-leases.ts.
+ * a call that may be asked for input leases a session for itself; see session-leases.ts. So does a call to a
+ * shared server that may ask, if there is no authentication: two users of one kind of client then look the same.
  */
 export class PooledCalls {
   readonly #options: PoolOptions
@@ -80,6 +82,7 @@ export class PooledCalls {
     profile.calls += 1
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
+      if (profile.isAnonymousAnswerer) return await this.#callAsOwnUser(call, leases, listener, cancelled)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
       if (server.isolation === 'auto' && getsSessionMessages && isIsolated(isolation(), { asks }))
         return await this.#callLeased(call, leases, listener, cancelled)
@@ -108,6 +111,28 @@ export class PooledCalls {
       else leases.retire(leased)
     }
     return this.#callLeased(call, leases, listener, cancelled)
+  }
+
+  /** The leased session stands for the call's user (sole-user.ts), so no other running call can get its questions. */
+  async #callAsOwnUser(call: Call, leases: SessionLeases, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { server, latest, perform } = this.#options
+    const leased = await leases.lease(listener, timeOf(call, latest()), cancelled)
+    if (leased === null)
+      return cancelled.aborted
+        ? { kind: 'cancelled' }
+        : overloaded(
+            `server ${server.name} has too many running or abandoned calls of this kind of client; retry later`,
+          )
+    let mayStillAsk = true
+    try {
+      const outcome = await perform(inSession(call, leased), listener, cancelled)
+      mayStillAsk = outcome.kind === 'cancelled' || outcome.kind === 'unknown'
+      return outcome
+    } finally {
+      // By then its process has stopped for being idle, or has several users and passes on no question.
+      if (mayStillAsk) leases.block(leased, answeringIdleMs)
+      else leases.release(leased)
+    }
   }
 
   async #subscribe(profile: Profile, call: Call, stream: StreamAddress): Promise<Outcome> {
@@ -141,7 +166,9 @@ export class PooledCalls {
       if (idle === undefined) return undefined
       this.#end(idle)
     }
-    const { server, latest, clients, clock } = this.#options
+    const { server, latest, clients, clock, asking } = this.#options
+    const isAnonymousAnswerer =
+      !context?.principal && sharesUntilAsked(latest()) && clients.answerAbilitiesOf(client) !== null
     const subscriptions = new StreamSubscriptions()
     let unassigned = subscriptions
     const owner = statelessKeyOf(server, context, client)
@@ -149,9 +176,12 @@ export class PooledCalls {
       clock,
       random: this.#options.random,
       get sizeMax() {
-        return latest().isolatedMax
+        return isAnonymousAnswerer ? anonymousSessionsMax : latest().isolatedMax
       },
-      growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
+      get growthMs() {
+        const sharesProcess = isAnonymousAnswerer && asking?.has(server.name) !== true
+        return server.link.kind === 'stdio' && !sharesProcess ? processGrowthMs : 0
+      },
       created: (session) => {
         this.#sessions.set(session.id, { session, subscriptions: unassigned })
         const isSpare = unassigned !== subscriptions
@@ -162,7 +192,16 @@ export class PooledCalls {
       },
     })
     const asks = clients.asks(client)
-    const profile = { key, leases, subscriptions, asks, calls: 0, usedAtMs: 0, turn: Promise.resolve(emptyResult) }
+    const profile = {
+      key,
+      leases,
+      subscriptions,
+      asks,
+      isAnonymousAnswerer,
+      calls: 0,
+      usedAtMs: 0,
+      turn: Promise.resolve(emptyResult),
+    }
     this.#profiles.set(key, profile)
     this.#sweeper ??= clock.after(sweepMs, () => this.#sweep())
     return profile
@@ -236,12 +275,16 @@ type Profile = {
   readonly leases: SessionLeases
   readonly subscriptions: StreamSubscriptions
   readonly asks: boolean
+  /** Its clients have no credential, and can answer the questions of a shared server. */
+  readonly isAnonymousAnswerer: boolean
   calls: number
   usedAtMs: number
   turn: Promise<Outcome>
 }
 
 const profilesMax = 4096
+/** They need no process until the server asks. After that, `isolatedMax` limits the processes. */
+const anonymousSessionsMax = 4096
 const idleMs = 600_000
 const sweepMs = 60_000
 const processGrowthMs = 200

@@ -23,7 +23,8 @@ export class SessionLeases {
 
   /** Null if the call was cancelled or no session became free in time. */
   lease(holder: CallListener, timeoutMs: number, cancelled: Signal): PooledSession | Promise<PooledSession | null> {
-    const free = this.sessions.find((session) => session.holder === null)
+    const nowMs = this.#options.clock.monotonic()
+    const free = this.sessions.find((session) => session.holder === null && session.blockedUntilMs <= nowMs)
     if (free !== undefined) {
       free.holder = holder
       return free
@@ -49,6 +50,12 @@ export class SessionLeases {
     session.holder = null
     const [next] = this.#waiting
     next?.(session)
+  }
+
+  /** Like `release`, but no call gets the session for this long. */
+  block(session: PooledSession, forMs: number): void {
+    session.holder = null
+    session.blockedUntilMs = this.#options.clock.monotonic() + forMs
   }
 
   /** The session's connection does not open. It is never leased again, and no further one is tried. */
@@ -79,13 +86,13 @@ export class SessionLeases {
   }
 
   #create(): PooledSession {
-    const session = { id: this.#options.random.uuid() as SessionId, holder: null }
+    const session = { id: this.#options.random.uuid() as SessionId, holder: null, blockedUntilMs: -Infinity }
     this.#options.created(session)
     return session
   }
 }
 
-export type PooledSession = { readonly id: SessionId; holder: CallListener | null }
+export type PooledSession = { readonly id: SessionId; holder: CallListener | null; blockedUntilMs: number }
 
 type LeaseOptions = {
   readonly sizeMax: number

@@ -1,4 +1,5 @@
 import type { NodeId, ServerRequestId } from '../../../model/ids.ts'
+import { isQuestion } from '../../../model/server/questions.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
@@ -156,8 +157,13 @@ class OpenCall implements CallListener {
 
   #ask(serverRequestId: ServerRequestId, method: unknown, params: JsonText): void {
     const capability = capabilityFor(method)
-    if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.aborted)
-      return this.#options.respond(serverRequestId, { error: rpcError(rpcCodes.methodNotFound, 'Method not found') })
+    const isDeclared =
+      capability !== undefined && objectAt(this.#call.client?.capabilities ?? emptyObject, capability) !== undefined
+    if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.aborted) {
+      // A server takes "Method not found" for a client that can never answer, and may then act without asking.
+      const error = isDeclared && isQuestion(String(method)) ? cannotAnswerNow : unknownMethod
+      return this.#options.respond(serverRequestId, { error })
+    }
     const modern = withMeta(patched(params, { elicitationId: undefined, task: undefined }), {
       progressToken: undefined,
     })
@@ -165,8 +171,7 @@ class OpenCall implements CallListener {
     this.#unseen.add(serverRequestId)
     this.#inputs ??= new Map()
     this.#inputs.set(serverRequestId, asJsonText(`{"method":${JSON.stringify(method)},"params":${modern}}`))
-    if (objectAt(this.#call.client?.capabilities ?? emptyObject, capability) === undefined)
-      return this.#abort({ kind: 'error', error: missingCapabilityError({ [capability]: {} }) })
+    if (!isDeclared) return this.#abort({ kind: 'error', error: missingCapabilityError({ [capability]: {} }) })
     // Requests that the server sends together go out in one result.
     setImmediate(() => this.#suspend())
   }
@@ -235,3 +240,9 @@ const noInput = rpcError(rpcCodes.internalError, 'the client did not provide the
 function invalid(message: string): Outcome {
   return { kind: 'error', error: rpcError(rpcCodes.invalidParams, message) }
 }
+
+const unknownMethod = rpcError(rpcCodes.methodNotFound, 'Method not found')
+const cannotAnswerNow = rpcError(
+  rpcCodes.invalidRequest,
+  'a stateless client can provide input only while it calls a tool, reads a resource or gets a prompt',
+)

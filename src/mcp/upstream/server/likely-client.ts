@@ -1,7 +1,7 @@
 import type { SessionId } from '../../../model/ids.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { capabilityFor, objectAt } from '../../protocol/modern.ts'
-import { toolNameOf } from '../../routing/demand.ts'
+import { isWork, toolNameOf } from '../../routing/demand.ts'
 import type { Clients } from '../connection/clients.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import type { InFlightCall } from '../connection/requests.ts'
@@ -51,7 +51,12 @@ export class LikelyClient {
    * could answer.
    */
   ask(method: string, inFlight: readonly InFlightCall[]): Guess {
-    const able = inFlight.filter(({ party }) => this.#knowsCapabilities || this.#accepts(party.origin?.session, method))
+    const willing = inFlight.filter(
+      ({ party }) => this.#knowsCapabilities || this.#accepts(party.origin?.session, method),
+    )
+    // A list or a completion hardly ever asks, and a stateless client cannot answer during one.
+    const working = willing.filter(({ party }) => isWork(party.method))
+    const able = working.length > 0 ? working : willing
     const free = able.filter((call) => !this.#open.get(call))
     const candidates = this.#withRoundsLeft(free.length > 0 ? free : able)
     // Prefer the newest call's tool, because a server asks soon after a call begins. Among the calls of that tool, take

@@ -104,6 +104,8 @@ export function callerOwner({ isolation }: FixedDefinition, key: string, version
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
 
+export const answeringIdleMs = 300_000
+
 /** Stands for the user of an answering process that users share. */
 export const everybody = 'everybody'
 
@@ -200,14 +202,10 @@ export function callerKeyOf(context: RequestContext | undefined): string {
 export function statelessKeyOf(
   { isolation }: FixedDefinition,
   context: RequestContext | undefined,
-  client: ClientEnvelope,
+  { capabilities, clientInfo, logLevel }: ClientEnvelope,
 ): string {
-  return `${callerKeyOf(context)}+${statelessClientKeyOf(client, isolation === 'auto' ? String(client.logLevel) : '')}`
-}
-
-/** Equal for stateless clients of one type. */
-export function statelessClientKeyOf({ capabilities, clientInfo }: ClientEnvelope, logLevel = ''): string {
-  return sha256Hex(`${capabilities}${clientInfo}${logLevel}`).slice(0, 16)
+  const client = `${capabilities}${clientInfo}${isolation === 'auto' ? logLevel : ''}`
+  return `${callerKeyOf(context)}+${sha256Hex(client).slice(0, 16)}`
 }
 
 /**
@@ -221,7 +219,6 @@ const everyCapability = patched(appsClientCapabilities, {
 })
 
 const anonymous = 'anonymous'
-const answeringIdleMs = 300_000
 const atWorkMs = 10_000
 const briefMs = 600_000
 const dayMs = 86_400_000

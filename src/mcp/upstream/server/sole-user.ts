@@ -1,6 +1,5 @@
 import { callerKeys } from '../../../model/identity/caller.ts'
 import type { Call } from '../../calls/call.ts'
-import { statelessClientKeyOf } from './owners.ts'
 
 /**
  * Tracks whether only one user has ever called a process. Over stdio, a question or a log message does not name its
@@ -26,7 +25,10 @@ export class SoleUser {
   }
 }
 
-/** The caller's credential. Without authentication, each session and each kind of stateless client counts as a user. */
-export function userOf({ context, client, origin }: Pick<Call, 'context' | 'client' | 'origin'>): string {
-  return callerKeys.process(context) ?? `anonymous+${client ? statelessClientKeyOf(client) : (origin?.session ?? '')}`
+/**
+ * The caller's credential. Without authentication, each session counts as a user. A stateless client then leases a
+ * session for each call (pooled-calls.ts).
+ */
+export function userOf({ context, origin }: Pick<Call, 'context' | 'origin'>): string {
+  return callerKeys.process(context) ?? `anonymous+${origin?.session ?? ''}`
 }
