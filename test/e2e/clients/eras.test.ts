@@ -40,8 +40,15 @@ async function api(path: string, init = {}) {
 beforeAll(async () => {
   fixture = await startFixture('sdk-eras', 'http')
   const placement = { where: { node: 'n2' } }
-  const http = (path: string) => ({ url: `http://127.0.0.1:${fixture.port}/${path}`, placement })
-  const stdio = (line: string) => ({ command: process.execPath, args: [fixturePath('sdk-eras'), line], placement })
+  // With authentication, a server on the node's machine gets no roots by default.
+  const roots = 'client' as const
+  const http = (path: string) => ({ url: `http://127.0.0.1:${fixture.port}/${path}`, placement, roots })
+  const stdio = (line: string) => ({
+    command: process.execPath,
+    args: [fixturePath('sdk-eras'), line],
+    placement,
+    roots,
+  })
   cluster = await startLocalCluster({
     nodes: 3,
     servers: {
