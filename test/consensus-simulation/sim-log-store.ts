@@ -43,8 +43,10 @@ export class SimLogStore implements LogStore {
   }
 
   async open(options: { nodeId: NodeId | null }): Promise<StoredNode> {
+    // Opening rewrites some records, which can remove the damage.
+    const wasDamaged = this.#disk.records.isDamaged
     const stored = await this.#store.open(options)
-    this.#checkFound(stored)
+    this.#checkFound(stored, wasDamaged)
     return stored
   }
 
@@ -129,7 +131,7 @@ export class SimLogStore implements LogStore {
     return () => meaning(this.#disk.image)
   }
 
-  #checkFound(stored: StoredNode): void {
+  #checkFound(stored: StoredNode, wasDamaged: boolean): void {
     const disk = this.#disk
     this.#isCondemned = stored.damage?.isMarkedForDeletion === true
     if (disk.isCondemnedDurably && !disk.votes.isDamaged && !this.#isCondemned)
@@ -144,7 +146,7 @@ export class SimLogStore implements LogStore {
     const { term, vote, commit, isRecovering } = stored.hardState
     const { promised } = disk
     const isOwed = term === promised.term && vote === promised.vote && isRecovering === promised.isRecovering
-    if (disk.damaged.has('records') && isOwed && commit <= disk.image.hardState.commit)
+    if ((wasDamaged || disk.damaged.has('records')) && isOwed && commit <= disk.image.hardState.commit)
       disk.image.hardState = stored.hardState
     const difference = disk.image.difference(stored)
     if (difference === null) {

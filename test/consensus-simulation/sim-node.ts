@@ -299,6 +299,11 @@ export class Life implements ConsensusEvents {
   status(status: ConsensusStatus): void {
     if (!this.process.alive) return
     this.status_ = status
+    if (status.raft?.divergedAt !== undefined)
+      this.#parts.world.violate(
+        'without a copy of a disk, no node diverges',
+        `${this.#parts.id}: at ${status.raft.divergedAt}`,
+      )
     this.answers.statusMade(status.raft, this.process.clock.monotonic())
     this.#recordDirectory(status)
   }
