@@ -245,22 +245,38 @@ describe('client limits', () => {
     sockets.pop()?.destroy()
   })
 
-  it('keep a response open while the client keeps reading', async () => {
-    listener = new HttpListener({ ...options, limits: { unreadTimeout: 1000 } })
-    const gone = { count: 0 }
+  const largeBytes = 32 * 1024 * 1024
+
+  /** Returns both ends of a connection whose client has asked for a large response, and has read nothing yet. */
+  async function askForLargeResponse(unreadTimeout: number): Promise<{ client: Socket; server: Socket }> {
+    listener = new HttpListener({ ...options, limits: { unreadTimeout } })
+    let server: Socket | undefined
     listener.serve((req, res) => {
-      req.socket.once('close', () => (gone.count += 1))
-      res.end(Buffer.alloc(32 * 1024 * 1024, 'x'))
+      server = req.socket
+      res.end(Buffer.alloc(largeBytes, 'x'))
     })
-    const port = Number(new URL(await open()).port)
-    const [deaf, hearing] = [connect(port, '127.0.0.1'), connect(port, '127.0.0.1')]
-    for (const socket of [deaf, hearing]) socket.write(`${head('GET /')}\r\n`)
+    const client = connect(Number(new URL(await open()).port), '127.0.0.1')
+    client.write(`${head('GET /')}\r\n`)
+    return { client, server: await waitFor('the request', () => server) }
+  }
+
+  it('cut off a client that does not read its response', async () => {
+    const { client, server } = await askForLargeResponse(100)
+    await waitFor('the connection to close', () => server.destroyed)
+    client.destroy()
+  })
+
+  it('keep a response open while the client keeps reading', async () => {
+    const hourMs = 3_600_000
+    const { client, server } = await askForLargeResponse(hourMs)
+    // A socket's timeout counts only the time without progress.
+    await waitFor('the timeout to be set', () => server.timeout === hourMs)
     let length = 0
-    hearing.on('data', (part) => (length += part.length))
-    await waitFor('a whole answer', () => length > 32 * 1024 * 1024)
-    await waitFor('the one that does not read to be cut off', () => gone.count === 1)
-    hearing.write(`${head('GET /')}\r\n`)
-    await waitFor('another answer', () => length > 64 * 1024 * 1024)
-    for (const socket of [deaf, hearing]) socket.destroy()
+    client.on('data', (part) => (length += part.length))
+    await waitFor('a whole answer', () => length > largeBytes)
+    await waitFor('the timeout to end with the response', () => server.timeout !== hourMs)
+    client.write(`${head('GET /')}\r\n`)
+    await waitFor('another answer', () => length > 2 * largeBytes)
+    client.destroy()
   })
 })
