@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { describeError } from '../src/model/operating-error.ts'
 import { packArchive, stageArchive } from './lib/archive.ts'
+import { supportWarning } from './lib/archive/runtime.ts'
 import { commandLine } from './lib/command-line.ts'
 
 const { out } = commandLine('archive', 'Pack this build, with the Node.js that runs this script, into one file.')
@@ -14,6 +15,8 @@ const { out } = commandLine('archive', 'Pack this build, with the Node.js that r
 const stage = mkdtempSync(path.join(tmpdir(), 'quorate-archive-'))
 process.once('exit', () => rmSync(stage, { recursive: true, force: true }))
 process.once('SIGINT', () => process.exit(130))
+const warning = supportWarning(process.versions.node, Date.now())
+if (warning !== null) console.error(`warning: ${warning}`)
 try {
   const file = packArchive(stageArchive(stage), out)
   console.error(`wrote ${(statSync(file).size / 1e6).toFixed(1)} MB with Node.js ${process.versions.node}`)

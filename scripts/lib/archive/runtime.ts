@@ -44,3 +44,15 @@ function besideNode(node: string, file: string): string {
 function licenceOf(node: string): string | undefined {
   return licenceFiles.map((file) => besideNode(node, file)).find((file) => existsSync(file))
 }
+
+/**
+ * Null while this Node.js gets security fixes. By its release schedule, version 20 gets them until the end of April 2026,
+ * and each later even version for one more year. An odd version up to 25 gets them until June of the year after it came out.
+ */
+export function supportWarning(version: string, now: number): string | null {
+  const major = Number.parseInt(version)
+  const isShortLived = major % 2 === 1 && major <= 25
+  const endsAt = isShortLived ? Date.UTC(2024 + (major - 21) / 2, 5) : Date.UTC(2026 + Math.ceil((major - 20) / 2), 4)
+  if (now < endsAt) return null
+  return `this archive will contain Node.js ${version}, which gets no more security fixes; for machines in use, build it with the current LTS release of Node.js`
+}
