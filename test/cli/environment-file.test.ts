@@ -1,5 +1,6 @@
+import path from 'node:path'
 import { expect, it } from 'vitest'
-import { parseEnvironmentFile } from '../../src/cli/offline/environment-file.ts'
+import { parseEnvironmentFile, variablesIn } from '../../src/cli/offline/environment-file.ts'
 
 it.each([
   ['; a comment\n# B=1\nA=1\n', '1'],
@@ -19,4 +20,10 @@ it.each([
   ['A=1\nA=\n', ''],
 ])('reads %j as systemd does', (text, value) => {
   expect(parseEnvironmentFile(text)).toEqual({ A: value })
+})
+
+it('takes only a missing file for an empty one', async () => {
+  const folder = import.meta.dirname
+  expect(await variablesIn(path.join(folder, 'missing/environment'))).toEqual({})
+  await expect(variablesIn(folder)).rejects.toThrow(`cannot read the node's environment file ${folder}: EISDIR`)
 })

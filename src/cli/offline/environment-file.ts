@@ -1,6 +1,7 @@
 /** Reads the file of a unit's `EnvironmentFile=` by the rules of systemd.exec(5), which differ from those of dotenv. */
 import { configBytesMax } from '../../config/files.ts'
 import type { Environment } from '../../config/variables.ts'
+import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { readInput } from './input.ts'
 
 /** A value is any number of quoted parts, and then plain text to the end of the line. Quotes in that text are kept. */
@@ -10,9 +11,15 @@ const statements = new RegExp(
   'g',
 )
 
-/** None if the file cannot be read. */
+/** None if the file does not exist. Any other fault is an error, because a variable may name the node's data or secret. */
 export async function variablesIn(environmentFile: string): Promise<Environment> {
-  const bytes = await readInput(environmentFile, configBytesMax).catch(() => null)
+  const bytes = await readInput(environmentFile, configBytesMax).catch((cause: unknown) => {
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null
+    throw new OperatingError(
+      'bad-config',
+      `cannot read the node's environment file ${environmentFile}: ${describeError(cause)}; use sudo, or correct that file`,
+    )
+  })
   return bytes === null ? {} : parseEnvironmentFile(bytes.toString())
 }
 
