@@ -248,7 +248,9 @@ describe('on machines without Node.js', () => {
     expect(await hosts[1].sh('systemctl show quorate --value --property LimitNOFILE')).toBe('9999')
     expect(await installKeys()).toEqual([])
     const pid = await pidOn(0)
-    expect(await ada(0)('sudo quorate install')).toBe(`n1 runs Quorate ${second}`)
+    expect(await ada(0)('sudo quorate install')).toBe(
+      `checking the archive of Quorate ${second}\nn1 runs Quorate ${second}`,
+    )
     expect(await pidOn(0)).toBe(pid)
   })
 

@@ -1,9 +1,9 @@
-/** Packs this checkout and the last release, and fills the mirror with their dependencies and two Git repositories. */
+/** Packs this checkout, the last release and 0.10.0, and fills the mirror with their dependencies and two Git repositories. */
 import { execFileSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { releasedBuild, releases } from '../../../scripts/lib/released-build.ts'
 import { cache, mirrorUrl, shared, work, type Build } from './places.ts'
 
 const mirror = path.join(work, 'mirror')
@@ -18,7 +18,7 @@ function write(file: string, text: string): void {
 }
 
 /** Packs a copy with an empty `prepare` script, because the real one would replace the checkout's build. */
-function pack(build: Build, checkout: string): void {
+function pack(build: Build | '0.10.0', checkout: string): void {
   const [copy, target] = [path.join(work, `pack-${build}`), path.join(shared, build)]
   const skipped = ['.git', 'node_modules', 'src', 'test', 'data']
   cpSync(checkout, copy, { recursive: true, filter: (file) => !skipped.includes(path.relative(checkout, file)) })
@@ -60,8 +60,10 @@ function repository(name: string, files: Record<string, string>): void {
 
 const released = (await releasedBuild()).dir
 pack('released', released)
+const withoutModules = (await releasedBuild(releases.find(({ version }) => version === '0.10.0'))).dir
+pack('0.10.0', withoutModules)
 pack('current', repositoryRoot)
-fillRegistry([repositoryRoot, released])
+fillRegistry([repositoryRoot, released, withoutModules])
 symlinkSync(path.join(cache, 'base/debs'), path.join(mirror, 'debs'))
 symlinkSync(path.join(cache, 'wheels'), path.join(mirror, 'wheels'))
 

@@ -14,6 +14,7 @@ import { requireConsent } from '../../question.ts'
 import { writePrivateFile } from '../setup/place.ts'
 import { startServiceCommand } from '../setup/service.ts'
 import { adminKey, storedKey } from './admin-key.ts'
+import { confirmDowngrade } from './downgrade.ts'
 import { addFinisher, recordFile, removeFinisher } from './finisher.ts'
 import { archivePaths, versionFolder } from './layout.ts'
 import { checkNodeFile, clusterThrough, type NodeAddress } from './node-access.ts'
@@ -29,6 +30,7 @@ import {
   writeUnit,
   type Unit,
 } from './systemd.ts'
+import { refuseUnstoredData } from './unstored-data.ts'
 import { isIndispensable } from './upgrade-checks.ts'
 import { releaseLeftovers, resume, upgrade, WentBack, type Machine, type Ports, type Switch } from './upgrade.ts'
 import { addVersion, linkedVersion, linkVersion, programOf, type Job } from './versions.ts'
@@ -38,7 +40,10 @@ import { waitFor } from './waiting.ts'
 type Access = NodeAddress & { readonly otherUrls: readonly string[] }
 type SwitchRecord = { readonly change: Switch; readonly access: Access }
 
-export async function installForService(job: Job, options: { readonly acceptsDowntime: boolean }): Promise<void> {
+/** What the operator has agreed to in advance. */
+type Consent = { readonly acceptsDowntime: boolean; readonly acceptsDowngrade: boolean; readonly isDataSaved: boolean }
+
+export async function installForService(job: Job, options: Consent): Promise<void> {
   const { terminal, archive, installation } = job
   const { version } = archive.manifest
   // A drop-in that systemd has not read yet would apply at the restart.
@@ -52,7 +57,9 @@ export async function installForService(job: Job, options: { readonly acceptsDow
 
   if (unit.state === 'running') await upgradeRunning(job, unit, { to, previousUnit, ...options })
   else {
-    await refuseNewerData(version)
+    const featureLevel = await storedFeatureLevel(version)
+    if (!options.isDataSaved) await refuseUnstoredData(servicePlace.dataDir, featureLevel)
+    await confirmDowngrade(terminal, { from: linkedVersion(installation), to: version }, options.acceptsDowngrade)
     await addVersion(job, { isBesideNode: false })
     await writeUnit(to.unit)
     await linkVersion(installation, version)
@@ -63,9 +70,11 @@ export async function installForService(job: Job, options: { readonly acceptsDow
       terminal,
       `npm's package is no longer used; removing it also removes ${installation.link}, so run both: sudo npm uninstall -g quorate && sudo ${shellWord(path.join(root, archivePaths.launcher))} install`,
     )
+  else if (previousUnit.includes('/node_modules/quorate/'))
+    say(terminal, "npm's package is no longer used; to remove it: sudo npm uninstall -g quorate")
 }
 
-type Wanted = { readonly to: Switch['to']; readonly previousUnit: string; readonly acceptsDowntime: boolean }
+type Wanted = Consent & { readonly to: Switch['to']; readonly previousUnit: string }
 
 async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<void> {
   const { terminal, installation } = job
@@ -91,6 +100,8 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
       await releaseLeftovers(ports, node)
       return say(terminal, `${node} runs Quorate ${to.version}`)
     }
+    if (!wanted.isDataSaved) await refuseUnstoredData(servicePlace.dataDir, featureLevel)
+    await confirmDowngrade(terminal, { from: status.version, to: to.version }, wanted.acceptsDowngrade)
     await warnOfServers(terminal, own, node)
     const needsConsent = isIndispensable(status)
     if (needsConsent) {
@@ -133,14 +144,18 @@ async function settledUnit(terminal: Terminal): Promise<Unit> {
   throw new OperatingError('conflict', `${obstacle ?? 'the service has been removed'}; run this command again`)
 }
 
-/** Any other fault of the data may be the reason for the upgrade. */
-async function refuseNewerData(version: string): Promise<void> {
-  await readStoredState(servicePlace.dataDir, () => null).catch((error: unknown) => {
-    const isNewer =
-      error instanceof OperatingError &&
-      (error.code === 'incompatible-version' || error.message.includes('needs feature level'))
-    if (isNewer) throw newerData(version, describeError(error))
-  })
+/** Throws if the data is too new for `version`. Any other fault may be the reason for the upgrade, and gives level 1. */
+async function storedFeatureLevel(version: string): Promise<number> {
+  const level = await readStoredState(servicePlace.dataDir, ({ state }) => state.featureLevel).catch(
+    (error: unknown) => {
+      const isNewer =
+        error instanceof OperatingError &&
+        (error.code === 'incompatible-version' || error.message.includes('needs feature level'))
+      if (isNewer) throw newerData(version, describeError(error))
+      return null
+    },
+  )
+  return level ?? 1
 }
 
 function newerData(version: string, cause: string): OperatingError {

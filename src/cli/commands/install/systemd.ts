@@ -4,6 +4,7 @@ import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { realFiles, syncFolder } from '../../../std/os/files.ts'
 import { archiveUnitText, isUneditedUnit, quoted } from '../setup/service-unit.ts'
+import { lastLinesIn } from './last-lines.ts'
 import { archivePaths, installationAt, installationOf, type Installation } from './layout.ts'
 import { outputOf, runProgram } from './programs.ts'
 
@@ -21,7 +22,7 @@ const name = 'quorate'
 export const unitFile = `/etc/systemd/system/${name}.service`
 /** The unit's own limits for a stop and a start, and a minute. */
 export const restartLimitMs = 17 * 60_000
-const journalLines = 5
+const journalEntriesMax = 500
 
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')
 
@@ -155,10 +156,9 @@ export async function startedAt(): Promise<number> {
   return Date.now() - (Number(process.hrtime.bigint()) / 1000 - Number(microseconds)) / 1000
 }
 
-/** The service's last warnings and errors since that time. */
+/** The service's last lines since that time, without its routine log. */
 export async function journalSince(ms: number): Promise<string[]> {
-  const lines = await journal(ms, `--unit=${name}`, '--priority=warning', `--lines=${journalLines}`)
-  return lines.split('\n').filter(Boolean)
+  return lastLinesIn(await journal(ms, `--unit=${name}`, `--lines=${journalEntriesMax}`, '--output=json', '--all'))
 }
 
 /** systemd's line covers a node whose log level hides its own. */

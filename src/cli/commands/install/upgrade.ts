@@ -4,6 +4,7 @@ import { installKeys } from '../../../features/cluster/upgrades/install-keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { durationInWords } from '../../../std/text/duration.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { isDowngrade } from './downgrade.ts'
 import { Turn, type Store } from './turn.ts'
 import {
   isIndispensable,
@@ -236,7 +237,7 @@ async function conclude(ports: Ports, change: Switch): Promise<void> {
 }
 
 export function describeSwitch({ node, from, to }: Switch): string {
-  const isOlder = to.version.localeCompare(from.version, 'en', { numeric: true }) < 0
+  const isOlder = isDowngrade({ from: from.version, to: to.version })
   return `${isOlder ? 'downgraded' : 'upgraded'} ${node} from ${from.version} to ${to.version}`
 }
 

@@ -14,7 +14,7 @@ import type { Account } from '../../offline/owner.ts'
 import { servicePlace } from '../../offline/stopped-node.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { archivePaths, installationOf, ownArchive } from '../install/layout.ts'
-import { unitFile } from '../install/systemd.ts'
+import { journalSince, unitFile } from '../install/systemd.ts'
 import { cacheFolders, precompile } from './precompile.ts'
 import { archiveUnitText, isUneditedUnit, lastingPath, unitText, type Program } from './service-unit.ts'
 import { badUsage } from './setup-options.ts'
@@ -26,7 +26,6 @@ const name = 'quorate'
 /** The unit hides these from the node. */
 const hiddenFolders = /^\/(?:home|root|run\/user|tmp|var\/tmp)\//
 export const firstPersonalUid = 1000
-const journalLines = 5
 
 export function checkService(): void {
   if (!existsSync('/run/systemd/system'))
@@ -176,19 +175,12 @@ async function storeCompiledCode(terminal: Terminal, account: Account): Promise<
 }
 
 async function serviceFailure(since: number): Promise<OperatingError> {
-  const options = [
-    `--unit=${name}`,
-    `--since=@${(since / 1000).toFixed(3)}`,
-    '--priority=warning',
-    `--lines=${journalLines}`,
-  ]
-  await succeeds('journalctl', ['--sync'])
-  const said = await run('journalctl', [...options, '--output=cat', '--quiet']).catch(() => '')
+  const said = await journalSince(since)
   return new OperatingError(
     'internal',
     [
       'the node is set up, but its service has failed',
-      ...said.split('\n').flatMap((line) => (line === '' ? [] : `  ${line}`)),
+      ...said.map((line) => `  ${line}`),
       `see "journalctl -u ${name}", remove the cause, and run: ${startServiceCommand}`,
     ].join('\n'),
   )

@@ -73,7 +73,7 @@ export class Survivor {
   }
 
   /** The state after all stored entries. */
-  get state(): Pick<ClusterState, 'modules'> {
+  get state(): Pick<ClusterState, 'modules' | 'featureLevel'> {
     return this.#state
   }
 

@@ -1,0 +1,72 @@
+/**
+ * Below feature level 11, a volume does not store what an uploaded server writes below `node_modules`. Those files exist
+ * only in this node's copy of the package. A restart moves the server to another node, where it would start without
+ * them. So `install` looks for them first.
+ */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
+import { madeAtOf, notesOf } from '../../../features/servers/packages/copies.ts'
+import { changedFiles, placeInVolume } from '../../../features/servers/packages/own-files.ts'
+import { entriesOf } from '../../../features/servers/packages/safe-paths.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { serverOfFolder } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { asOwner, ownerOf } from '../../offline/owner.ts'
+
+/** `place` is where the file belongs in the volume, once that stores its package. */
+type UnstoredFile = { readonly server: string; readonly file: string; readonly place: string }
+
+const filesShownMax = 20
+/** The innermost package that contains a file, and the file's path in it. */
+const inModule = /^(?:.*\/)?node_modules\/((?:@[^/]+\/)?[^/]+)\/(.+)$/s
+
+export async function refuseUnstoredData(dataDir: string, featureLevel: number): Promise<void> {
+  if (featureLevel >= levelOf.storedModules) return
+  const found = await asOwner(ownerOf(dataDir), () => unstoredFiles(dataDir))
+  if (found.length > 0) throw new OperatingError('change-refused', describe(found))
+}
+
+async function unstoredFiles(dataDir: string): Promise<UnstoredFile[]> {
+  const found: UnstoredFile[] = []
+  for (const { server, copy } of uploadsWithVolume(dataDir))
+    for await (const changed of changedFiles(path.join(copy, 'code'), madeAtOf(copy))) {
+      const [, module, file = ''] = inModule.exec(changed) ?? []
+      if (module === undefined) continue
+      found.push({ server, file: path.join(copy, 'code', changed), place: path.join(placeInVolume('', module), file) })
+    }
+  return found
+}
+
+function uploadsWithVolume(dataDir: string): { server: string; copy: string }[] {
+  const packages = path.join(dataDir, 'packages')
+  const folders = entriesOf(packages).filter(({ name }) => name !== '.tmp')
+  return folders.flatMap(({ name: folder }) =>
+    entriesOf(path.join(packages, folder)).flatMap(({ name }) => {
+      const copy = path.join(packages, folder, name)
+      const { own, isInVolume } = notesOf(copy)
+      const isUpload = own?.directory === ''
+      const hasVolume = isInVolume === true || existsSync(path.join(dataDir, 'volumes', folder))
+      return isUpload && hasVolume ? [{ server: serverOfFolder(folder), copy }] : []
+    }),
+  )
+}
+
+function describe(found: readonly UnstoredFile[]): string {
+  const shown = found.slice(0, filesShownMax)
+  const others = found.length - shown.length
+  return [
+    'the service was not changed, because a server would start without its data. Up to 0.10.0, a volume did not store files below node_modules, so only this machine has these:',
+    ...shown.flatMap(({ server, file, place }) => [`  SERVER  ${server}`, `  FILE    ${file}`, `  PLACE   ${place}`]),
+    ...(others > 0
+      ? [`  and ${others} more; "Save data that lies below node_modules" in the upgrade guide lists all`]
+      : []),
+    '1. Keep clients from writing to the server, and save each file:',
+    '     sudo cat FILE >SAVED',
+    '2. Run this command again with --data-saved, and upgrade the other machines.',
+    `3. When "quorate upgrade status" shows feature level ${levelOf.storedModules} or higher, put each file into the volume:`,
+    '     quorate server restart SERVER --rolling',
+    '     quorate server volume export SERVER volume.tar',
+    '     mkdir volume && tar -C volume -xf volume.tar',
+    '     install -D -m 644 SAVED volume/PLACE && tar -C volume -c . | quorate server volume import SERVER',
+  ].join('\n')
+}
