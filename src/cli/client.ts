@@ -35,10 +35,10 @@ function isAtSavedLogin({ env }: Terminal, [url = '']: readonly string[]): boole
 /** `list` is comma-separated. QUORATE_API_KEY takes precedence over a saved login. */
 export function makeClient(terminal: Terminal, list?: string, signal = terminal.interrupted): ApiClient {
   terminal.onClient?.()
-  const { env, self, machineLogin } = terminal
+  const { env, self, machineLogin, acceptsFutureCa } = terminal
   if (machineLogin !== undefined && [machineLogin.url, `${machineLogin.url}/`].includes(list ?? machineLogin.url)) {
     const { url, ca, key: apiKey } = machineLogin
-    return new ApiClient({ urls: [url], ca, apiKey, env, connectHint: serviceHint, signal })
+    return new ApiClient({ urls: [url], ca, apiKey, env, connectHint: serviceHint, signal, acceptsFutureCa })
   }
   const urls = withoutUnsaved(terminal, urlsOf(terminal, list))
   const ca = trustedCa(env, urls)
@@ -55,7 +55,16 @@ export function makeClient(terminal: Terminal, list?: string, signal = terminal.
     passedOver === undefined
       ? connectHint(urls) + (isAtSavedLogin(terminal, urls) ? movedHint(self) : '')
       : `QUORATE_API_KEY is set, so the address of your saved login is not used; if the key is for that cluster, set QUORATE_URL=${passedOver}`
-  return new ApiClient({ urls, ca, env, connectHint: hint, apiKey: env['QUORATE_API_KEY']?.trim(), accessTo, signal })
+  return new ApiClient({
+    urls,
+    ca,
+    env,
+    connectHint: hint,
+    apiKey: env['QUORATE_API_KEY']?.trim(),
+    accessTo,
+    signal,
+    acceptsFutureCa,
+  })
 }
 
 /** Uses neither the credentials of the environment nor a saved login. */

@@ -118,8 +118,10 @@ export class Transport {
     const { origin } = new URL(url)
     if (this.#isClosed) throw new Error('the client is closed')
     if (!isUpload(body) && proxyFor(origin, env) === null) {
+      const { acceptsFutureCa } = this.#options
       const direct =
-        this.#directPools.get(url) ?? new DirectPool({ origin, host, ca, lookup: sharedLookup, connectTimeoutMs })
+        this.#directPools.get(url) ??
+        new DirectPool({ origin, host, ca, acceptsFutureCa, lookup: sharedLookup, connectTimeoutMs })
       this.#directPools.set(url, direct)
       return direct
     }
@@ -213,6 +215,8 @@ export type TransportOptions = {
   readonly signal?: AbortSignal | undefined
   /** The advice in the error for a failed connection. */
   readonly connectHint?: string
+  /** For the command that replaces a CA: accepts a certificate that is not valid yet from a node on this machine. */
+  readonly acceptsFutureCa?: boolean | undefined
 }
 
 /** A token for one node, and the certificates under which it may be sent. They replace the `ca` of the options. */

@@ -26,6 +26,8 @@ export type Terminal = {
   onClient?(): void
   /** Set if root runs a command on a machine with the service, and has no other login that can work. */
   readonly machineLogin?: MachineLogin
+  /** Set while the command replaces the CA. See net/http-client/future-certificate.ts. */
+  readonly acceptsFutureCa?: boolean
 }
 
 export type MachineLogin = { readonly url: string; readonly ca: string | undefined; readonly key: string }

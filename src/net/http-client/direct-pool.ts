@@ -11,6 +11,7 @@ import { connect as connectTls, type ConnectionOptions } from 'node:tls'
 import { openFiles, tooManyFiles } from '../../std/os/open-files.ts'
 import { clientError } from './client-error.ts'
 import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
+import { refusalExceptForStart } from './future-certificate.ts'
 import { Greetings } from './greetings.ts'
 import { requestHead } from './request-head.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
@@ -25,6 +26,8 @@ export type DirectPoolOptions = ClientTls & {
   readonly connectTimeoutMs: number
   /** How long a connection may be idle if the server does not say. */
   readonly keepAliveMs?: number | undefined
+  /** See future-certificate.ts. */
+  readonly acceptsFutureCa?: boolean | undefined
 }
 
 export class DirectPool implements Sender, ConnectionOwner {
@@ -151,7 +154,7 @@ export class DirectPool implements Sender, ConnectionOwner {
     })
     connection.socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs)
     connection.socket.once(this.#url.protocol === 'https:' ? 'secureConnect' : 'connect', () => {
-      if (connection.isClosed) return
+      if (connection.isClosed || connection.socket.destroyed) return
       clearTimeout(timer)
       this.#connections.set(connection, null)
       connection.send(request)
@@ -172,6 +175,14 @@ export class DirectPool implements Sender, ConnectionOwner {
     }
     // TLS allows no IP address as the server's name.
     tls.servername = [name, options.host].find((each) => isIP(each) === 0)
+    if (this.#options.acceptsFutureCa === true) {
+      // This listener is the first, so a refused connection is destroyed before its request is written.
+      const socket = connectTls({ ...tls, rejectUnauthorized: false })
+      return socket.once('secureConnect', () => {
+        const refusal = refusalExceptForStart(socket, name, this.#options.ca ?? '')
+        if (refusal !== null) socket.destroy(refusal)
+      })
+    }
     tls.session = this.#tlsSession
     return connectTls(tls).on('session', (session: Buffer) => (this.#tlsSession = session))
   }

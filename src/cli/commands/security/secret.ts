@@ -10,6 +10,7 @@ import { secretBytesMin } from '../../../model/cluster/handshake.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { realClock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
+import { makeClient } from '../../client.ts'
 import { onward, millisecondsOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printRows } from '../../printers/printers.ts'
@@ -37,7 +38,23 @@ async function show({ terminal, client, report }: Invocation): Promise<void> {
   report(await client.call(secretStatus, {}), (status) => print(terminal, status))
 }
 
-async function rotate({ terminal, client, options, report }: Invocation<RotateOptions>, file: string): Promise<void> {
+/** The CA may be the reason why no other command can connect. */
+async function rotate(invocation: Invocation<RotateOptions>, file: string): Promise<void> {
+  const { options, report } = invocation
+  if (options.newCa !== true) return rotateThrough(invocation, file)
+  const terminal = { ...invocation.terminal, acceptsFutureCa: true }
+  const client = makeClient(terminal, options.url)
+  try {
+    await rotateThrough({ terminal, client, options, report }, file)
+  } finally {
+    await client.close()
+  }
+}
+
+async function rotateThrough(
+  { terminal, client, options, report }: Invocation<RotateOptions>,
+  file: string,
+): Promise<void> {
   const { force = false } = options
   const deadline = realClock.monotonic() + millisecondsOption('--wait-ms', options.waitMs, 0)
   const before = await client.call(secretStatus, {})
@@ -45,7 +62,7 @@ async function rotate({ terminal, client, options, report }: Invocation<RotateOp
   // Whoever has the cluster secret can read the key of a new CA. So a secret that is not new locks nobody out.
   const objectToOldSecret = (problem: string): void => {
     const again = onward(terminal, options, `secret rotate NEW-FILE${setup === null ? '' : ' --new-ca'}`)
-    const wayOut = `to lock out former members, name a file that does not exist yet: ${again}`
+    const wayOut = `to lock out former members, use a new file name, for a file that does not exist yet: ${again}`
     if (setup !== null)
       throw new OperatingError('conflict', `${problem}; this command has not replaced the CA; ${wayOut}`)
     warn(terminal, `${problem}; ${wayOut}`)

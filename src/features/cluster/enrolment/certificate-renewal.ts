@@ -78,7 +78,10 @@ export class CertificateRenewal {
     if (isInTime && isValidFor(leaf, host) && leaf.verify(ca.publicKey)) return
     // A clock that has been reset to 1970 would replace a good certificate with one that has long expired.
     if (now < startOf(ca))
-      throw new OperatingError('clock-skew', 'its clock shows a time before the CA of the cluster was made')
+      throw new OperatingError(
+        'clock-skew',
+        `its clock shows a time before the CA of the cluster was made; correct the clock, or if it is right, run "quorate secret rotate NEW-FILE --new-ca" on the machine of ${node}`,
+      )
     if (!mayCertify(stored, host))
       throw new OperatingError(
         'bad-config',
