@@ -19,6 +19,7 @@ import { volumeVariable } from '../../model/server/volume.ts'
 import type { ResourceWatch } from '../resources/watch.ts'
 import type { TreeSubject, WatchedTree } from '../resources/watched-tree.ts'
 import type { SiteSettings } from '../site/settings.ts'
+import { noexecBehind } from '../machine-check.ts'
 import { childEnvironment } from './environment.ts'
 import { describeSpawnFailure } from './spawn-failure.ts'
 import { spawnIsolated, type Standing } from './spawn-isolated.ts'
@@ -292,8 +293,16 @@ export class Child {
     this.#process.stderr?.destroy()
     this.#flushStderr?.()
     if (this.#stopReason !== null) return this.#events.ended(this.#stopReason)
+    const noexec = this.#process.exitCode ? noexecBehind(this.#recentLines, this.#programFolder) : null
+    if (noexec !== null) return this.#events.ended(`${reason}; ${noexec}`)
     if (this.#process.exitCode !== null) this.#denial = this.#confinement?.denialIn(this.#recentLines) ?? null
     this.#events.ended(this.#denial === null ? reason : `${reason} in its sandbox`)
+  }
+
+  /** Where the node keeps programs of this process. A launcher in a sandbox installs into a home in the data directory. */
+  get #programFolder(): string | null {
+    const { installsIn, link, server, records } = this.#options
+    return installsIn ?? link.package?.directory ?? (server.sandbox ? records.dataDir : null)
   }
 
   /** Waits briefly for the `close` event of a process that has already exited. */

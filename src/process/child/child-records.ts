@@ -26,6 +26,7 @@ export type ChildRecord = {
 }
 
 export class ChildRecords {
+  readonly dataDir: string | null
   readonly #folder: string | null
   /** The server of each running process group. */
   readonly #running = new Map<number, string>()
@@ -33,6 +34,7 @@ export class ChildRecords {
 
   /** Without a directory, the records are kept only in memory. */
   constructor(dataDir: string | null) {
+    this.dataDir = dataDir
     this.#folder = dataDir === null ? null : path.join(dataDir, 'children')
   }
 

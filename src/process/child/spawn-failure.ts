@@ -2,6 +2,7 @@ import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { describeError } from '../../model/operating-error.ts'
 import { openFiles } from '../../std/os/open-files.ts'
+import { noexecProblem } from '../machine-check.ts'
 import { SandboxRefusal } from '../sandbox/host.ts'
 import { findOnPath } from '../sandbox/support.ts'
 
@@ -79,7 +80,10 @@ function commandProblem(code: string, link: Spawned): string | null {
   const shown = command.replace(/\s.*/s, ' ...')
   const subject = `command ${JSON.stringify(shown)}`
   if (code === 'EMFILE') return `the node is short of file descriptors; ${openFiles().advice}`
-  if (code === 'EACCES') return `${subject} is not an executable file`
+  if (code === 'EACCES') {
+    const noexec = command.includes('/') ? noexecProblem(path.resolve(link.cwd ?? '', command)) : null
+    return `${subject} is not an executable file${noexec === null ? '' : `: ${noexec}`}`
+  }
   if (!missingCodes.has(code)) return null
   const isPath = command.includes('/')
   if (commandExists(link)) return `the interpreter of ${subject} was not found; check its #! line and its line endings`

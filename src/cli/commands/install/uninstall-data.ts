@@ -10,7 +10,6 @@ import {
   fchmodSync,
   lstatSync,
   readdirSync,
-  readFileSync,
   renameSync,
   rmdirSync,
   unlinkSync,
@@ -23,6 +22,7 @@ import { entryOf } from '../../../config/sections/backup.ts'
 import { valueAt } from '../../../config/values.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { openDirectoryNoFollow } from '../../../std/os/no-follow.ts'
+import { readMounts } from '../../../std/os/mounts.ts'
 import { usualFile } from '../../config-file.ts'
 import { machineKeyFile } from '../../machine-login.ts'
 import { asOwner, ownerOf, resolveLinks } from '../../offline/owner.ts'
@@ -209,10 +209,7 @@ function resolveLinksOrNot(link: string): Pick<ReturnType<typeof resolveLinks>, 
 
 /** A bind mount has the same device number as its parent, so only the kernel's list shows it. */
 function mountPoints(): Set<string> {
-  const unescape = (text: string): string =>
-    text.replaceAll(/\\([0-7]{3})/g, (_, code: string) => String.fromCodePoint(Number.parseInt(code, 8)))
-  const lines = readFileSync('/proc/self/mountinfo', 'utf8').split('\n')
-  return new Set(lines.map((line) => unescape(line.split(' ')[4] ?? '')))
+  return new Set(readMounts().map(({ point }) => point))
 }
 
 function statsOf(file: string): Stats | undefined {

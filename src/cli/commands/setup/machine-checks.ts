@@ -11,8 +11,6 @@ import { formatAddress, isLoopbackHost, parseAddress, type Address } from '../..
 import { certifiableHost, parseIp } from '../../../model/hosts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isPeerListener } from '../../../net/peers/connect-once.ts'
-import { probeSandbox } from '../../../process/sandbox/support.ts'
-import { warn, type Terminal } from '../../printers/terminal.ts'
 import { badUsage } from './setup-options.ts'
 
 /** A machine without a clock battery starts long before this. */
@@ -61,13 +59,6 @@ export function checkWritable(dir: string): void {
   } catch {
     throw badUsage(`you cannot write to ${existing}; choose another directory, or run this with sudo`)
   }
-}
-
-/** A node without a sandbox still serves everything else, so this is no reason to stop. */
-export function warnWithoutSandbox(terminal: Terminal): void {
-  const { problem } = probeSandbox(terminal.env['PATH'])
-  if (problem !== null)
-    warn(terminal, `this node cannot run commands as servers, because they need a sandbox: ${problem}`)
 }
 
 /**

@@ -3,12 +3,13 @@ import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:f
 import path from 'node:path'
 import { clusterCertificateFile } from '../../../config/cluster-certificate.ts'
 import { originFile } from '../../../config/origin.ts'
+import { machineProblems } from '../../../process/machine-check.ts'
 import { usualFile } from '../../config-file.ts'
 import { returnToOwner } from '../../offline/hand-over.ts'
 import { nearestOwnerOf, ownerOf, type Owner } from '../../offline/owner.ts'
 import { servicePlace } from '../../offline/stopped-node.ts'
-import type { Terminal } from '../../printers/terminal.ts'
-import { checkWritable, warnWithoutSandbox } from './machine-checks.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
+import { checkWritable } from './machine-checks.ts'
 import { checkService } from './service.ts'
 import { badUsage } from './setup-options.ts'
 
@@ -33,7 +34,7 @@ export function placeOf(terminal: Terminal, given: string | undefined, isService
   const place = isService ? placeOfService() : placeIn(dir)
   for (const each of [dir, place.dataDir]) checkWritable(each)
   if (place.owners.dataDir !== null) returnToOwner(place.dataDir, place.owners.dataDir)
-  warnWithoutSandbox(terminal)
+  for (const problem of machineProblems(place.dataDir, terminal.env['PATH'])) warn(terminal, problem)
   return place
 }
 

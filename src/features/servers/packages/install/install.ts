@@ -13,6 +13,7 @@ import { describeError, OperatingError } from '../../../../model/operating-error
 import { installTimeoutMsDefault } from '../../../../model/server/package.ts'
 import { readProjectCommand } from '../../../../model/server/project-command.ts'
 import { isWithin } from '../../../../model/server/sandbox.ts'
+import { noexecBehind } from '../../../../process/machine-check.ts'
 import { installedToolsOf } from '../../../../process/sandbox/installed-tools.ts'
 import { npmVariables } from '../../../../process/site/npmrc.ts'
 import { siteSettingsOf, warnOfSettings, type SiteSettings } from '../../../../process/site/settings.ts'
@@ -77,8 +78,11 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
   } catch (error) {
     const text = (workspace?.mask(describeError(error)) ?? describeError(error)).slice(0, errorLengthMax)
     if (workspace === undefined) return { kind: 'failed', error: text, output: [] }
-    const remedy = remedyOf(workspace, order)
     const output = [...workspace.output]
+    // The installer's own advice would be to run as root, and the launcher would fail in the same way.
+    const noexec = noexecBehind([text, ...output], order.scratch)
+    if (noexec !== null) return { kind: 'failed', error: `the install was denied permission: ${noexec}`, output: [] }
+    const remedy = remedyOf(workspace, order)
     const runtime = await describeRuntime(workspace, order.signal, ports)
     const ending = runtime + wayOut(workspace.subject, order, error instanceof MissingProgram)
     const warnings = Array.from(workspace.warnings, (each) => `; ${each}`)

@@ -1,0 +1,90 @@
+/** A machine with a wrong clock or a wrong mount option. Each test does what the error says, and gets a working cluster. */
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
+import { waitFor } from '../../wait.ts'
+import { CreatedCluster } from '../created-cluster.ts'
+import { hasNamespaces } from '../machine-network.ts'
+
+vi.setConfig({ testTimeout: 240_000 })
+
+const hasSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
+
+function newCluster(setup: object): CreatedCluster {
+  const cluster = new CreatedCluster(() => setup)
+  onTestFinished(() => cluster.close())
+  return cluster
+}
+
+it('replaces a CA that was made while the clock was ahead, and keeps the data', async () => {
+  const aheadMs = 30 * 86_400_000
+  // OpenSSL has its own clock, so these processes must not verify certificates.
+  const ahead = `const{now}=Date;Date.now=()=>now()+${aheadMs}`
+  const setup = {
+    env: {
+      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(ahead)}`,
+      NODE_TLS_REJECT_UNAUTHORIZED: '0',
+    },
+  }
+  const cluster = newCluster(setup)
+  await cluster.create('a')
+  await cluster.json('kv', 'put', 'kept', '1')
+  await cluster.stop('a', 'SIGTERM')
+  setup.env = {}
+  void cluster.start('a').catch(() => undefined)
+
+  const refusal = await waitFor('the refusal', async () => {
+    const { stderr } = await cluster.run(['status'])
+    return stderr.includes('is not valid until') && stderr
+  })
+  expect(Date.parse(/is not valid until (\S+),/.exec(refusal)[1])).toBeGreaterThan(Date.now() + aheadMs * 0.9)
+  const [, advised] = /run "quorate (secret [^"]+)"/.exec(refusal)
+  await waitFor('a new CA', async () => (await cluster.run(advised.split(' '))).code === 0, 60_000)
+
+  expect((await cluster.json('kv', 'get', 'kept')).value).toBe(1)
+  const [link] = /quorate:\/\/[^\s"]+/.exec(JSON.stringify(await cluster.json('token', 'create')))
+  expect((await cluster.join('b', link)).stderr).toContain('node n2 is ready')
+  await waitFor('health', async () => (await cluster.run(['status', '--healthy'])).code === 0, 60_000)
+})
+
+it.runIf(hasNamespaces && hasSandbox)(
+  'names a data directory that is mounted with noexec, and runs its servers after a remount',
+  async () => {
+    const registry = await LocalRegistry.start({})
+    onTestFinished(() => registry.stop())
+    const source = readFileSync(path.resolve(import.meta.dirname, '../../fixtures/volume-server.mjs'), 'utf8')
+    const files = { 'main.mjs': `#!/usr/bin/env node\n${source}` }
+    registry.publish({ name: 'notes', version: '1.0.0', bin: { notes: 'main.mjs' } }, files)
+    const setup = { via: [] as string[], env: { npm_config_registry: registry.url } }
+    const cluster = newCluster(setup)
+    const point = cluster.at('a')
+    mkdirSync(point, { recursive: true })
+    const script = 'mount -t tmpfs -o noexec none "$0"; echo; read _'
+    const holder = spawn('unshare', ['--map-root-user', '--mount', 'sh', '-ec', script, point])
+    onTestFinished(() => void holder.stdin.end())
+    await once(holder.stdout, 'data')
+    setup.via = ['nsenter', `--target=${holder.pid}`, '--user', '--mount', '--preserve-credentials', '--wd=.']
+    const problem = `${point} is mounted with noexec`
+    const created = await cluster.create('a')
+    expect(created.stderr).toContain(problem)
+
+    const servers = { packaged: [], launched: ['--no-package'] }
+    for (const [name, flags] of Object.entries(servers)) {
+      const { stdout, stderr } = await cluster.run(['server', 'add', name, ...flags, '--', 'npx', '-y', 'notes'])
+      expect(stdout + stderr).toContain(problem)
+      expect(stderr).not.toMatch(/use --no-package|as root/)
+    }
+
+    const [, remount] = /run "sudo (mount [^"]+)"/.exec(created.stderr)
+    await cluster.stop('a', 'SIGTERM')
+    execFileSync('env', [...setup.via, ...remount.split(' ')])
+    await cluster.start('a')
+    for (const name of Object.keys(servers)) {
+      const call = () => cluster.run(['tool', 'call', `${name}__read`, '--args', '{"code":"return 1"}'])
+      await waitFor(`an answer of ${name}`, async () => (await call()).code === 0, 90_000)
+    }
+  },
+)
