@@ -64,7 +64,7 @@ export function memoryState<Module extends StateModule>(module: Module, { now = 
     },
     /** Runs the module's `onRestore`, as restoring a backup does. */
     restoreBackup() {
-      state.modules.applyRestorePolicies({ index: state.appliedIndex, time: state.logTime })
+      state.modules.applyRestorePolicies({ index: state.appliedIndex, time: state.logTime }, state.featureLevel)
       this.reload()
     },
   }

@@ -37,6 +37,8 @@ import { strandedVolumes } from './core/stored.ts'
 import { filesOfPredecessors } from './namesakes.ts'
 import type { Consequence } from './operations.ts'
 import type { ConsequencePorts } from './ports.ts'
+import { workflowState } from '../workflows/state/module.ts'
+import { pausedByRestore } from '../workflows/state/triggers.ts'
 import { PresentState } from './present.ts'
 import { proposedSituation } from './proposed.ts'
 
@@ -104,6 +106,15 @@ export class Consequences {
     const situation = this.#present.situation()
     const volumes = strandedVolumes(this.#present.volumesOfFormerUsers(situation), this.#may(request, personList))
     return this.#readable([...volumes, ...brokenWork(situation)], request)
+  }
+
+  pausedByRestore(request: RequestContext): Consequence[] {
+    const paused = pausedByRestore(this.#ports.module(workflowState).tables).map((name): Consequence => ({
+      kind: 'workflow',
+      name,
+      text: `the schedule or webhook of workflow ${name} has been paused since a restore; run "quorate workflow resume ${name}", or "quorate workflow pause ${name}" to keep it paused`,
+    }))
+    return this.#readable(paused, request)
   }
 
   /** Searching the nodes' disks takes time, so it is done only for servers whose files the change could strand. */

@@ -292,6 +292,8 @@ export const levelOf = {
   failingCalls: 12,
   /** The cluster installs the dependencies of an upload. */
   uploadInstalls: 12,
+  /** A schedule or webhook records that a restore has paused it. */
+  restorePauses: 12,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

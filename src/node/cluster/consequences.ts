@@ -53,8 +53,11 @@ export function wireConsequences(parts: ConsequenceParts): ConsequenceWarnings {
   return {
     addToChanges: warnOfConsequences(loadCurrent),
     // A node that is catching up may have a workflow, but not its server yet.
-    ofPresent: async (request) =>
-      catchUp.isDone && hasSubjects() ? asWarnings((await load()).brokenNow(request)) : [],
+    ofPresent: async (request) => {
+      if (!catchUp.isDone || !hasSubjects()) return []
+      const consequences = await load()
+      return asWarnings([...consequences.brokenNow(request), ...consequences.pausedByRestore(request)])
+    },
   }
 }
 

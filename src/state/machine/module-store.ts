@@ -75,8 +75,8 @@ export class ModuleStore {
     for (const store of this.#expiring) store.expire(time)
   }
 
-  applyRestorePolicies({ index, time }: Position): void {
-    for (const { module, tables } of this.#modules.values()) module.onRestore?.({ tables, index, time })
+  applyRestorePolicies({ index, time }: Position, featureLevel: number): void {
+    for (const { module, tables } of this.#modules.values()) module.onRestore?.({ tables, index, time }, featureLevel)
   }
 
   all(): Row[] {

@@ -18,7 +18,7 @@ export type StateModule<Specs extends TableSpecs = TableSpecs, Commands = unknow
   /**
    * Edits the tables when `snapshot restore` or `raft recover` forms a new cluster. By default all records are kept.
    */
-  onRestore?(context: ApplyContext<Specs>): void
+  onRestore?(context: ApplyContext<Specs>, featureLevel: number): void
 }
 
 export function defineModule<

@@ -215,6 +215,24 @@ it('obeys policies and pauses, and keeps its secret through a restore and a new 
   })
 })
 
+it('warns in the status of the triggers that a restore has paused, until somebody decides', () =>
+  withTeam({}, async ({ cluster, must }) => {
+    const bySchedule = (name: string) => ({ name, schedule: '0 3 * * *', steps })
+    const workflows = [byToken, ...['kept', 'resumed', 'unused'].map(bySchedule)]
+    for (const workflow of workflows) await must('ana', `PUT /workflows/${workflow.name}`, workflow)
+    await must('ana', 'POST /workflows/unused/pause')
+    const warned = async () =>
+      (await cluster.admin('GET /status')).warnings
+        .join()
+        .match(/(?<=workflow )\w+(?= has been paused since a restore)/g)
+    await restoreBackup(cluster)
+    await must('ana', 'PUT /workflows/w', byToken)
+    expect(await warned()).toEqual(['kept', 'resumed', 'w'])
+    await must('ana', 'POST /workflows/kept/pause')
+    for (const name of ['resumed', 'w']) await must('ana', `POST /workflows/${name}/resume`)
+    expect(await warned()).toBeNull()
+  }))
+
 it('warns in the status of a secret that the cluster cannot decrypt', () =>
   withTeam({}, async ({ cluster, must }) => {
     await must('ana', 'PUT /workflows/w', byToken)

@@ -38,7 +38,7 @@ import { terminateRun } from './terminate.ts'
 import { signalRun } from './signals.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { collidingWorkflow } from './result-tools.ts'
-import { defineWebhook, endWebhookSecret, pauseWebhook, setWebhookSecret } from './triggers.ts'
+import { defineWebhook, endWebhookSecret, pauseWebhook, withChosenPause, setWebhookSecret } from './triggers.ts'
 import type { DeclaredWebhook, TriggerKind } from './triggers.ts'
 import { recordDeclaredPause, recordVersion, type HistoryChange } from './versions.ts'
 import { seedRecords } from './record/endings.ts'
@@ -202,9 +202,12 @@ function pauseSchedule(context: Context, { name, isPaused }: { name: string; isP
   const { tables, time } = context
   const schedule = tables.schedules.get(name)
   if (schedule === undefined) return false
-  if (schedule.isPaused === isPaused) return true
+  if (schedule.isPaused === isPaused && schedule.isPausedByRestore === undefined) return true
   updateRecord(context, name, withoutStall)
-  tables.schedules.set(name, { ...schedule, isPaused, firedUntil: Math.max(time, schedule.firedUntil) })
+  tables.schedules.set(name, {
+    ...withChosenPause(schedule, isPaused),
+    firedUntil: Math.max(time, schedule.firedUntil),
+  })
   return true
 }
 
@@ -278,9 +281,15 @@ function assign({ tables }: Context, assignments: readonly Assignment[]): void {
 }
 
 /** The original cluster may have gone on after the backup, so nothing continues until an operator says so. */
-function pauseEverything({ tables }: Context): void {
-  for (const [name, schedule] of tables.schedules.entries()) tables.schedules.set(name, { ...schedule, isPaused: true })
-  for (const [name, webhook] of tables.webhooks.entries()) tables.webhooks.set(name, { ...webhook, isPaused: true })
+function pauseEverything({ tables }: Context, featureLevel: number): void {
+  const pauseOf = ({ isPaused }: { readonly isPaused: boolean }) =>
+    isPaused || featureLevel < levelOf.restorePauses
+      ? { isPaused: true }
+      : { isPaused: true, isPausedByRestore: true as const }
+  for (const [name, schedule] of tables.schedules.entries())
+    tables.schedules.set(name, { ...schedule, ...pauseOf(schedule) })
+  for (const [name, webhook] of tables.webhooks.entries())
+    tables.webhooks.set(name, { ...webhook, ...pauseOf(webhook) })
   tables.slots.clear()
   tables.queue.clear()
   tables.groupQueue.clear()

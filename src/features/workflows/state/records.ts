@@ -91,6 +91,8 @@ export type ScheduleState = {
   /** Firings up to this time are done or were skipped. */
   readonly firedUntil: number
   readonly isPaused: boolean
+  /** Since feature level 12. A restore has paused it, and nobody has paused or resumed it since. */
+  readonly isPausedByRestore?: true
   readonly context: RequestContext
   readonly lastRun: string | null
 }
@@ -98,6 +100,8 @@ export type ScheduleState = {
 export type WebhookState = {
   readonly verify: Verification
   readonly isPaused: boolean
+  /** Since feature level 12. A restore has paused it, and nobody has paused or resumed it since. */
+  readonly isPausedByRestore?: true
   readonly context: RequestContext
   readonly secret: WebhookSecret | 'unset' | 'ended'
 }

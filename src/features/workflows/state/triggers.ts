@@ -44,7 +44,8 @@ export function losesSecret(webhook: WebhookStanding | undefined, applier: Reque
 
 export function webhookAfterApply(before: WebhookStanding | undefined, applier: RequestContext): WebhookStanding {
   const secret = losesSecret(before, applier) ? 'ended' : (before?.secret ?? 'unset')
-  return { context: applier, isPaused: before?.isPaused ?? false, secret }
+  const ofRestore = before?.isPausedByRestore && { isPausedByRestore: true as const }
+  return { context: applier, isPaused: before?.isPaused ?? false, ...ofRestore, secret }
 }
 
 export type DeclaredWebhook = Pick<WebhookState, 'verify' | 'context'>
@@ -54,9 +55,24 @@ export function defineWebhook({ tables }: Context, name: string, declared: Decla
   tables.webhooks.set(name, { ...declared, ...webhookAfterApply(tables.webhooks.get(name), declared.context) })
 }
 
+/** Somebody has decided, so the pause is no longer that of a restore. */
+export function withChosenPause<Trigger extends Pick<WebhookState, 'isPaused' | 'isPausedByRestore'>>(
+  trigger: Trigger,
+  isPaused: boolean,
+): Omit<Trigger, 'isPausedByRestore'> {
+  const { isPausedByRestore: _, ...rest } = trigger
+  return { ...rest, isPaused }
+}
+
+/** The workflows whose schedule or webhook still waits for a decision after a restore. */
+export function pausedByRestore({ schedules, webhooks }: Pick<WorkflowTables, 'schedules' | 'webhooks'>): string[] {
+  const triggers = [...schedules.entries(), ...webhooks.entries()]
+  return [...new Set(triggers.flatMap(([name, { isPausedByRestore }]) => (isPausedByRestore ? name : [])))].toSorted()
+}
+
 export function pauseWebhook({ tables }: Context, { name, isPaused }: { name: string; isPaused: boolean }): boolean {
   const webhook = tables.webhooks.get(name)
-  if (webhook !== undefined) tables.webhooks.set(name, { ...webhook, isPaused })
+  if (webhook !== undefined) tables.webhooks.set(name, withChosenPause(webhook, isPaused))
   return webhook !== undefined
 }
 

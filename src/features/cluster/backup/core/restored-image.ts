@@ -11,7 +11,7 @@ import { ClusterState } from '../../../cluster-state/state.ts'
 export function restoredImage(image: StateImage, index: number, modules?: readonly StateModule[]): StateImage {
   const store = new ClusterState(modules).modules
   runSteps(store.restoring(image.rows)).commit()
-  store.applyRestorePolicies({ index, time: image.time })
+  store.applyRestorePolicies({ index, time: image.time }, image.featureLevel)
   return {
     ...image,
     appliedIndex: index,
