@@ -69,6 +69,8 @@ export type Enrolment = {
   readonly settings: Readonly<Record<string, unknown>>
   /** Those of the ports that the member could not reach. */
   readonly closedPorts: readonly number[]
+  /** The IP address from which the request came. Absent before 0.12.0. */
+  readonly seenFrom?: string | undefined
   /** How many of the other members may vote, and are not down. */
   readonly possibleVoters: number
 }

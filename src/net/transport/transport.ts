@@ -35,6 +35,8 @@ export type Transport = {
   isOpen(peer: NodeId, lane: string): boolean
   /** The dialed addresses at which the latest attempts have reached no node. */
   failingAddresses?(): string[]
+  /** The remote `HOST:PORT` of an open connection that the peer has dialed, without a relay. */
+  sourceOf?(peer: NodeId): string | undefined
   /** Absent if the transport has only direct links. */
   readonly relays?: Pick<Relays, 'review' | 'broken'> | undefined
   /** Closes the listener and all connections, and cancels all timers. */

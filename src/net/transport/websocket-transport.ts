@@ -110,6 +110,12 @@ export class WebSocketTransport implements Transport {
     return this.#dialers.failing()
   }
 
+  sourceOf(peer: NodeId): string | undefined {
+    for (const { peer: hello, role, isOpen, path, address } of this.#connections.keys())
+      if (hello?.node === peer && role === 'acceptor' && isOpen && path.relay === null) return address
+    return undefined
+  }
+
   open(events: TransportEvents): Promise<Address> {
     assert(this.#events === null, 'a transport opens once')
     this.#events = events

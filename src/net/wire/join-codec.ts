@@ -53,6 +53,7 @@ const enrolment = z.object({
   certificate: z.string(),
   settings: z.record(z.string(), z.unknown()),
   closedPorts: ports,
+  seenFrom: host.optional(),
   possibleVoters: z.int(),
 })
 const requestRest = z.object({

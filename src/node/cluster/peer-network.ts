@@ -301,6 +301,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     clock,
     linked: () => members().flatMap((member) => linked.get(member) ?? []),
     voters: () => (consensus.status().raft?.configuration.voters ?? []).filter((id) => id === node || linked.has(id)),
+    sourceOf: (member) => transport.sourceOf?.(member),
   })
   let voters = ''
   let memberList = ''

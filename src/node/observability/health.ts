@@ -34,8 +34,15 @@ export function healthFacts(
   const isOutside = raft === null || !isMember(raft.configuration, parts.node)
   const reachableLevels = parts.consensus.levels.nodes().filter(({ supports }) => supports !== null)
   const quorum = quorumFacts(parts)
+  // A node that stops drains itself, although no operator has asked for a drain.
+  const draining = new Set<string>(
+    views
+      .members()
+      .flatMap((each) => (each.draining === 'no' || isGossipOutdated(parts, each.id as NodeId) ? [] : each.id)),
+  )
   return {
     ...quorum,
+    members: quorum.members.map((member) => ({ ...member, isStopping: !member.isDrained && draining.has(member.id) })),
     leader,
     // The members and the leader that such a node remembers say nothing about the present.
     ...(isOutside && { leader: null, members: [], voterSets: [] }),
@@ -132,6 +139,8 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       hasMissedRotation: wasRotated && !progress.has(id),
       otherHistory: otherHistoryOf(parts, id),
       closedPorts: peers.voting.mayVote(id) ? peers.dialReports.closedPorts(id) : [],
+      seenFrom: peers.dialReports.seenFrom(id),
+      mayVote: peers.voting.mayVote(id),
       fileKeys:
         declarations.get(id)?.declaration.keys.filter(({ name, hash }) => !revoked.has(hash) && !isMachineKey(name)) ??
         [],

@@ -95,6 +95,29 @@ describe.runIf(hasNamespaces)('a machine', () => {
     await waitFor('a write by n1 and n3', async () => (await cluster.run(['kv', 'put', 'a', '1'])).code === 0, 90_000)
   })
 
+  it('that advertises a private address is told from where it connects, and votes after it follows the advice', async () => {
+    for (const [at, machine] of ['a', 'b', 'c'].entries()) await network.add(machine, `192.0.2.${at + 1}`)
+    const [link] = /quorate:\/\/\S+/.exec((await create()).stdout)
+    await cluster.launch('b', ['join', link, cluster.at('b')])
+    // As behind NAT, the others have no route to the address that it advertises.
+    network.sh('c', 'ip addr add 198.51.100.3/32 dev lo')
+    const { stderr } = await cluster.launch('c', ['join', link, cluster.at('c'), '--host', '198.51.100.3'])
+    expect(stderr).toContain('"join" needs --host 192.0.2.3')
+    const { advice } = await waitFor(
+      'the warning',
+      async () => (await verdict())?.problems.find((each) => each.subject === 'n3' && each.advice.includes('--host')),
+      90_000,
+    )
+    const steps = /put (\S+) in advertise.http, advertise.peer and advertise.raft/
+    expect([stderr, advice].map((text) => steps.exec(text)[1])).toEqual(['192.0.2.3', '192.0.2.3'])
+
+    await cluster.stop('c', 'SIGTERM')
+    replaceInFile('c', '198.51.100.3:', `${steps.exec(advice)[1]}:`)
+    await cluster.start('c')
+    await waitFor('redundancy', async () => (await cluster.run(['status', '--tolerates', '1'])).code === 0, 90_000)
+    expect((await verdict()).problems).toEqual([])
+  })
+
   it('behind NAT gets no warning', async () => {
     await network.add('a', '192.0.2.1')
     await create('--host', '198.51.100.7')

@@ -15,7 +15,12 @@ import { exitCodeOf, exitCodes, type ExitCode } from '../../exit-codes.ts'
 
 type Row = Readonly<Record<string, unknown>>
 
-type StatusOptions = NodeOptions & { readonly watch?: boolean; readonly check?: boolean; readonly healthy?: boolean }
+type StatusOptions = NodeOptions & {
+  readonly watch?: boolean
+  readonly check?: boolean
+  readonly healthy?: boolean
+  readonly tolerates?: string
+}
 
 const watchEveryMs = 2000
 const clearScreen = '\u001B[H\u001B[2J'
@@ -26,21 +31,35 @@ export function addClusterViews(program: Command, context: CommandContext): void
     'status --watch',
     'status --check # For scripts: fail without a leader',
     'status --healthy # For scripts: fail unless the cluster is healthy',
+    'status --tolerates 1 # For scripts: fail unless another machine may restart',
   ]
   verbsOf(program, context)('status', 'show whether the cluster is healthy, and what to do if not', status, ...examples)
     .option('--watch', 'show the status again whenever it changes, until interrupted')
     .addOption(new Option('--check', 'exit with 4 if the node knows no leader').conflicts('watch'))
     .addOption(new Option('--healthy', 'exit with 4 unless the verdict is Healthy').conflicts('watch'))
+    .addOption(
+      new Option(
+        '--tolerates <n>',
+        'exit with 4 unless the verdict is Healthy and the cluster survives n more failures',
+      ).conflicts('watch'),
+    )
 }
 
 async function status({ terminal, client, options }: Invocation<StatusOptions>): Promise<ExitCode | void> {
   if (options.watch === true) return watch(terminal, client, options)
+  const failures = failureCount(options.tolerates)
   const view = await readStatus(client)
   show(terminal, view, options)
   if (options.check === true && view['leader'] === null) return exitCodes.unavailable
-  if (options.healthy !== true) return exitCodes.done
+  if (options.healthy !== true && options.tolerates === undefined) return exitCodes.done
   if (!('verdict' in view)) say(terminal, 'this node is of a release that gives no verdict; upgrade it, or use --check')
-  return objectOf(view['verdict'])['state'] === 'healthy' ? exitCodes.done : exitCodes.unavailable
+  const { state, failureTolerance } = objectOf(view['verdict'])
+  return state === 'healthy' && Number(failureTolerance ?? 0) >= failures ? exitCodes.done : exitCodes.unavailable
+}
+
+function failureCount(text = '0'): number {
+  if (/^\d+$/.test(text)) return Number(text)
+  throw new OperatingError('bad-request', `--tolerates takes a number of failures, such as 1, not "${text}"`)
 }
 
 /**

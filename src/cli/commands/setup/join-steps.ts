@@ -14,6 +14,7 @@ import { writeCertificate } from '../../../features/cluster/enrolment/certificat
 import { isOfSameCluster, nodeFileText, type NodeFile } from '../../../features/cluster/enrolment/node-file.ts'
 import { idIfOutdated, writeMembership } from '../../../features/cluster/membership/joining/membership-file.ts'
 import type { Enrolment } from '../../../model/cluster/join.ts'
+import { comesFromElsewhere, howToAdvertise } from '../../../model/cluster/source-address.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { realFiles } from '../../../std/os/files.ts'
 import type { CommandContext } from '../../command.ts'
@@ -186,7 +187,7 @@ function pendingKey(dataDir: string): string {
 
 function warnOfDifferences(
   terminal: Terminal,
-  { node, host, closedPorts }: Enrolment,
+  { node, host, closedPorts, seenFrom }: Enrolment,
   asked: { readonly host: string; readonly formerId: NodeId | null; readonly configFile: string },
 ): void {
   if (host !== asked.host)
@@ -199,9 +200,13 @@ function warnOfDifferences(
       terminal,
       `this machine was ${asked.formerId} before; if that is still listed as down, run: quorate node remove ${asked.formerId}`,
     )
-  if (closedPorts.length > 0)
-    warn(
-      terminal,
-      `the cluster cannot connect to ${host} on port ${closedPorts.join(' and ')}; open it in the firewall; if this machine can only dial out, it still serves, but should not vote: set node.voter: false in ${asked.configFile}, and restart the node`,
-    )
+  if (closedPorts.length === 0) return
+  const observed = `the cluster cannot connect to ${host} on port ${closedPorts.join(' and ')}`
+  const advice = comesFromElsewhere(host, seenFrom)
+    ? `, and this machine's request came from ${seenFrom}; if the others reach it at that address, as behind NAT, "join" needs --host ${seenFrom}; since it has joined already, ${howToAdvertise(seenFrom, asked.configFile)}; otherwise open the ports in the firewall`
+    : '; open it in the firewall, and check that the other machines reach this one at that address'
+  warn(
+    terminal,
+    `${observed}${advice}; if this machine can only dial out, it still serves, but should not vote: set node.voter: false in ${asked.configFile}, and restart the node`,
+  )
 }

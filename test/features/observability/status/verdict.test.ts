@@ -51,6 +51,17 @@ function verdictOf(members: object = {}, changes: object = {}) {
 it.each<[string, object, object]>([
   ['Healthy: all 3 nodes are up. The cluster survives 1 failure.', {}, {}],
   ['Healthy: all 3 nodes are up. One failure can stop writes.', {}, { leaderTolerance: 0 }],
+  ['Healthy: all 3 nodes are up. n2 is stopping. One failure can stop writes.', { n2: { isStopping: true } }, {}],
+  [
+    'Healthy: all 3 nodes are up. n2 and n3 do not vote yet. One failure can stop writes.',
+    { n2: { mayVote: true }, n3: { mayVote: true } },
+    { voterSets: [['n1']] },
+  ],
+  [
+    'Healthy: all 3 nodes are up. One failure can stop writes.',
+    { n2: { mayVote: true }, n3: { mayVote: false } },
+    { voterSets: [['n1']] },
+  ],
   ['Healthy: all 3 nodes are up. The cluster survives 1 failure.', { n2: { isDrained: true } }, { leaderTolerance: 0 }],
   [
     'Healthy: all 3 nodes are up. The cluster survives 1 failure.',

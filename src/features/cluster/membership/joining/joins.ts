@@ -15,6 +15,7 @@ import type { Log } from '../../../../std/log/log.ts'
 import type { Enrolments } from '../../enrolment/enrolments.ts'
 import { tokenUsesState } from '../state/token-uses.ts'
 import { tokenRefused } from './tokens.ts'
+import { sourceHostOf } from '../../../../model/cluster/source-address.ts'
 import type { AnswerPost } from '../../../../net/transport/plain-posts.ts'
 import { RefusalReports } from '../../../../net/transport/refusal-reports.ts'
 import { wireVersions } from '../../../../net/wire/handshake-codec.ts'
@@ -76,7 +77,8 @@ export class Joins {
     const { key, request, cluster, from, signal } = joiner
     const { log, secret, clusterName, cluster: state } = this.#options
     if (request.enrol === undefined) this.#refuseEarlier(request)
-    const enrolment = await this.#untilDone(() => this.#enrolOrAdmit(request), signal)
+    const enrolled = await this.#untilDone(() => this.#enrolOrAdmit(request), signal)
+    const enrolment = enrolled && { ...enrolled, seenFrom: sourceHostOf(from) }
     const peers = state.state.members().flatMap(({ addresses: { peer } }) => (peer === '' ? [] : [peer]))
     const grant: JoinGrant = { clusterId: cluster, clusterName, secret, peers: peers.slice(0, peersMax), enrolment }
     const answer = welcomeJoiner(encodeJoinGrant(grant), { key, sent: { bytes: sent.bytes, request } })

@@ -40,6 +40,10 @@ export type MemberFacts = {
   readonly contact: 'up' | 'silent' | 'down' | 'connecting'
   readonly downSince: number | null
   readonly isDrained: boolean
+  /** It still answers, but is handing over its work before it exits. */
+  readonly isStopping?: boolean
+  /** False with `node.voter: false`. */
+  readonly mayVote?: boolean
   /** It was added or replaced, and has not started since. */
   readonly isAwaited: boolean
   /** A rotation of the cluster secret has finished without it, so the cluster refuses it. */
@@ -48,6 +52,8 @@ export type MemberFacts = {
   readonly otherHistory?: OtherHistoryFacts | null
   /** Its listeners that no voter can dial. Empty for a node that may not vote, which needs no open port. */
   readonly closedPorts: readonly ListenerKind[]
+  /** The IP address from which it connects, if it cannot be dialed and advertises another one. */
+  readonly seenFrom?: string | null
   /** The API keys that its configuration file defines. */
   readonly fileKeys: readonly { readonly name: string; readonly hash: string }[]
 }

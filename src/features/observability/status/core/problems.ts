@@ -1,6 +1,7 @@
 /** The problems of a cluster, each with its next step. `verdict.ts` puts them in order. */
 import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { describeLinkFault } from '../../../../model/cluster/links.ts'
+import { howToAdvertise } from '../../../../model/cluster/source-address.ts'
 import { durationInWords } from '../../../../std/text/duration.ts'
 import { plural } from '../../../../std/text/plural.ts'
 import { namesInWords } from '../../../../std/text/short-list.ts'
@@ -120,13 +121,22 @@ export function closedProblems({ self, closed }: HealthFacts): Problem[] {
 }
 
 export function portProblems({ members }: HealthFacts): Problem[] {
-  return members.flatMap(({ id, contact, closedPorts }) => {
+  return members.flatMap((member) => {
+    const { id, contact, closedPorts } = member
     if (contact !== 'up' || closedPorts.length === 0) return []
     const ports = `${namesInWords(closedPorts.map((port) => (port === 'raft' ? 'Raft' : port)))} ${plural(closedPorts.length, 'port')}`
     const message = `No voter can connect to the ${ports} of ${id}. Its links work only because it dials the others.`
-    const advice = `Open the ${ports} in the firewall of ${id}. "quorate node show ${id}" has the addresses. If it should not accept connections, as a laptop, set node.voter: false in its file.`
+    const firewall = `the ${ports} in the firewall of ${id}`
+    const steps = member.seenFrom
+      ? `${addressAdvice(id, member.seenFrom)} Otherwise open ${firewall}.`
+      : `Open ${firewall}, and check that it advertises an address which the others reach.`
+    const advice = `${steps} "quorate node show ${id}" has the addresses. If it should not accept connections, as a laptop, set node.voter: false in its file.`
     return [warning('node', id, { message, advice }, null)]
   })
+}
+
+function addressAdvice(id: string, seenFrom: string): string {
+  return `${id} connects from ${seenFrom}, but advertises another address. If the others reach it at ${seenFrom}, as behind NAT, it needed "join --host ${seenFrom}": ${howToAdvertise(seenFrom, `the file of ${id}`)}.`
 }
 
 /** A link to a member that is not up says nothing more than that member's own problem. */
@@ -137,7 +147,9 @@ export function linkProblems(facts: HealthFacts): Problem[] {
     .map((link) => {
       const { from, to, port } = link
       const subject = `${from}/${to}/${port}`
-      const advice = `Check the firewall and the route between ${from} and ${to}. "quorate node show ${to}" has the address, as addresses.${port}.`
+      const { seenFrom } = facts.members.find(({ id }) => id === to) ?? {}
+      const check = seenFrom ? `${addressAdvice(to, seenFrom)} Otherwise check` : 'Check'
+      const advice = `${check} the firewall and the route between ${from} and ${to}. "quorate node show ${to}" has the address, as addresses.${port}.`
       return critical(
         'link',
         subject,

@@ -29,7 +29,8 @@ export function quorumTolerance(facts: HealthFacts): number {
 
 function toleranceWithout(facts: HealthFacts, uncounted: readonly string[]): number {
   const { members, voterSets, leaderTolerance } = facts
-  const unable = [...uncounted, ...membersWith(facts, ['disk', 'log'])]
+  const stopping = members.flatMap(({ id, isStopping }) => (isStopping ? id : []))
+  const unable = [...uncounted, ...stopping, ...membersWith(facts, ['disk', 'log'])]
   const running = runningMembers(facts).filter((id) => !unable.includes(id))
   // The leader's figure leaves out drained voters, although they still vote.
   const drained = members.filter(

@@ -30,6 +30,7 @@ import { whyWritesFail } from './writes.ts'
 
 const problemsMax = 100
 const namesShownMax = 5
+const redundantVoters = 3
 
 export function healthVerdict(facts: HealthFacts): Verdict {
   // Causes come before their consequences: a dead node can end the quorum, and both can stop a server.
@@ -90,6 +91,19 @@ function describeSingleCopies(facts: HealthFacts): string | null {
   return `Some stored data may have only one copy, until ${names} ${plural(voters.length, 'has', 'have')} fetched it.`
 }
 
+function describeStops({ members }: HealthFacts): string {
+  const stopping = members.flatMap(({ id, isStopping }) => (isStopping ? id : []))
+  if (stopping.length === 0) return ''
+  return `${namesInWords(stopping, namesShownMax)} ${plural(stopping.length, 'is', 'are')} stopping.`
+}
+
+/** Names the learners whose votes the cluster needs to survive a failure. With two nodes, a second vote would not help. */
+function describeAwaitedVoters({ members, voterSets: [voters = []] }: HealthFacts): string {
+  const awaited = members.flatMap(({ id, mayVote }) => (mayVote && !voters.includes(id) ? id : []))
+  if (voters.length >= redundantVoters || voters.length + awaited.length < redundantVoters) return ''
+  return `${namesInWords(awaited, namesShownMax)} ${plural(awaited.length, 'does', 'do')} not vote yet.`
+}
+
 function describeHealthy(facts: HealthFacts, tolerance: number, warnings: number): string[] {
   const { self, members } = facts
   const attention =
@@ -97,6 +111,8 @@ function describeHealthy(facts: HealthFacts, tolerance: number, warnings: number
   if (members.length === 1) return [`${self} is up, and is the only node.`, attention]
   return [
     `${members.length === 2 ? 'both' : `all ${members.length}`} nodes are up.`,
+    describeStops(facts),
+    tolerance === 0 ? describeAwaitedVoters(facts) : '',
     tolerance === 0
       ? (describeSingleCopies(facts) ?? 'One failure can stop writes.')
       : `The cluster survives ${counted(tolerance, 'failure')}.`,
