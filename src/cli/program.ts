@@ -12,7 +12,7 @@ import type { StartNode } from './commands/setup/start.ts'
 import { commandAt } from './help/examples.ts'
 import { loginAdvice } from './login-advice.ts'
 import { reportFailure } from './printers/failure.ts'
-import { hasColour, textOnly, type Terminal } from './printers/terminal.ts'
+import { hasColour, say, textOnly, type Terminal } from './printers/terminal.ts'
 import { SavedLogins } from './saved-logins.ts'
 import { withJoinedLists } from './lists.ts'
 import { canRunNode } from '../std/os/platform.ts'
@@ -37,6 +37,8 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
     await program.parseAsync(withJoinedLists(program, args), { from: 'user' })
     return work === null ? exitCodes.done : await (work as Work)()
   } catch (error) {
+    if (error instanceof CommanderError && error.code === 'commander.unknownCommand' && args.includes('import'))
+      say(terminal, `to add the servers of an MCP client's file, run: ${terminal.self} apply FILE`)
     if (error instanceof CommanderError) return wasRequested(error, args) ? exitCodes.done : exitCodes.badUsage
     return reportFailure(terminal, error, await suggestion(terminal, chosen, error))
   }

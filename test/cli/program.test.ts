@@ -317,6 +317,21 @@ describe('views', () => {
       },
     )
 
+    it.each([
+      ['healthy', 1, '1', 0],
+      ['healthy', 0, '1', 4],
+      ['healthy', 0, '0', 0],
+      ['degraded', 1, '1', 4],
+      ['healthy', 1, 'one', 2],
+    ])(
+      'status of a %s cluster that survives %i failures exits for --tolerates %s with %i',
+      async (state, failureTolerance, wanted, code) => {
+        answer()
+        node.answers.set('GET /v1/status', { body: { ...status, verdict: { ...verdict, state, failureTolerance } } })
+        expect((await run(['status', '--tolerates', wanted])).code).toBe(code)
+      },
+    )
+
     it('status passes over a drained node, unless no other answers', async () => {
       const other = new FakeNode()
       const env = { QUORATE_URL: `${url},${await other.open()}` }
@@ -336,6 +351,11 @@ describe('views', () => {
       node.answers.set('GET /v1/raft', { body: { autopilot } })
       expect((await run(['raft', 'status'])).stdout).toContain('autopilot\tno promotion needed\n')
     })
+  })
+
+  it('points from "server import" to apply', async () => {
+    const { code, stderr } = await run(['server', 'import', 'mcp.json'])
+    expect([code, stderr]).toEqual([2, expect.stringMatching(/unknown command 'import'.*apply FILE/s)])
   })
 
   it('server list reports the entries that a name collision hides', async () => {

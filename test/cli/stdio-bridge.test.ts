@@ -535,7 +535,10 @@ describe('failover', () => {
     const under = await open([node], 500, { ...patient, headMaxMs: 1000 })
     // The time that a large call gets for its upload does not prolong this wait.
     await under.bridge.take(call('1').replace('"x"', `"x","arguments":{"a":"${'a'.repeat(4_000_000)}"}`))
-    const error = { message: expect.stringContaining('overloaded or frozen'), data: { retry: 'after' } }
+    const error = {
+      message: expect.stringContaining('may be off, unreachable or overloaded'),
+      data: { retry: 'after' },
+    }
     expect(await answered(under)).toMatchObject([{ id: 1, error }])
     expect(named(node, 'tools/call')).toEqual([])
   })

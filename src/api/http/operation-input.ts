@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http'
+import { OperatingError } from '../../model/operating-error.ts'
 import { jsonKind } from '../../std/json/json-text.ts'
 import { jsonFields, measureFields, parseFields } from '../../operations/json-input.ts'
 import { jsonSchemaOf } from '../../operations/json-schema.ts'
@@ -42,7 +43,7 @@ export class InputReader {
         [operation.body.field, await readRawRequest(incoming, bytesMax, allowance)],
         ...fields,
       ])
-    const text = await readTextBody(incoming, bytesMax, allowance)
+    const text = await readTextBody(incoming, bytesMax, allowance).catch(explainFixedLimit)
     return Object.fromEntries([...(await this.#bodyFields(text, params, allowance)), ...fields])
   }
 
@@ -108,4 +109,9 @@ function fromText(text: string, schema: FieldSchema): unknown {
 
 function typesOf(schema: FieldSchema): unknown[] {
   return typeof schema === 'object' ? [schema.type, ...(schema.anyOf ?? []).map(typesOf)].flat() : []
+}
+
+function explainFixedLimit(error: unknown): never {
+  if (!(error instanceof OperatingError) || error.code !== 'too-large') throw error
+  throw new OperatingError(error.code, `${error.message}; no setting raises this limit, so send less`)
 }

@@ -18,6 +18,8 @@ export function elapsedText(startedAt: number | undefined, finishedAt = Date.now
 
 function progressText({ progress, total, message }: NonNullable<StepView['progress']>): string {
   const amount = progress !== undefined && total ? `${Math.floor((100 * progress) / total)}%` : progress
+  // A message such as "512 bytes" has the amount already.
+  if (message?.startsWith(`${amount} `) === true) return message
   return [amount, message].filter((part) => part !== undefined).join(' ')
 }
 

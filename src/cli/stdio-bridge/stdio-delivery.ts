@@ -58,7 +58,10 @@ const askedPauseMaxMs = 30_000
 /** The timeout for a notification or response, which a node accepts at once. */
 const tellLimitMs = 10_000
 
-const notAccepting = 'is overloaded or frozen, so the request was not sent; try again later'
+const notAccepting =
+  'does not answer, so the request was not sent; it may be off, unreachable or overloaded; try again later'
+const newCaHint =
+  'it lacks the CA that you trust; if the cluster has a new CA, run "quorate connect" with a new link, and restart this client'
 const isItOne = 'check that --url points to a Quorate node'
 
 export type DeliveriesOptions = {
@@ -302,7 +305,7 @@ function askedWaitMs(error: JsonText | undefined, headerMs = 0): number {
 function hintFor(reason: string, url: string, ca: string | undefined): string {
   // Advice about a proxy may follow the code.
   const [code = ''] = reason.split('; ', 1)
-  const hint = tlsHint({ code }, { ca }) ?? localNetworkHint(code)
+  const hint = tlsHint({ code }, { ca, trustHint: ca && newCaHint }) ?? localNetworkHint(code)
   return (hint === undefined ? '' : `; ${hint}`) + proxyAdvice(url, process.env, { code })
 }
 

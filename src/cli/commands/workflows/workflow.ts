@@ -125,8 +125,15 @@ async function applyFiles(
     const documents = documentsIn({ file, text })
     if (documents.length > 0 && documents.every(isWorkflowTest)) skipped += 1
     else
-      report(await apply(terminal, client, await parseWorkflowFile(file, text), options), (applied) =>
-        printWorkflows(terminal, [applied]),
+      report(
+        await apply(
+          terminal,
+          client,
+          await parseWorkflowFile(file, text),
+          options,
+          files.length > 1 ? `${file}: ` : '',
+        ),
+        (applied) => printWorkflows(terminal, [applied]),
       )
   }
   if (skipped === files.length)
@@ -138,12 +145,13 @@ async function apply(
   client: ApiClient,
   { text, workflow }: WorkflowFile,
   { yes }: Consent,
+  warningPrefix = '',
 ): Promise<WorkflowView> {
   const { name } = workflow.definition
   const input = { name, definition: text }
   if (!yes) await confirmLosses(terminal, name, client.call(operations.workflowValidate, input))
   const applied = await client.call(operations.workflowApply, input)
-  for (const warning of applied.warnings) warn(terminal, warning)
+  for (const warning of applied.warnings) warn(terminal, warningPrefix + warning)
   const upcoming = applied.schedule?.upcoming ?? []
   if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
   if (applied.schedule || applied.webhook) warnOfMachineTriggers(terminal, [name])

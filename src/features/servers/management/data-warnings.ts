@@ -5,6 +5,7 @@ import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { ownDirectoryPrefix } from '../../../model/server/package.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
+import { isWithin } from '../../../model/server/sandbox.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
@@ -123,6 +124,9 @@ export async function dataWarning(
   const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
   if (seen === null) return null
   const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable${policy.volume?.home ? '' : ', or set volume.home if it writes to its home'}`
+  // The operator has chosen that folder, so its files are not meant for a volume.
+  if (seen.areInWriteFolders === true)
+    return `it writes to a folder in its sandbox.write, whose files stay on ${node} when it moves (${seen.files.join(', ')}); unless its nodes share that folder, keep the server on ${node} with its placement`
   if (seen.files.length > 0) {
     const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
     return `${where}; ${policy.volume ? remedy : (caveat ?? `give it a volume and ${remedy}`)}`
@@ -170,6 +174,9 @@ export function serveStrayFiles(parts: LocalFileParts): void {
       // The node's own process serves no user, and `left-files.ts` searches the homes that volumes have replaced.
       homes: hasUserVolumes(server) ? (settings?.home ? 'none' : 'callers') : undefined,
     })
+    const isInWriteFolder = (file: string): boolean =>
+      (sandbox ? sandbox.write : []).some((each) => isWithin(file, path.resolve(each)))
+    if (files.length > 0 && files.every(isInWriteFolder)) return { files, defaults: null, areInWriteFolders: true }
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
       (text) => text.includes(volume) || text.includes(volumeReference),
@@ -185,7 +192,7 @@ export function serveStrayFiles(parts: LocalFileParts): void {
 /** `defaults`: where a server that is not told of its volume would write unseen. */
 const readFiles: RpcMethod<
   { server: ServerName; isVolumeUsed: boolean },
-  { files: readonly string[]; defaults: string | null }
+  { files: readonly string[]; defaults: string | null; areInWriteFolders?: boolean }
 > = { name: 'volumes.stray-files' }
 const answerMs = 2000
 const nodesAskedMax = 5

@@ -71,7 +71,10 @@ export function refusalOfBody(
   { bodyBytesMax, bodyTimeoutMs }: Pick<GatewayLimits, 'bodyBytesMax' | 'bodyTimeoutMs'>,
 ): Refusal {
   const refusals: Readonly<Record<typeof kind, Refusal>> = {
-    'too-large': { status: 413, message: `the body is larger than ${bodyBytesMax} bytes` },
+    'too-large': {
+      status: 413,
+      message: `the body is larger than ${bodyBytesMax} bytes; no setting raises this limit, so send less, or pass large data by its path or URL`,
+    },
     'too-slow': {
       status: 408,
       message: `the body took longer than ${bodyTimeoutMs} ms`,
