@@ -12,7 +12,7 @@ it.each([
   { what: 'the trusted CA, for any other command', acceptsFutureCa: false },
   { what: 'another CA of the same name', isForeign: true },
   { what: 'the trusted CA, for another host', host: 'other.test' },
-])('sends a request to a certificate of the future from $what: $isSent', async (given) => {
+])('sends a request to a certificate of the future from $what, or refuses it', async (given) => {
   const { isSent = false, acceptsFutureCa = true, isForeign = false, host = '127.0.0.1' } = given
   const trusted = await createAuthority('cluster', inAMonth)
   const issuer = isForeign ? await createAuthority('cluster', inAMonth) : trusted
