@@ -17,15 +17,21 @@ import { differAt, firstDifference, termAt, type TermStarts } from '../../model/
 import type { DirectoryId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
+import { directoryOf, type Configuration } from '../raft/configuration.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 import type { Index } from '../raft/entry.ts'
+import { isMember } from '../raft/quorum.ts'
 import type { ConsensusEvents } from './consensus.ts'
 import { historyDisputeMs, historyGraceTimeouts, learnedPeersMax } from './limits.ts'
 
 /** A peer that has committed entries which this node's history lacks. */
 export type OtherHistory = {
   readonly node: NodeId
-  readonly directory: DirectoryId | undefined
+  /**
+   * The directory that had the peer's id in this node's history when they met, or null if no member had that id. It is not
+   * the peer's own if this history has forgotten that the peer joined.
+   */
+  readonly directory: DirectoryId | null
   /** The process that has shown it. */
   readonly boot: string
   /** The first and the last of those entries. */
@@ -91,7 +97,7 @@ export class HistoryCheck {
     if (index === null) return
     const hasLeader = own.leader !== null
     if (!this.#options.isOtherProcess(hello))
-      this.#note(hello, index, history.hasDiverged || (hasLeader && !history.hasLeader))
+      this.#note(hello, own.configuration, index, history.hasDiverged || (hasLeader && !history.hasLeader))
     if (!history.hasLeader) return
     if (!hasLeader) this.#options.diverged(index)
     else if (isYounger(own.terms, history.terms, index)) this.#disputeWith(hello.node, index)
@@ -125,11 +131,9 @@ export class HistoryCheck {
     if (lastMs - this.#dispute.sinceMs >= this.#graceMs) this.#options.diverged(index)
   }
 
-  #note(
-    { node, directory, boot, commitIndex: lastIndex = 0 }: PeerHello,
-    firstIndex: Index,
-    hasDiverged: boolean,
-  ): void {
+  #note(hello: PeerHello, members: Configuration, firstIndex: Index, hasDiverged: boolean): void {
+    const { node, boot, commitIndex: lastIndex = 0 } = hello
+    const directory = isMember(members, node) ? (directoryOf(members, node) ?? hello.directory ?? null) : null
     const before = this.#others.get(node)
     if (before?.boot === boot && (before.hasDiverged || !hasDiverged)) return
     if (before === undefined && this.#others.size >= learnedPeersMax) return

@@ -1,7 +1,7 @@
 /** Gathers the facts from which a node evaluates the health of its cluster. */
 import { isMember } from '../../cluster/raft/quorum.ts'
 import { downSince } from '../../features/cluster/membership/directory/down-since.ts'
-import { historiesState, isMemberDirectory } from '../../features/cluster/membership/histories/state.ts'
+import { historiesState, isUnresolved } from '../../features/cluster/membership/histories/state.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { commonLevel } from '../../features/cluster/upgrades/core/readiness.ts'
 import { reportsFullDisk } from '../../features/observability/alerts/core/rules.ts'
@@ -53,6 +53,7 @@ export function healthFacts(
     isCaughtUp: parts.catchUp.isDone,
     closed: parts.draining.acceptsCalls ? null : parts.draining.isStopping ? 'stopping' : 'drained',
     failedChecks: quorum.members.flatMap((member) => failedChecks(parts, member, alerts)),
+    divergedNonMembers: divergedNonMembers(parts),
     fetchingVoters: parts.missingCopies.unconfirmedVoters(),
     leaderTolerance: autopilot?.failureTolerance ?? null,
     ...factsOfServers(servers, alerts, parts.clock.now()),
@@ -156,9 +157,16 @@ function otherHistoryOf({ consensus, cluster }: MemberParts, member: NodeId): Ot
   const { raft, otherHistories } = consensus.status()
   const recorded = cluster.module(historiesState).tables.diverged.get(member)
   const known = [recorded && { ...recorded, hasDiverged: true }, otherHistories.find(({ node }) => node === member)]
-  return (
-    known.find((each) => each && raft !== null && isMemberDirectory(raft.configuration, member, each.directory)) ?? null
-  )
+  return known.find((each) => each && raft !== null && isUnresolved(raft.configuration, member, each)) ?? null
+}
+
+function divergedNonMembers({ consensus, cluster }: MemberParts): HealthFacts['divergedNonMembers'] {
+  const { raft } = consensus.status()
+  return cluster
+    .module(historiesState)
+    .tables.diverged.entries()
+    .filter(([id, { directory }]) => directory === null && raft !== null && !isMember(raft.configuration, id as NodeId))
+    .map(([id, { firstIndex, lastIndex, since }]) => ({ id, firstIndex, lastIndex, since }))
 }
 
 export function downSinceOf(

@@ -231,6 +231,51 @@ describe('a node with writes that a restored majority lacks', () => {
       expect(n1.parts.cluster.module(historiesState).tables.diverged.size).toBe(0)
     }))
 
+  it('is named although it has replaced a member since the images', () =>
+    play(async (cluster, n1, n2, n3) => {
+      const images = [n1, n2].map(imageOf)
+      n3.cutPower()
+      await cluster.time.sleep(15_000)
+      await cluster.admin('POST /nodes/n3/replace', {})
+      n3.wipe()
+      await cluster.start()
+      await allVote(cluster)
+      await put(cluster, n3, 'lost')
+      cutPower(cluster.machines)
+      images.forEach((restore, at) => restore(cluster.machines[at]))
+      await start([n1, n2])
+      // With the longer log, they could take the new n3 for the replaced one.
+      await put(cluster, n1, ...Array.from({ length: 80 }, (_, at) => `more-${at}`))
+      await expectDiverged(cluster, n3)
+      await verdictWhen(cluster, n1, namesLostWrites)
+      await cluster.time.sleep(15_000)
+      await cluster.admin('POST /nodes/n3/replace', {})
+      await verdictWhen(cluster, n1, (verdict) => !namesLostWrites(verdict))
+    }))
+
+  it('is named although it has joined since the images, until its id is used again', () =>
+    play(
+      async (cluster, n1, n2) => {
+        const images = [n1, n2].map(imageOf)
+        const n3 = await cluster.join()
+        await cluster.start()
+        await put(cluster, n3, 'lost')
+        cutPower(cluster.machines)
+        images.forEach((restore, at) => restore(cluster.machines[at]))
+        await start([n1, n2])
+        await put(cluster, n1, 'later')
+        await expectDiverged(cluster, n3)
+        cutPower([n1, n2])
+        await start([n1, n2])
+        await verdictWhen(cluster, n1, namesLostWrites)
+        await cluster.admin('POST /raft/learners', { id: 'n3' })
+        await cluster.admin('DELETE /raft/members/n3')
+        await verdictWhen(cluster, n1, isHealthy)
+        expect(n1.parts.cluster.module(historiesState).tables.diverged.size).toBe(0)
+      },
+      { nodes: 2 },
+    ))
+
   it('stops again if only its marker is deleted', () =>
     play(async (cluster, _n1, _n2, n3) => {
       await loseWrites(cluster)
@@ -350,6 +395,25 @@ it('clones of a majority that have run apart stop when they meet the cluster', (
     await cluster.time.sleep(20_000)
     expect((await verdictOf(cluster, n3)).summary).toContain('n2 has been down')
   }))
+
+it('the verdict offers a learner for recovery if the only voter is an old copy', () =>
+  play(
+    async (cluster, n1) => {
+      await cluster.join()
+      await cluster.start()
+      const restore = imageOf(n1)
+      await n1.terminate().then(() => cluster.start())
+      await put(cluster, n1, 'kept')
+      n1.cutPower()
+      restore(n1)
+      const end = supervise(cluster, n1)
+      await cluster.time.sleep(30_000)
+      const { problems } = await verdictOf(cluster, n1)
+      expect(problems.find(({ kind }) => kind === 'cluster').advice).toContain('whichever of n1 and n2 has the newest')
+      await end()
+    },
+    { nodes: 1 },
+  ))
 
 it('of two halves that each have a leader, the one that has branched off stops', () =>
   play(async (cluster) => {

@@ -7,7 +7,7 @@ import {
   wireVersions,
 } from '../../../src/net/wire/handshake-codec.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
-import { makeConfiguration } from '../../../src/cluster/raft/configuration.ts'
+import { makeConfiguration, noConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import { decodeTermStarts, termStartsMax } from '../../../src/model/cluster/term-starts.ts'
 
 /** The trunk goes on in term 2. The branch has begun term 3 at entry 10. */
@@ -25,7 +25,7 @@ function nodeWith(terms, leader: string | null) {
   node.check = new HistoryCheck({
     clock: { monotonic: () => node.nowMs },
     electionTimeoutMs: 1000,
-    status: () => ({ terms, commitIndex: 20, leader }),
+    status: () => ({ terms, commitIndex: 20, leader, configuration: noConfiguration }),
     diverged: (index) => (node.divergedAt = index),
     isOtherProcess: () => false,
     changed() {},

@@ -34,6 +34,7 @@ function verdictOf(members: object = {}, changes: object = {}) {
     voterSets: [['n1', 'n2', 'n3']],
     leaderTolerance: null,
     fetchingVoters: [],
+    divergedNonMembers: [],
     links: [],
     usesRelays: () => true,
     closed: null,

@@ -10,7 +10,7 @@ import { isMember } from '../../../../cluster/raft/quorum.ts'
 import type { NodeId } from '../../../../model/ids.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../../state/reconcile-loop.ts'
-import { isMemberDirectory, type historiesState } from './state.ts'
+import { isMemberDirectory, isUnresolved, type historiesState } from './state.ts'
 
 type Proposal = () => Promise<unknown>
 
@@ -56,8 +56,7 @@ export class HistoryRecords {
 
   #divergenceOf(other: OtherHistory, { configuration }: RaftStatus): Proposal[] {
     const { node, directory, boot, firstIndex, lastIndex, hasDiverged } = other
-    if (!hasDiverged || directory === undefined || this.#recordedBoots.get(node) === boot) return []
-    if (!isMemberDirectory(configuration, node, directory)) return []
+    if (!hasDiverged || this.#recordedBoots.get(node) === boot || !isUnresolved(configuration, node, other)) return []
     return [
       async () => {
         await this.#options.state.propose('diverged', { node, directory, firstIndex, lastIndex })
@@ -72,9 +71,10 @@ export class HistoryRecords {
     if (role !== 'leader' || !isConfigurationCommitted || commitIndex < state.appliedIndex) return []
     const { starts, diverged } = state.tables
     const removed = starts.keys().filter((node) => !isMember(configuration, node as NodeId))
-    const resolved = diverged.entries().filter(([node, { directory, recordedAt }]) => {
+    const resolved = diverged.entries().filter(([node, record]) => {
+      const { recordedAt } = record
       const follows = node === id || progress.some((member) => member.node === node && member.match >= recordedAt)
-      return follows || !isMemberDirectory(configuration, node as NodeId, directory)
+      return follows || !isUnresolved(configuration, node as NodeId, record)
     })
     return [
       ...removed.map((node) => () => state.propose('removed', node)),

@@ -1,8 +1,9 @@
 /**
  * What the cluster remembers about copies of data directories: each member's latest start, by which an old copy is
- * recognized (cluster/consensus/start-check.ts), and the members that have stopped because they have another history
- * (cluster/consensus/history-check.ts). Both tables have at most one record for each member.
+ * recognized (cluster/consensus/start-check.ts), and the nodes that have stopped because they have another history
+ * (cluster/consensus/history-check.ts). Both tables have at most one record for each node id.
  */
+import type { OtherHistory } from '../../../../cluster/consensus/history-check.ts'
 import type { Start } from '../../../../cluster/consensus/start-check.ts'
 import { mayBe, type Configuration } from '../../../../cluster/raft/configuration.ts'
 import { isMember } from '../../../../cluster/raft/quorum.ts'
@@ -10,8 +11,8 @@ import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { DirectoryId, NodeId } from '../../../../model/ids.ts'
 import { defineModule, table } from '../../../../state/machine/module.ts'
 
-/** The entries from `firstIndex` to `lastIndex` are committed in this directory, and not in this cluster's history. */
-export type LostEntries = { readonly directory: DirectoryId; readonly firstIndex: number; readonly lastIndex: number }
+/** A node has committed the entries from `firstIndex` to `lastIndex`, and they are not in this cluster's history. */
+export type LostEntries = Pick<OtherHistory, 'directory' | 'firstIndex' | 'lastIndex'>
 
 /** `since` and `recordedAt` are the log time and the index of the entry that has recorded it. */
 export type Divergence = LostEntries & { readonly since: number; readonly recordedAt: number }
@@ -49,6 +50,11 @@ export const historiesState = defineModule({
     tables.diverged.clear()
   },
 })
+
+/** A report of lost entries ends when an operator removes or replaces that member, or gives a member its unused id. */
+export function isUnresolved(configuration: Configuration, node: NodeId, { directory }: LostEntries): boolean {
+  return directory === null ? !isMember(configuration, node) : isMemberDirectory(configuration, node, directory)
+}
 
 /** False once the member has been removed or replaced. */
 export function isMemberDirectory(

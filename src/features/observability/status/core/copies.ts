@@ -38,8 +38,7 @@ export function describeQuarantines(facts: HealthFacts): Text | null {
       'their logs are damaged or are old copies',
     )
     const cause = `${namesInWords(unable)} cannot vote, because ${logs}`
-    if (!isMajority(able))
-      return { message: `${cause}, and no majority is left.`, advice: recoveryAdvice(able, voters) }
+    if (!isMajority(able)) return { message: `${cause}, and no majority is left.`, advice: recoveryAdvice(able, facts) }
     const absent = namesInWords(able.filter((voter) => !isUp(voter)))
     return {
       message: `${cause}, and ${facts.self} does not reach ${absent}.`,
@@ -49,8 +48,9 @@ export function describeQuarantines(facts: HealthFacts): Text | null {
   return null
 }
 
-function recoveryAdvice(intact: readonly string[], voters: readonly string[]): string {
-  const candidates = intact.length > 0 ? intact : voters
+/** If every voter has lost data, a learner may have the newest. */
+function recoveryAdvice(intactVoters: readonly string[], { members }: HealthFacts): string {
+  const candidates = intactVoters.length > 0 ? intactVoters : members.map(({ id }) => id)
   const where =
     candidates.length === 1
       ? `on ${candidates.join()}`

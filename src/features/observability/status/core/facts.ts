@@ -22,6 +22,9 @@ export type CheckKind = (typeof checkKinds)[number]
 
 export type FailedCheck = Pick<Problem, 'severity' | 'message' | 'advice' | 'since'> & { readonly kind: CheckKind }
 
+/** A node that has stopped with another history, and is no member in this one. */
+export type DivergedNonMember = Omit<OtherHistoryFacts, 'hasDiverged'> & { readonly id: string; readonly since: number }
+
 export type OtherHistoryFacts = {
   readonly firstIndex: number
   readonly lastIndex: number
@@ -97,6 +100,7 @@ export type HealthFacts = {
   readonly leaderTolerance: number | null
   /** The running voters that have not had all stored data since their start, so they may lack copies that they once had. */
   readonly fetchingVoters: readonly string[]
+  readonly divergedNonMembers: readonly DivergedNonMember[]
   readonly links: readonly LinkFault[]
   readonly usesRelays: RaftLinks['usesRelays']
   /** Only those with a fault. */

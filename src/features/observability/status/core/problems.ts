@@ -21,6 +21,13 @@ export function memberProblems(facts: HealthFacts): Problem[] {
     .map((member) => critical('node', member.id, describeAbsence(member, facts), member.downSince))
 }
 
+/** These nodes joined after the images were taken from which the members have started. */
+export function nonMemberProblems({ divergedNonMembers, self }: HealthFacts): Problem[] {
+  return divergedNonMembers.map(({ id, since, ...entries }) =>
+    critical('node', id, describeOtherHistory(id, { ...entries, hasDiverged: true }, self), since),
+  )
+}
+
 type Text = Pick<Problem, 'message' | 'advice'>
 
 function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {

@@ -18,6 +18,7 @@ import {
   failingCallProblems,
   linkProblems,
   memberProblems,
+  nonMemberProblems,
   outageEffects,
   portProblems,
   problemsOfAlerts,
@@ -35,6 +36,7 @@ const redundantVoters = 3
 export function healthVerdict(facts: HealthFacts): Verdict {
   // Causes come before their consequences: a dead node can end the quorum, and both can stop a server.
   const all = [
+    ...nonMemberProblems(facts),
     ...memberProblems(facts),
     ...checkProblems(facts),
     ...closedProblems(facts),
