@@ -260,4 +260,6 @@ function withKeysForFlags(note: string): string {
     .replace(/use --(stateless|stateful)/, 'write "state: $1"')
     .replace(/use --replicas.*/, 'set placement.replicas')
     .replace('--no-package', '"package: false"')
+    .replace('--no-install', '"install: false" under package')
+    .replace('--install', 'package.install')
 }

@@ -17,8 +17,9 @@ export const installTimeoutMsDefault = 900_000
 /** How a warning of files that an update has set aside or hidden begins. The CLI prints it at the end of a rollout. */
 export const unseenFilesPrefix = 'its volume has files that it no longer sees'
 
-/** How a warning about the installed dependencies of an upload begins. The CLI prints it at the end of a rollout. */
+/** How the warnings about the installed dependencies of an upload begin. The CLI prints them at the end of a rollout. */
 export const dependenciesPrefix = 'its dependencies are not those of its lock file'
+export const noFailoverPrefix = 'it cannot fail over'
 
 /** A SHA-256 hash in lowercase hex. */
 export const isPackageDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)

@@ -1,4 +1,5 @@
 /** What the node, the CLI and the dashboard agree on about an uploaded package. This file is part of the dashboard. */
+import { readProjectCommand } from './project-command.ts'
 
 /** The size of the files before compression, and the number of files, directories and links. */
 export const uploadLimits = { bytes: 2 * 2 ** 30, entries: 250_000 } as const
@@ -10,6 +11,9 @@ export const serverFileLengthMax = 256 * 1024
 
 export const isZip = (head: Uint8Array): boolean =>
   ['PK\x03\x04', 'PK\x05\x06'].includes(String.fromCharCode(...head.subarray(0, 4)))
+
+/** A virtual environment that was made with `--copies` has this as a file. In any other, it is a link to the system's. */
+export const shippedPython = '.venv/bin/python'
 
 const scriptName = /\.(?:[cm]?[jt]s|py|rb|php|sh|jar|dll|wasm)$/
 
@@ -25,10 +29,18 @@ export function relativeWords(words: readonly unknown[]): string[] {
  * top.
  */
 export function programsOf({ command, args, cwd }: Readonly<Record<string, unknown>>): string[] {
-  const prefix = typeof cwd === 'string' ? `${cwd}/` : ''
+  const line = {
+    command: String(command),
+    args: Array.isArray(args) ? args.map(String) : [],
+    cwd: typeof cwd === 'string' ? cwd : null,
+  }
+  const project = readProjectCommand(line)
+  // `uv run --directory` changes the working directory too.
+  const directory = typeof project === 'object' && project.form === 'uv run' ? project.directory : line.cwd
+  const prefix = directory ? `${directory}/` : ''
   if (prefix !== '' && relativeWords([prefix]).length === 0) return []
   // A bare name after the script, or the name of a package such as chart.js, need not be a file.
-  const words = relativeWords(Array.isArray(args) && !/^(?:npx|uvx)$/.test(String(command)) ? args : [])
+  const words = relativeWords(/^(?:npx|uvx)$/.test(line.command) ? [] : line.args)
   const script = words.find((word) => scriptName.test(word) && !/\s/.test(word))
   const programs = [...relativeWords([command]).filter((word) => word.includes('/')), ...(script ? [script] : [])]
   return programs.map((word) => prefix + word)

@@ -62,3 +62,21 @@ it.each(seedsOf(bySuite(2, 60)))('runs each version with its own dependencies on
     }
   }),
 )
+
+it('warns while only one node can run it', () =>
+  onFourNodes(1, async ({ cluster }) => {
+    const kinds = ['n1', 'n2', 'n3', 'n4']
+    for (const id of kinds) cluster.machine(id).kind = id
+    for (const kind of kinds.slice(1)) cluster.registry.broken.add(`1/${kind}`)
+    cluster.registry.latest = 1
+    const headers = { 'content-type': 'application/octet-stream' }
+    const { digest } = await cluster.admin('POST /packages', archiveOf({ release: '1', needs: 'lock' }), { headers })
+    const definition = { name: 's', command: 'node', args: ['main.js'], package: { upload: digest, install: true } }
+    await cluster.admin('POST /servers', definition)
+    const warnings = async () => (await cluster.admin('GET /servers/s')).warnings.join()
+    await cluster.time.sleep(120_000)
+    expect(await warnings()).toMatch(/it cannot fail over, because only n1 can run it; n2 cannot install/)
+    cluster.registry.broken.delete('1/n2')
+    await cluster.time.sleep(180_000)
+    expect(await warnings()).not.toContain('fail over')
+  }))

@@ -1,6 +1,6 @@
 /** Uploaded Python projects on three nodes, with a private index on loopback. Needs uv and Python 3. */
 import { execFile, spawnSync } from 'node:child_process'
-import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
@@ -42,7 +42,7 @@ usePackageCluster(() => {
   }
   return {
     config,
-    envOf: (id: string) => (hasUv ? { PATH: `${tools(id)}:/usr/bin:/bin`, ...acme } : {}),
+    envOf: (id: string) => (hasUv ? { PATH: `${tools(id)}:/usr/bin:/bin`, UV_NO_EDITABLE: '1', ...acme } : {}),
   }
 })
 
@@ -211,6 +211,41 @@ def build_editable(folder, *args, **more):
     expect(await answer('added')).toEqual([1, '1.0'])
   })
 
+  it('keeps the node_modules of the upload, which uv does not install', async () => {
+    publishWheel('part', '1.0')
+    write('mixed', {
+      'server.py': serve(1),
+      'pyproject.toml': manifest('"part<1.1"'),
+      'node_modules/tool/index.js': '',
+    })
+    await succeeds(add('mixed', '--', 'uv', 'run', 'server.py'))
+    expect(await run('mixed', 'os.listdir("node_modules")')).toEqual(['tool'])
+  })
+
+  it('runs in the .venv that it ships, if that has its own Python', async () => {
+    const venv = `${write('shipped', { 'server.py': serve(1) })}/.venv`
+    await promisify(execFile)('/usr/bin/python3', ['-m', 'venv', '--copies', '--without-pip', venv])
+    rmSync(`${venv}/.gitignore`, { force: true })
+    const [lib] = readdirSync(`${venv}/lib`)
+    write('shipped', { [`.venv/lib/${lib}/site-packages/part.py`]: 'version = "shipped"' })
+    const { stderr } = await add('shipped', '--', 'uv', 'run', 'server.py')
+    expect(stderr).toContain('runs uv on each node, because the upload has its own .venv')
+    expect(await answer('shipped')).toEqual([1, 'shipped'])
+  })
+
+  it('runs the new code after an update, even if the node asks uv for installs that are not editable', async () => {
+    const files = (version: number) => ({
+      'pyproject.toml': manifest('"part<1.1"', consoleScript),
+      'src/app/__init__.py': serve(version),
+    })
+    publishWheel('part', '1.0')
+    write('edited', files(1))
+    await succeeds(add('edited', '--', 'uv', 'run', 'app'))
+    write('edited', files(2))
+    await succeeds(update('edited'))
+    expect(await answer('edited')).toEqual([2, '1.0'])
+  })
+
   // A registered server's sandbox never reaches the node's loopback, so these indexes need a server without one.
   it("installs from a private index with the entry's token, never with the node's, and stores none", async () => {
     const own = await LocalRegistry.start({ token })
@@ -254,6 +289,13 @@ def build_editable(folder, *args, **more):
       /\.python-version asks for Python 3\.99, which this node lacks \(n1 has 3\.\d+.*; n3 has 3\./,
     )
     expect(stderr).not.toContain('--install-host')
+  })
+
+  it('names the dependency that has no such version', async () => {
+    publishWheel('part', '1.0')
+    write('unsolvable', { 'pyproject.toml': manifest('"part==99"'), 'server.py': serve(1) })
+    const { stderr } = await add('unsolvable', '--', 'uv', 'run', 'server.py')
+    expect(stderr).toMatch(/failed to install.*part==99/)
   })
 
   it('says that a command must speak over stdio, if it only listens', async () => {

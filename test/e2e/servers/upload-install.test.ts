@@ -134,3 +134,30 @@ it('names --install if a module is missing, and a lock file that is out of date'
   expect(declined.code).toBe(0)
   expect((await api(running(), 'GET /servers/plain')).body.definition.package).not.toHaveProperty('install')
 })
+
+it("keeps all that the project's own install script has generated", async () => {
+  const scripts = { postinstall: 'mkdir client && echo {} > client/package.json', prepare: 'compiler' }
+  write('generating/package.json', JSON.stringify({ scripts }))
+  write('generating/package-lock.json', JSON.stringify({ lockfileVersion: 3, packages: { '': {} } }))
+  write('generating/main.mjs', source)
+  const args = ['generating', '--upload', `${project}/generating`, '--install', '--', 'node', 'main.mjs']
+  expect(await quorate('server', 'add', ...args)).toMatchObject({ code: 0 })
+  const read = `return ['package.json', 'client/package.json'].map((file) => JSON.parse(fs.readFileSync(file)))`
+  expect(await run('generating', read)).toEqual([{ scripts }, {}])
+})
+
+// Without a sandbox, the install has the node's own token.
+it.runIf(hasSandbox)('sends NPM_TOKEN only where an upload that names a registry refers to it', async () => {
+  const manifest = { dependencies: { part: '1.0.0' } }
+  const packages = { '': manifest, 'node_modules/part': { version: '1.0.0' } }
+  write('scoped/package.json', JSON.stringify(manifest))
+  write('scoped/package-lock.json', JSON.stringify({ lockfileVersion: 3, packages }))
+  write('scoped/main.mjs', source)
+  const scope = `@acme:registry=${registry.url}acme/\n`
+  write('scoped/.npmrc', scope)
+  const args = ['scoped', '--upload', `${project}/scoped`, '--install', '-e', `NPM_TOKEN=${token}`]
+  const added = await quorate('server', 'add', ...args, '--', 'node', 'main.mjs')
+  expect(added.stderr).toMatch(/E?401.*refer to it in the upload's \.npmrc/)
+  write('scoped/.npmrc', `${scope}${registry.url.replace('http:', '')}:_authToken=\${NPM_TOKEN}\n`)
+  expect(await quorate('server', 'update', ...args)).toMatchObject({ code: 0 })
+})

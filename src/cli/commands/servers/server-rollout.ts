@@ -7,7 +7,12 @@ import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
 import { printHistory, printPlan, sayToolChange } from '../../printers/rollout-printers.ts'
-import { dependenciesPrefix, ownDirectoryPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
+import {
+  dependenciesPrefix,
+  noFailoverPrefix,
+  ownDirectoryPrefix,
+  unseenFilesPrefix,
+} from '../../../model/server/package.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
@@ -99,7 +104,11 @@ export async function followRollout(invocation: ServerInvocation, started: Start
       )
     warnOfRefusals(terminal, final)
     for (const warning of final.warnings)
-      if (warning.includes('its installed package') || warning.startsWith(dependenciesPrefix)) warn(terminal, warning)
+      if (
+        warning.includes('its installed package') ||
+        [dependenciesPrefix, noFailoverPrefix].some((prefix) => warning.startsWith(prefix))
+      )
+        warn(terminal, warning)
     sayPackage(invocation, final)
     const isRestart = rollout.status === 'complete' && rollout.version === null
     if (!isRestart) await sayToolsOfVersion(invocation, final)

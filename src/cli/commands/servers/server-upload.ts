@@ -66,8 +66,14 @@ export async function withUpload<Given extends Entry>(
   const keys = packageOf(given)
   const asked = keys['install'] ?? (stored ? (packageOf(stored)['install'] ?? false) : undefined)
   const source = { entry, installs: asked === undefined ? await installsByDefault(invocation, entry) : asked === true }
-  const digest = await (stats.isFile() ? send(invocation, upload, source) : packAndSend(invocation, upload, source))
-  return { ...given, package: { ...keys, upload: digest } }
+  const { digest, hasEnvironment } = await (stats.isFile() ? send : packAndSend)(invocation, upload, source)
+  const keepsEnvironment = hasEnvironment && source.installs && asked === undefined
+  if (keepsEnvironment)
+    say(
+      invocation.terminal,
+      `server ${name} runs uv on each node, because the upload has its own .venv; to install its dependencies once instead, use --install`,
+    )
+  return { ...given, package: { ...keys, upload: digest, ...(keepsEnvironment && { install: false }) } }
 }
 
 const packageOf = ({ package: given }: Entry): Entry => (isObject(given) ? given : {})
@@ -106,9 +112,10 @@ async function withInstall<Given extends Entry>(
 
 /** `installs`: the cluster will install the upload's dependencies. */
 type Source = { readonly entry: Entry; readonly installs: boolean }
+type Sent = { readonly digest: string; readonly hasEnvironment: boolean }
 
 /** The archive is a file, so that the client can send it again to another node. */
-async function packAndSend(invocation: ServerInvocation, directory: string, source: Source): Promise<string> {
+async function packAndSend(invocation: ServerInvocation, directory: string, source: Source): Promise<Sent> {
   const { terminal } = invocation
   const { include = [] } = invocation.options as UploadOptions
   const { packForUpload } = await import('./upload-directory.ts')
@@ -126,13 +133,15 @@ async function packAndSend(invocation: ServerInvocation, directory: string, sour
   }
 }
 
-async function send(
-  { terminal, client }: ServerInvocation,
-  file: string,
-  { entry, installs }: Source,
-): Promise<string> {
+async function send({ terminal, client }: ServerInvocation, file: string, { entry, installs }: Source): Promise<Sent> {
   const { size } = await stat(file)
-  const { digest, bytes, files, warnings } = await withProgressLine(terminal, (show) => {
+  const {
+    digest,
+    bytes,
+    files,
+    warnings,
+    hasEnvironment = false,
+  } = await withProgressLine(terminal, (show) => {
     async function* read(): AsyncGenerator<Uint8Array> {
       const report = percentages('uploading', size, show)
       let sent = 0
@@ -150,7 +159,7 @@ async function send(
   })
   say(terminal, `uploaded ${counted(files, 'file')} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`)
   for (const warning of warnings) warn(terminal, warning)
-  return digest
+  return { digest, hasEnvironment }
 }
 
 const mistake = (message: string): OperatingError => new OperatingError('bad-request', message)

@@ -30,11 +30,7 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
   const included = source.include.map((each) => includedPath(directory, each))
   const rules = new IgnoreRules(directory, included)
   const outside: string[] = []
-  // The cluster installs for the nodes' platform, in place of what is installed here.
-  const isInstalledHere = (name: string): boolean =>
-    source.installs === true &&
-    !included.includes(name) &&
-    (path.basename(name) === 'node_modules' || fs.existsSync(path.join(directory, name, 'pyvenv.cfg')))
+  const isInstalledHere = (name: string): boolean => !included.includes(name) && isReplacedByInstall(source, name)
   const tree = await scanDirectory(directory, {
     ...options,
     leaveOut: (name, isDirectory) => rules.leavesOut(name, isDirectory) || (isDirectory && isInstalledHere(name)),
@@ -55,6 +51,15 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
     const onProgress = percentages('packing', tree.bytes, show)
     return pipeline(packTree(directory, tree, { ...options, onProgress }), fs.createWriteStream(file, { mode: 0o600 }))
   })
+}
+
+/** Whether the cluster installs for the nodes' platform in place of this directory. uv does not install `node_modules`. */
+function isReplacedByInstall({ directory, entry, installs }: Source, name: string): boolean {
+  if (installs !== true) return false
+  if (path.basename(name) === 'node_modules') return /^(?:node|npm)$/.test(String(entry['command']))
+  if (!fs.existsSync(path.join(directory, name, 'pyvenv.cfg'))) return false
+  // An environment with its own Python can run on a node, so the node decides whether it is used.
+  return fs.lstatSync(path.join(directory, name, 'bin/python'), { throwIfNoEntry: false })?.isFile() !== true
 }
 
 /**

@@ -1,6 +1,6 @@
 /** A server's package and its install, as the API shows them. */
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { dependenciesPrefix } from '../../../model/server/package.ts'
+import { dependenciesPrefix, noFailoverPrefix } from '../../../model/server/package.ts'
 import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { PlanNode } from '../placement/core/model.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
@@ -110,6 +110,7 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   // An update that mends the lock file must not repeat the warning about the version that it replaces.
   const stale = tables.packages.get(entry.package?.stored ?? '')?.project?.note
   if (stale !== undefined) warnings.push(`${dependenciesPrefix}: ${stale}`)
+  warnings.push(...onlyNodeOf(parts, entry.package))
   const shown = { package: packageViewOf(parts, running), warnings }
   const key = refresh ? pendingRefresh(tables, refresh) : next && pendingJob(tables, next, next === entry.package)
   if (!key || entry.disabled) return { ...shown, install: null, isInstalling: false }
@@ -129,6 +130,16 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   // The builds of other kinds, and automatic retries, hold up nothing.
   const isAwaited = !key.includes('/') && !job?.failure && (job !== undefined || hasCandidate(entry, parts))
   return { ...shown, install, isInstalling: isAwaited }
+}
+
+/** `uv run` would download a missing Python on any node, so its user may not expect that the server cannot move. */
+function onlyNodeOf({ nodes }: PackageViewParts, status: PackageStatus | undefined): string[] {
+  if (status?.codeUpload === undefined) return []
+  const ids = nodes().map(({ id }) => id)
+  const [only, ...others] = ids.filter((id) => status.obstacleOn(id) === null)
+  const unable = ids.find((id) => id !== only)
+  if (only === undefined || others.length > 0 || unable === undefined) return []
+  return [`${noFailoverPrefix}, because only ${only} can run it; ${unable} ${status.obstacleOn(unable)}`]
 }
 
 /** Each node runs what its own file says, so a move to one that names no package may change the version. */

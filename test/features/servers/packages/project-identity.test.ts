@@ -39,7 +39,7 @@ const cases: Record<string, { command: string; files: Files; same: (string | Fil
     command: 'uv run app',
     files: { 'pyproject.toml': hatch(), 'src/app/__init__.py': '' },
     same: ['src/app/__init__.py', 'src/app/tools/__init__.py'],
-    other: ['app/__init__.py', 'setup.py'],
+    other: ['app/__init__.py', 'setup.py', 'hatch.toml'],
   },
   'a flat project of setuptools, which lists its modules': {
     command: 'uv run app',

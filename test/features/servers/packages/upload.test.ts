@@ -120,6 +120,7 @@ describe('the warnings about an upload', () => {
   it.each([
     [{ command: 'node', args: ['--env-file=.env', 'dist/main.js', 'out.js'] }, ['dist/main.js']],
     [{ command: './bin/server', args: ['/opt/a.js', '${DIR}/a.js'], cwd: 'app' }, ['app/./bin/server']],
+    [{ command: 'uv', args: ['--directory', 'app', 'run', 'server.py'] }, ['app/server.py']],
     [{ command: 'npx', args: ['chart.js'] }, []],
     [{ command: 'node', args: ['main.js'], cwd: '${QUORATE_VOLUME}' }, []],
   ])('look for the programs of %j', (entry, programs) => {

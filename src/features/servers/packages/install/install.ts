@@ -369,9 +369,7 @@ function remedyOf(
     return `; the sandbox refused ${unknown.join(', ')}; to allow that for the install alone, ${how}`
   if (refused.length > 0) return `; the sandbox refused ${refused.join(', ')}, whose address or port is not allowed`
   if (!output.some((line) => /\bE?401\b|ENEEDAUTH/.test(line))) return ''
-  const named = 'form' in command ? ', or for an index with a name in UV_INDEX_NAME_USERNAME and _PASSWORD' : ''
-  const place =
-    command.installer === 'npm' ? "the entry's NPM_TOKEN" : `the index URL in the entry's UV_DEFAULT_INDEX${named}`
+  const place = tokenPlaceOf(command)
   if (tokens.size > 0) return `; the registry has refused the install's credentials; check the token in ${place}`
   const isPersonal = Object.entries(link.env).some(
     ([name, value]) => /^(?:NPM_|UV_)/i.test(name) && value.includes('${personal:'),
@@ -380,4 +378,12 @@ function remedyOf(
     ? ', as a shared credential: one install serves all principals, so it gets no personal one'
     : ''
   return `; put the registry's token in ${place}${why}`
+}
+
+function tokenPlaceOf(command: InstallSubject['command']): string {
+  const isUpload = 'form' in command
+  if (command.installer === 'npm')
+    return `the entry's NPM_TOKEN${isUpload ? ", and refer to it in the upload's .npmrc: //HOST/:_authToken=${NPM_TOKEN}" : ''}`
+  const named = isUpload ? ', or for an index with a name in UV_INDEX_NAME_USERNAME and _PASSWORD' : ''
+  return `the index URL in the entry's UV_DEFAULT_INDEX${named}`
 }

@@ -57,9 +57,10 @@ export function npmAccessOf(
   const registry = registryOf(command.specs[0] ?? '', effective)
   const ownCredentials = only(own, (key) => isCredentialKey(key) && /^\/\/.*(?<!file)$/.test(key))
   const ownSettings = only(own, (key, value) => isProjectKey(key) && !value.includes('${'))
-  // If the upload says which registry the token is for, no other one gets it.
-  const isTokenPlaced = Object.values(ownCredentials).some((value) => value.includes('${NPM_TOKEN'))
-  const token = isTokenPlaced ? undefined : shared['NPM_TOKEN']
+  // If the upload names a registry, the token may be meant for that one. So it goes only where the upload refers to it.
+  const namesRegistry =
+    Object.keys(own).some(isRegistryKey) || Object.values(ownCredentials).some((value) => value.includes('${NPM_TOKEN'))
+  const token = namesRegistry ? undefined : shared['NPM_TOKEN']
   // A sandbox passes them on by itself. Otherwise, npm does not see the node's variables or its directory.
   const isMissing = (key: string): boolean => !server.sandbox && site.origins.get(key) !== 'file' && !(key in fromEntry)
   const isWritten = (key: string): boolean =>

@@ -241,7 +241,7 @@ export class Workspace {
 /** uv prints what has failed, then a chain of causes, and then hints. Null for any other output. */
 function uvCauseIn(lines: readonly string[]): string | null {
   const error = lines.findLast((line) => line.startsWith('error: '))
-  const cause = lines.findLast((line) => /^\s*cause: (?:.*\(os error \d+\)|HTTP status .*)$/.test(line))
+  const cause = lines.findLast((line) => /^\s*cause: (?:.*\(os error \d+\)|HTTP status .*|Because .*)$/.test(line))
   return error && cause ? `${error}: ${cause.replace(/^\s*cause: /, '')}`.slice(0, 2 * lineLengthMax) : null
 }
 

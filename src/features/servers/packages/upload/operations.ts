@@ -34,6 +34,10 @@ export const serverUpload = defineOperation({
       .string()
       .optional()
       .describe('The text of `manifest.json`, if the archive is a zip file with one at its top.'),
+    hasEnvironment: z
+      .boolean()
+      .optional()
+      .describe('True if the upload has a `.venv` with its own Python, which `package.install` would not use.'),
   }),
   status: 201,
   permission: 'operate',

@@ -6,7 +6,7 @@ import { createReadStream } from 'node:fs'
 import { mkdir, open, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import { isZip, serverFileLengthMax, uploadLimits } from '../../../../model/server/upload.ts'
+import { isZip, serverFileLengthMax, shippedPython, uploadLimits } from '../../../../model/server/upload.ts'
 import { decodeText } from '../../../../std/text/decode-text.ts'
 import { normalized, type Member } from '../../volumes/tar.ts'
 import { packTree, scanDirectory, tarMembers, unpackMembers, type ArchiveOptions } from '../archive.ts'
@@ -34,7 +34,7 @@ export async function receiveUpload<Stored>(
   archive: AsyncIterable<Uint8Array>,
   given: ReceiveOptions,
   store: (packed: AsyncIterable<Uint8Array>) => Promise<Stored>,
-): Promise<{ stored: Stored; files: number; warnings: string[]; manifest?: string }> {
+): Promise<{ stored: Stored; files: number; warnings: string[]; manifest?: string; hasEnvironment?: boolean }> {
   const options = { limits: uploadLimits, ...given }
   const { workspace, limits, programs } = options
   const file = path.join(workspace, 'archive')
@@ -55,7 +55,9 @@ export async function receiveUpload<Stored>(
     const found = tree.entries.get('manifest.json')
     const hasManifest = isZip(head) && found?.kind === 'file' && found.bytes <= serverFileLengthMax
     const bundle = hasManifest && { manifest: decodeText(await readFile(path.join(directory, 'manifest.json'))) }
-    return { stored: await store(space.guard(packTree(directory, tree, options))), files, warnings, ...bundle }
+    const hasEnvironment = [...tree.entries.keys()].some((name) => `/${name}`.endsWith(`/${shippedPython}`))
+    const stored = await store(space.guard(packTree(directory, tree, options)))
+    return { stored, files, warnings, ...bundle, ...(hasEnvironment && { hasEnvironment }) }
   } catch (cause) {
     if (cause instanceof OperatingError) throw cause
     if (options.signal?.aborted === true) throw new OperatingError('cancelled', 'the upload was cancelled')

@@ -21,10 +21,10 @@ import { isReal } from '../../safe-paths.ts'
 import type { InstallPorts } from '../install.ts'
 import type { Installer } from '../installer.ts'
 import { failure, type Workspace } from '../workspace.ts'
-import { nodeProjectOf } from './node-project.ts'
+import { nodeProjectOf, type NodeProject } from './node-project.ts'
 import { npmProjectInstaller } from './npm-ci.ts'
-import { pythonProjectOf } from './python-project.ts'
-import { UploadFiles, wholeUpload, type Inputs } from './upload-files.ts'
+import { pythonProjectOf, type PythonProject } from './python-project.ts'
+import { UploadFiles, wholeUpload } from './upload-files.ts'
 import { uvProjectInstaller } from './uv-sync.ts'
 
 export type Project = {
@@ -59,11 +59,7 @@ export async function openProject(workspace: Workspace, source: Source, ports: I
     if (!isReal(root)) throw failure("the install has removed the project's directory")
     renameSync(root, workspace.code)
     workspace.directory = workspace.home
-    const modulesBeside = (manifest: string): string => path.posix.join(parentOf(manifest), 'node_modules')
-    return leaveOutFor(
-      project,
-      'manifests' in project ? [...project.manifests.keys()].map(modulesBeside) : [environmentFolder],
-    )
+    return leaveOutFor(project)
   }
   const parts = { workspace, command, files, adopt }
   const { form, specs, options, selection, staleLock, runtimeOption } = command
@@ -81,18 +77,22 @@ export async function openProject(workspace: Workspace, source: Source, ports: I
   }
 }
 
-/** The node rewrites these before an install, and each copy gets the upload's own. */
-const rewrittenFile = /^(?:uv\.lock|.+\.py\.lock|\.npmrc|package\.json)$/
+/** The node rewrites these and the project's manifests before an install, and each copy gets the upload's own. */
+const rewrittenFile = /^(?:uv\.lock|.+\.py\.lock|\.npmrc)$/
 
 /**
  * A package that serves several uploads holds only dependencies. One that is tied to its upload also holds the rest,
- * because the project's build may have written there. `directories` are those with dependencies.
+ * because the project's build may have written there.
  */
-function leaveOutFor({ paths }: Inputs, directories: readonly string[]): (file: string) => boolean {
-  const isTied = paths.includes(wholeUpload)
-  const kept = directories.map((directory) => `${directory}/`)
+function leaveOutFor(project: NodeProject | PythonProject): (file: string) => boolean {
+  const isTied = project.paths.includes(wholeUpload)
+  const manifests = 'manifests' in project ? [...project.manifests.keys()] : []
+  const modulesBeside = (manifest: string): string => path.posix.join(parentOf(manifest), 'node_modules/')
+  const kept = 'manifests' in project ? manifests.map(modulesBeside) : [`${environmentFolder}/`]
+  const isRewritten = (file: string): boolean =>
+    manifests.includes(file) || rewrittenFile.test(path.posix.basename(file))
   return (file) => {
-    if (isTied) return !isInstalledPath(file) && rewrittenFile.test(path.posix.basename(file))
+    if (isTied) return !isInstalledPath(file) && isRewritten(file)
     return !kept.some((each) => `${file}/`.startsWith(each) || each.startsWith(`${file}/`))
   }
 }

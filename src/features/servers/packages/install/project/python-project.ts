@@ -127,7 +127,7 @@ class PythonInputs {
     if ('workspace' in uv)
       for (const member of below.filter((each) => each.endsWith('/pyproject.toml')))
         this.addProject(prefix + parentOf(member))
-    const hasSetupFile = below.some((each) => /^(?:setup\.(?:py|cfg)|pdm_build\.py)$/.test(each))
+    const hasSetupFile = below.some((each) => /^(?:setup\.(?:py|cfg)|pdm_build\.py|hatch\.toml)$/.test(each))
     if (hasSetupFile || textsIn(dynamic, '').length > 0 || !hasSimpleBuild(manifest)) this.paths.add(wholeUpload)
     else if ('build-system' in manifest || uv['package'] === true) this.facts.push(layoutOf(manifest, below))
   }

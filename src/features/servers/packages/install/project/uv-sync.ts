@@ -64,6 +64,8 @@ class UvInstall {
       UV_PROJECT_ENVIRONMENT: this.#environment,
       UV_FROZEN: '0',
       UV_LOCKED: '0',
+      // A copy of the project's code in the package would outlive the next upload.
+      UV_NO_EDITABLE: '0',
     }
     const place = declaredIn?.kind === 'project' ? parentOf(declaredIn.file) : (declaredIn?.file ?? '')
     this.#scope =
