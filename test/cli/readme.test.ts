@@ -38,10 +38,18 @@ it('reaches every page from the README', () => {
   expect(pages.filter((page) => page.startsWith('docs/') && !reached.has(page))).toEqual([])
 })
 
-it("lists every page in the manual's index", () => {
-  const index = 'docs/README.md'
-  const listed = new Set([index, ...linksOf(repositoryRoot, index).map(({ file }) => file)])
-  expect(pages.filter((page) => page.startsWith('docs/') && !listed.has(page))).toEqual([])
+it('lists each guide once in the index of the manual, and every other page in that of the reference', () => {
+  const [guideIndex, referenceIndex] = ['docs/README.md', 'docs/reference/README.md']
+  const isInManual = (page: string) => page.startsWith('docs/') && page !== guideIndex && page !== referenceIndex
+  const isGuide = (page: string) => !/^docs\/(?:reference|internals)\//.test(page)
+  const listedIn = (index: string) =>
+    linksOf(repositoryRoot, index)
+      .map(({ file }) => file)
+      .filter(isInManual)
+      .toSorted()
+  const manual = pages.filter(isInManual).toSorted()
+  expect(listedIn(guideIndex)).toEqual(manual.filter(isGuide))
+  expect(listedIn(referenceIndex)).toEqual(manual.filter((page) => !isGuide(page)))
 })
 
 it('ships a changelog whose newest release is this version, and checks it like every page', () => {
