@@ -1,7 +1,7 @@
 /**
  * Tests real nodes on faulty networks. It plays the scenarios in scripts/partition/scenarios against a cluster whose
  * links pass through fault proxies, while clients write, read and call, and then checks the clients' history.
- * docs/operate/partitions.md is the guide.
+ * docs/reference/operate/partitions.md is the guide.
  */
 import { writeFile } from 'node:fs/promises'
 import { describeError } from '../src/model/operating-error.ts'

@@ -39,7 +39,7 @@ Examples:
 ${stepsHelp}
 
 Exits with 1 if a check failed (with --prove: if none did), and with 2 on bad usage.
-Guide: docs/operate/partitions.md`
+Guide: docs/reference/operate/partitions.md`
 
 export function readArguments(): { flags: Flags; chosen: Chosen[] } {
   const live = new Option('--live', 'type the steps yourself, and watch the dashboards')

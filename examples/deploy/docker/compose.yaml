@@ -1,4 +1,4 @@
-# Three nodes with TLS and authentication. Prepare this directory as docs/operate/compose.md describes.
+# Three nodes with TLS and authentication. Prepare this directory as docs/reference/operate/compose.md describes.
 name: quorate
 
 x-node: &node

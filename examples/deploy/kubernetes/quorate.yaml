@@ -1,5 +1,5 @@
 # Three nodes with TLS and authentication: the chart in ../helm with its defaults, for use without Helm.
-# Create the two Secrets first; see docs/operate/kubernetes.md.
+# Create the two Secrets first; see docs/reference/operate/kubernetes.md.
 # To scale, change the StatefulSet's replicas and nothing else.
 apiVersion: v1
 kind: ConfigMap

@@ -46,7 +46,7 @@ it('keeps a replaced machine stopped, and takes it back with the steps of the gu
   await hosts[3].restart()
   await expectStopped(3, 'node n3 was replaced')
 
-  const [takeBack] = guideSteps('docs/operate/membership.md', 'If the old machine starts again')
+  const [takeBack] = guideSteps('docs/reference/operate/membership.md', 'If the old machine starts again')
   await on(1, takeBack.commands)
   await on(3, 'sudo rm /var/lib/quorate/refused\nsudo systemctl start quorate')
   await expect

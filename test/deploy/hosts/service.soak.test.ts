@@ -182,7 +182,7 @@ it('rewrites its certificate for a new CA', async () => {
 
 it("has compiled code again after the guide's upgrade", async () => {
   await hosts[0].sh("sed -i '/Defaults umask/d' /etc/sudoers.d/ada")
-  const [install, start] = guideSteps('docs/operate/upgrade.md', 'Upgrade with the npm package')
+  const [install, start] = guideSteps('docs/reference/operate/upgrade.md', 'Upgrade with the npm package')
   await first(`cp /srv/current/quorate-*.tgz .\n${install.commands}`)
   expect(await cachesOn(0)).toBe('')
   const said = await first(start.commands)

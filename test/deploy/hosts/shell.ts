@@ -10,7 +10,10 @@ import { cache, shared } from './places.ts'
 /** Resolves with stdout. Rejects, with both outputs, at the first command that fails. */
 export type Shell = (script: string) => Promise<string>
 
-const pages = ['deploy', 'init', 'compose', 'kubernetes'].map((name) => `docs/operate/${name}.md`)
+const pages = [
+  'docs/operate/deploy.md',
+  ...['deploy', 'init', 'compose', 'kubernetes'].map((name) => `docs/reference/operate/${name}.md`),
+]
 
 function stepWith(text: string): GuideStep {
   const found = pages.flatMap((page) => guideSteps(page)).filter(({ commands }) => commands.includes(text))

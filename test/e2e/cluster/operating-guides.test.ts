@@ -48,24 +48,23 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 it('reboots a machine', async () => {
-  const [before, reboot, meanwhile, after, ...rest] = guideSteps(membership, 'Reboot a machine')
+  const [healthy, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
   expect(rest).toEqual([])
-  await follow(before)
+  await follow(healthy)
   await follow(reboot, 'c')
   await follow(meanwhile)
   await cluster.start('c')
-  await follow(after)
+  await follow(healthy)
 }, 180_000)
 
 it('replaces a dead machine', async () => {
-  const [before, token, join, after, ...rest] = guideSteps(membership, 'Replace a dead machine')
-  // These need systemd: see test/deploy/hosts/refused.soak.test.ts.
-  expect(rest).toEqual(guideSteps(membership, 'If the old machine starts again'))
+  const [before, token, join, ...rest] = guideSteps(membership, 'Replace a dead machine')
+  expect(rest).toEqual([])
   await cluster.stop('c')
   await follow(before)
   await follow(token)
   await follow(join, 'd')
-  await follow(after)
+  await follow(guideSteps(membership, 'Reboot a machine')[0])
 }, 180_000)
 
 it('restores a backup', async () => {

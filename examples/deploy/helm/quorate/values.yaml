@@ -1,4 +1,4 @@
-# Create the two Secrets first; see docs/operate/kubernetes.md. Objects are named after the release.
+# Create the two Secrets first; see docs/reference/operate/kubernetes.md. Objects are named after the release.
 
 # From 1 to 7; an odd number is best. Change it at any time: new pods join, and surplus ones hand over their work and leave.
 replicas: 3
