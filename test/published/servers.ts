@@ -1,6 +1,6 @@
 /**
- * The table in docs/servers/published.md. `entry` is the block from the server's README, with its placeholders filled
- * in.
+ * The table in docs/reference/servers/published.md. `entry` is the block from the server's README, with its
+ * placeholders filled in.
  *
  * `calls` must all succeed, and the last one's result must contain `marker` or `text`. When they do not, the test runs
  * the `server allow` command that the error names. Without one, it runs the next of `byHand`. `steps` is what that

@@ -54,7 +54,7 @@ export const exemptions = {
   silentChange: {
     'trusted-hint': {
       // With `lostState: notify`, workflow steps, approved calls and guards trust the server's hint, and do not fail.
-      statedIn: 'reference/servers/add.md#lost-state',
+      statedIn: 'reference/servers/users.md#lost-state',
       applies: (history, { served, next }) =>
         trustsHint(history, next) || served.every((call) => call.tool !== 'put' || trustsHint(history, call)),
     },
@@ -308,7 +308,7 @@ export const exemptions = {
   unservedClient: {
     evictions: {
       // Users who outnumber `isolatedMax` evict each other, and can lose their state with every call.
-      statedIn: 'reference/servers/add.md#lost-state',
+      statedIn: 'reference/servers/users.md#lost-state',
       applies: (history, { server, calls }) =>
         history.server(server).room === 'tight' && history.plan.users.length > tightRoom && calls.some(isLossNotice),
     },

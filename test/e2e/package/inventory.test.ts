@@ -49,6 +49,6 @@ it('names each bundled package that does not declare support for a supported Nod
   const exceptions = components
     .filter(({ properties }) => properties && !supported.every((version) => satisfies(version, properties[0].value)))
     .map(({ name, properties }) => [name, properties[0].value])
-  const rows = sourceOf('docs/start/install.md').matchAll(/^\| `(\S+)` +\| `(.+?)` +\|/gm)
+  const rows = sourceOf('docs/reference/install.md').matchAll(/^\| `(\S+)` +\| `(.+?)` +\|/gm)
   expect([...rows].map(([, name, range]) => [name, range])).toEqual(exceptions)
 })
