@@ -15,6 +15,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { expectShown, guideExample, guideSteps, type GuideStep } from '../../guide-output.ts'
+import { waitFor } from '../../wait.ts'
 
 const add = 'docs/servers/add.md'
 const updates = 'docs/servers/updates.md'
@@ -89,6 +90,12 @@ async function followUntilShown(step: GuideStep): Promise<void> {
   await expect.poll(() => follow(step), { timeout: 30_000 }).toBeUndefined()
 }
 
+async function areServersReady(): Promise<boolean> {
+  const response = await fetch(`${cluster.nodes[0].url}/v1/servers`, { headers: { authorization: `Bearer ${key}` } })
+  const { servers } = await response.json()
+  return servers.filter(({ status, tools }) => status === 'ready' && tools > 0).length === 2
+}
+
 beforeAll(async () => {
   const demo = (name: string, file: string) => ({
     command: process.execPath,
@@ -101,6 +108,8 @@ beforeAll(async () => {
     servers: { files: demo('files', 'files'), sql: demo('sql', 'shop.db') },
     config: { auth: { apiKeys: [{ name: 'dev-admin', key, roles: ['admin'] }] }, registry: { allowCommands: true } },
   })
+  // A node is ready before its servers are, and the guides assume that those have listed their tools.
+  await waitFor('the example servers', areServersReady, 30_000)
 }, 60_000)
 afterAll(async () => {
   await cluster?.stop()
