@@ -42,7 +42,7 @@ export class Attempts implements RouteRequest {
   readonly #isRepeatable: boolean
   /** How long the call may wait for a starting server. Lists and settings do not wait. */
   readonly #startWaitMs: number
-  /** The latest failure, until its backoff is taken. */
+  /** The latest failure, until the call has backed off from it. */
   #latest: Failure | null = null
   /** The wait that the server asked for in the latest attempt. It holds for every node. */
   #requestedMs = 0
@@ -78,7 +78,7 @@ export class Attempts implements RouteRequest {
   }
 
   /** Whether the call could be tried again elsewhere if the node froze during this attempt. */
-  get survivesLoss(): boolean {
+  get canRetryIfNodeFreezes(): boolean {
     const hasAttemptsLeft = this.failed.length + 1 < this.policy.retry.maxAttempts
     return this.#isRepeatable && hasAttemptsLeft && this.only === null && this.affinity?.isOnConnection !== true
   }
@@ -112,32 +112,47 @@ export class Attempts implements RouteRequest {
 
   /** Records a failed attempt and says whether another may follow. */
   recordFailure(node: NodeId, given: Failure): boolean {
-    const { code, details } = given.error
-    const lacksCapacity = this.policy.spreadsUsers && details?.['limit'] === 'processes'
-    if (details?.['limit'] === 'slots' || (lacksCapacity && this.skipsEvictionOn(node))) {
+    const limit = given.error.details?.['limit']
+    const lacksCapacity = this.policy.spreadsUsers && limit === 'processes'
+    // The call asked a full node to refuse it, so this refusal does not count as a failure.
+    const isFull = limit === 'slots' || (lacksCapacity && this.skipsEvictionOn(node))
+    if (isFull) {
       this.full.push(node)
       return true
     }
+
     this.failed.push(node)
     const failure = lacksCapacity ? noCapacity(given, this.failed) : given
     this.#latest = failure
     this.#requestedMs = errorStatusOf(failure.error)?.retryAfterMs ?? 0
     if (this.failure === null || rankOf(failure) >= rankOf(this.failure)) this.failure = failure
-    if (this.only !== null || this.failed.length >= this.#attemptsMax(failure)) return false
-    if (this.#requestedMs > this.policy.retry.maxDelayMs) return false
+    const mayHaveRun = failure.kind === 'unknown'
+    this.returnsToPin = mayHaveRun && this.affinity?.keepsState === true
+
+    const hasAttemptsLeft = this.only === null && this.failed.length < this.#attemptsMax(failure)
+    const isRequestedWaitTooLong = this.#requestedMs > this.policy.retry.maxDelayMs
+    if (!hasAttemptsLeft || isRequestedWaitTooLong) return false
+    return mayHaveRun ? this.#mayRunTwice(failure) : this.#mayRetryRefusal(node, given.error)
+  }
+
+  /** Whether to repeat a call that may already have run. */
+  #mayRunTwice(failure: Failure): boolean {
+    const needsItsConnection = this.affinity?.isOnConnection === true
+    const hasLostState = failure.error.details?.['stateLost'] === true
+    return this.#isRepeatable && !needsItsConnection && !hasLostState && !isCausedByCaller(failure)
+  }
+
+  /** Whether to try again after this node has certainly not run the call. */
+  #mayRetryRefusal(node: NodeId, { code, details }: OperatingError): boolean {
+    const hasTimedOutInQueue = details?.['limit'] === 'queue-wait'
+    if (hasTimedOutInQueue || code === 'credential-required') return false
+
     const { affinity } = this
-    this.returnsToPin = failure.kind === 'unknown' && affinity?.keepsState === true
-    if (failure.kind === 'unknown')
-      return (
-        this.#isRepeatable &&
-        affinity?.isOnConnection !== true &&
-        !isCausedByCaller(failure) &&
-        details?.['stateLost'] !== true
-      )
-    if (details?.['limit'] === 'queue-wait' || code === 'credential-required') return false
     if (affinity?.pin !== node) return true
-    // The replica is alive and holds state that another replica would lack.
-    return code !== 'server-failed' && !(affinity.keepsState && details?.['limit'] === 'queue')
+    // The pinned replica is alive and holds state that another replica would lack.
+    const isQueueFull = details?.['limit'] === 'queue'
+    const mustStayOnPin = code === 'server-failed' || (affinity.keepsState && isQueueFull)
+    return !mustStayOnPin
   }
 
   /**
@@ -156,56 +171,69 @@ export class Attempts implements RouteRequest {
    */
   recordGone(replica: Replica, { kind, error }: Failure, nowMs: number): void {
     const isGone = kind !== 'unknown' && (error.code === 'not-here' || error.code === 'draining')
-    const isAwaited = isGone
-      ? this.policy.isRescheduled
-      : error.details?.['isStarting'] === true && this.#startWaitMs > 0
-    this.#gone = isAwaited && !this.hasFallback ? { replica, atMs: nowMs } : null
+    const mayWaitForStart = error.details?.['isStarting'] === true && this.#startWaitMs > 0
+    const expectsReplacement = isGone ? this.policy.isRescheduled : mayWaitForStart
+    this.#gone = expectsReplacement && !this.hasFallback ? { replica, atMs: nowMs } : null
   }
 
-  /** Whether the best replica is the one that is gone, so that the call should wait for the state to change. */
-  awaitsWithdrawal(replica: Replica, nowMs: number): boolean {
+  /** If the router has chosen the replacement of the replica that is gone, the old one's failure needs no backoff. */
+  recordChoice(replica: Replica): void {
+    const gone = this.#gone?.replica
+    const isReplacement = gone?.node === replica.node && gone !== replica
+    if (isReplacement) this.#latest = null
+  }
+
+  /** Whether this replica has just refused the call as gone, although the cluster's state still lists it. */
+  isKnownGone(replica: Replica, nowMs: number): boolean {
     const gone = this.#gone
-    if (gone === null || gone.replica.node !== replica.node) return false
-    // The replica has been replaced, so the failure of the old one needs no backoff.
-    if (gone.replica !== replica) this.#latest = null
-    return gone.replica === replica && nowMs - gone.atMs < withdrawalWaitMs
+    return gone?.replica === replica && nowMs - gone.atMs < goneWaitMs
   }
 
   /**
    * Whether an attempt on this node needs a backoff and retry budget. After a failure it does, unless the call was
    * refused, no wait was requested, and the node has not failed this call yet.
    */
-  owesBackoff(node: NodeId): boolean {
-    return (
-      this.#latest !== null && (this.#latest.kind === 'unknown' || this.#requestedMs > 0 || this.failed.includes(node))
-    )
+  needsBackoff(node: NodeId): boolean {
+    if (this.#latest === null) return false
+    return this.#latest.kind === 'unknown' || this.#requestedMs > 0 || this.failed.includes(node)
   }
 
-  get mayRepeat(): boolean {
-    if (this.#requestedMs > 0 && this.failure?.kind === 'rejected') return true
-    return this.#isRepeatable && (this.failure?.kind === 'unknown' || this.failure?.error.code === 'server-unavailable')
+  get mayRetryAfterBackoff(): boolean {
+    const { failure } = this
+    const isAskedToRetry = failure?.kind === 'rejected' && this.#requestedMs > 0
+    const mayBeTemporary = failure?.kind === 'unknown' || failure?.error.code === 'server-unavailable'
+    return isAskedToRetry || (this.#isRepeatable && mayBeTemporary)
   }
 
   /** Exponential, with jitter over the upper half of the delay. */
-  takeBackoff(random: Random): number {
-    this.#latest = null
+  backoffMs(random: Random): number {
     const { initialDelayMs, maxDelayMs } = this.policy.retry
     const ceiling = doubledDelay(initialDelayMs, this.failed.length - 1, maxDelayMs)
-    return Math.max(this.#requestedMs, ceiling - random.below(Math.floor(ceiling / 2) + 1))
+    const jitter = random.below(Math.floor(ceiling / 2) + 1)
+    return Math.max(this.#requestedMs, ceiling - jitter)
+  }
+
+  recordBackoff(): void {
+    this.#latest = null
   }
 
   /**
    * Whether to wait for a start, restart or replacement. The limit for the last two counts from the start of the
    * outage, so a long one fails fast.
    */
-  awaitsReplica(error: OperatingError, { nowMs, startedAt }: { nowMs: number; startedAt: number }): boolean {
+  expectsReplica(error: OperatingError, { nowMs, startedAt }: { nowMs: number; startedAt: number }): boolean {
     const { route, policy } = this
     if (this.only !== null || error.code !== 'server-unavailable') return false
-    if (this.failure?.kind !== 'unknown' && route.isStarting && nowMs - startedAt < this.#startWaitMs) return true
-    if (this.hasFallback) return false
-    if (policy.retry.maxAttempts === 1 || route.downSinceMs === null || !(this.#isRepeatable || policy.isRescheduled))
-      return false
-    return nowMs - route.downSinceMs < Math.min(replicaWaitMs + policy.leaseMs, this.configuredMs)
+
+    const mayHaveRun = this.failure?.kind === 'unknown'
+    const mayWaitForStart = !mayHaveRun && nowMs - startedAt < this.#startWaitMs
+    if (mayWaitForStart && route.isStarting) return true
+
+    const allowsRetries = policy.retry.maxAttempts !== 1
+    const mayWaitForRestart = allowsRetries && !this.hasFallback && (this.#isRepeatable || policy.isRescheduled)
+    if (!mayWaitForRestart || route.downSinceMs === null) return false
+    const outageMs = nowMs - route.downSinceMs
+    return outageMs < Math.min(replicaWaitMs + policy.leaseMs, this.configuredMs)
   }
 }
 
@@ -234,5 +262,5 @@ function noCapacity({ error }: Failure, nodes: readonly NodeId[]): Failure {
 }
 
 const slotProbesMax = 8
-const withdrawalWaitMs = 5000
+const goneWaitMs = 5000
 const replicaWaitMs = 15_000
