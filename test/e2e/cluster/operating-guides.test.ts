@@ -9,6 +9,8 @@ import { CreatedCluster } from '../created-cluster.ts'
 
 const membership = 'docs/operate/membership.md'
 const backup = 'docs/operate/backup-and-recovery.md'
+/** The status that each procedure ends with. */
+const [healthy] = guideSteps(membership, 'Reboot a machine')
 const cluster = new CreatedCluster()
 /** The last link that a command has printed. */
 let link = ''
@@ -48,7 +50,7 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 it('reboots a machine', async () => {
-  const [healthy, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
+  const [, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
   expect(rest).toEqual([])
   await follow(healthy)
   await follow(reboot, 'c')
@@ -64,7 +66,7 @@ it('replaces a dead machine', async () => {
   await follow(before)
   await follow(token)
   await follow(join, 'd')
-  await follow(guideSteps(membership, 'Reboot a machine')[0])
+  await follow(healthy)
 }, 180_000)
 
 it('restores a backup', async () => {
@@ -72,25 +74,25 @@ it('restores a backup', async () => {
   await follow(guideSteps(backup, 'Save a snapshot')[0])
   await cluster.json('kv', 'put', 'price', '2')
 
-  const [stop, restore, start, join, after] = guideSteps(backup, 'Restore')
+  const [stop, restore, start, join] = guideSteps(backup, 'Restore')
   await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
   await follow(restore)
   await follow(start)
   await follow(join, 'b')
   await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
-  await follow(after)
+  await follow(healthy)
   expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
 }, 240_000)
 
 it('rebuilds the cluster from one survivor', async () => {
-  const [, recover] = guideSteps(backup, 'Lost quorum')
-  const [stop, , start, join, after] = guideSteps(backup, 'Restore')
+  const [recover] = guideSteps(backup, 'Lost quorum')
+  const [stop, , start, join] = guideSteps(backup, 'Restore')
   await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
   const commands = `${recover.commands.trim().replace('cluster.yaml', '/etc/quorate/cluster.yaml')} --yes`
   await follow({ ...recover, commands })
   await follow(start)
   await follow(join, 'b')
   await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
-  await follow(after)
+  await follow(healthy)
   expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
 }, 240_000)
