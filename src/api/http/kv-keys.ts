@@ -71,7 +71,7 @@ export class KvKeys {
     const key = restOfPath(incoming, keyPrefix)
     const consistency = queryOf(incoming, ['consistency']).consistency as Consistency | undefined
     const request = contextOf(incoming)
-    const { value, revision } = await this.#begin(incoming, outgoing).step(
+    const { value, revision } = await this.#deadlineOf(incoming, outgoing).step(
       () => deadlineExceeded(kvGet),
       (limits) => operations.invoke(kvGet, { key, consistency }, new HttpContext(request, null, limits)),
     )
@@ -84,15 +84,11 @@ export class KvKeys {
     const request = contextOf(incoming)
     const refusal = authorizeBody(incoming, kvPut, { key }, this.#options)
     if (refusal !== undefined) return refusal
+    const allowance = this.#options.largeBodies.allowanceFor(incoming, outgoing, quotaOwnerOf(request))
     let hasBody = false
-    const allowance = this.#options.largeBodies.allowanceFor(
-      incoming,
-      outgoing,
-      quotaOwnerOf(this.#options.contextOf(incoming)),
-    )
-    const late = (): OperatingError =>
+    const timeoutError = (): OperatingError =>
       hasBody ? deadlineExceeded(kvPut) : new OperatingError('bad-request', 'timed out waiting for the request body')
-    const { revision } = await this.#begin(incoming, outgoing).step(late, async (limits) => {
+    const { revision } = await this.#deadlineOf(incoming, outgoing).step(timeoutError, async (limits) => {
       const value = new RawJson(checkedJson(await readTextBody(incoming, valueBytesMax, allowance)))
       // The client has already been told that nothing was written.
       if (limits.over !== null) throw limits.over
@@ -106,14 +102,14 @@ export class KvKeys {
     const { operations, contextOf } = this.#options
     const { key, ifRevision, idempotencyKey } = writeOf(incoming)
     const request = contextOf(incoming)
-    const { revision } = await this.#begin(incoming, outgoing).step(
+    const { revision } = await this.#deadlineOf(incoming, outgoing).step(
       () => deadlineExceeded(kvDelete),
       (limits) => operations.invoke(kvDelete, { key, ifRevision }, new HttpContext(request, idempotencyKey, limits)),
     )
     return revisionText(key, revision)
   }
 
-  #begin(incoming: IncomingMessage, outgoing: ServerResponse): Deadline {
+  #deadlineOf(incoming: IncomingMessage, outgoing: ServerResponse): Deadline {
     return new Deadline({ clock: this.#options.clock, timeoutMs: timeoutOf(incoming), client: outgoing })
   }
 
@@ -133,6 +129,7 @@ type Write = { readonly key: string; readonly ifRevision: number | undefined; re
 function writeOf(incoming: IncomingMessage): Write {
   refuseUnsupportedConditions(incoming)
   const key = restOfPath(incoming, keyPrefix)
+  // A write accepts no query parameters, so this only refuses them.
   queryOf(incoming, [])
   return { key, ifRevision: ifMatchOf(incoming), idempotencyKey: idempotencyKeyOf(incoming) }
 }

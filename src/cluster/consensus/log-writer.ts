@@ -100,7 +100,7 @@ export class LogWriter {
   }
 
   async #writeQueued(): Promise<void> {
-    for (let isDue = true; isDue && !this.#ended; isDue = this.#mustWrite && this.#others.length === 0) {
+    while (!this.#ended) {
       const persists = this.#queued
       this.#queued = []
       this.#inFlightSinceMs = this.#queuedSinceMs
@@ -109,6 +109,8 @@ export class LogWriter {
       await this.#timed(batch.sync, (store) => store.write(batch))
       this.#options.counters.appendedEntries += batch.entries.length
       if (!this.#ended) this.#options.durable(persists)
+      const isOtherWriteWaiting = this.#others.length > 0
+      if (isOtherWriteWaiting || !this.#mustWrite) return
     }
   }
 

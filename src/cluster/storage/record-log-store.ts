@@ -138,44 +138,60 @@ export class RecordLogStore implements LogStore {
   write(batch: LogBatch): Promise<void> {
     return this.#exclusively(async (meta) => {
       const before = this.#head
-      const places = this.#places
-      const tail = this.#tail()
-      const keptTo = keptIndex(tail, batch)
-      const isInstall = batch.install !== null
-      const keptTerm = keptTo >= places.firstIndex && !isInstall ? places.term(keptTo) : (this.#snapshot?.term ?? 0)
-      const next = advanceTail(tail, batch, keptTerm)
       const writing = this.#records.batch()
-      for (let index = keptTo + 1; index <= before.lastIndex; index += 1) writing.delete(record.entryKey(index))
-      const { hardState, snapshot, firstIndex, lastIndex } = next
-      if (isInstall) this.#places = new LogIndex(keptTo + 1, record.chainStart)
-      else places.truncate(keptTo)
-      this.#append(writing, batch.entries)
-      if (!isInstall) places.begin(firstIndex)
-      if (snapshot !== null && snapshot !== tail.snapshot)
-        writing.put(record.snapshotKey, record.encodeSnapshotMeta(snapshot))
-      const nextMeta = this.#withVerification(meta, isInstall)
-      if (nextMeta !== meta) writing.put(record.metaKey, record.encodeMeta(nextMeta))
-      const { anchor } = this.#places
-      const lastHash = this.#places.hash(lastIndex)
-      const snapshotIndex = snapshot?.index ?? 0
-      const seq = before.seq + 1
-      const head: Head = { seq, hardState, firstIndex, lastIndex, snapshotIndex, lastHash, anchor }
+      const { hardState, snapshot, firstIndex, lastIndex } = this.#stageLogChange(writing, batch)
+      const nextMeta = this.#withVerification(meta, batch.install !== null)
+      const changesMeta = nextMeta !== meta
+      if (changesMeta) writing.put(record.metaKey, record.encodeMeta(nextMeta))
+      const head: Head = {
+        seq: before.seq + 1,
+        hardState,
+        firstIndex,
+        lastIndex,
+        snapshotIndex: snapshot?.index ?? 0,
+        lastHash: this.#places.hash(lastIndex),
+        anchor: this.#places.anchor,
+      }
       writing.put(record.headKey, record.encodeHead(head))
+
       // Always sync a change of the first index, because no key may be deleted before that is durable.
-      const sync = batch.sync || firstIndex !== before.firstIndex || nextMeta !== meta
+      const sync = batch.sync || firstIndex !== before.firstIndex || changesMeta
       await writing.write({ sync })
       this.#head = head
       this.#snapshot = snapshot
       this.#meta = nextMeta
+
       const { term, vote, isRecovering } = before.hardState
-      const isPromise = hardState.term !== term || hardState.vote !== vote || hardState.isRecovering !== isRecovering
-      if (isPromise && sync) await this.#vote.saveDurably(this.#voteRecord(nextMeta))
+      const changesVote = hardState.term !== term || hardState.vote !== vote || hardState.isRecovering !== isRecovering
+      if (changesVote && sync) await this.#vote.saveDurably(this.#voteRecord(nextMeta))
       else if (sync) this.#vote.save(this.#voteRecord(nextMeta))
       // Cleanup waits for the first write, because until then the log may still be quarantined.
       if (this.#isUntouched) this.#cleaner.deleteBelow(firstIndex)
       else this.#cleaner.deleteRange(before.firstIndex, Math.min(firstIndex - 1, before.lastIndex))
       this.#isUntouched = false
     })
+  }
+
+  /** Adds the batch's truncation, entries and snapshot to `writing`, and updates the index in memory to match. */
+  #stageLogChange(writing: RecordBatch, batch: LogBatch): LogTail {
+    const places = this.#places
+    const tail = this.#tail()
+    const installsSnapshot = batch.install !== null
+    const lastKept = keptIndex(tail, batch)
+    const keepsEntries = !installsSnapshot && lastKept >= places.firstIndex
+    const lastKeptTerm = keepsEntries ? places.term(lastKept) : (this.#snapshot?.term ?? 0)
+    const next = advanceTail(tail, batch, lastKeptTerm)
+
+    for (let index = lastKept + 1; index <= this.#head.lastIndex; index += 1) writing.delete(record.entryKey(index))
+    if (installsSnapshot) this.#places = new LogIndex(lastKept + 1, record.chainStart)
+    else places.truncate(lastKept)
+    this.#append(writing, batch.entries)
+    if (!installsSnapshot) places.begin(next.firstIndex)
+
+    const { snapshot } = next
+    const hasNewSnapshot = snapshot !== null && snapshot !== tail.snapshot
+    if (hasNewSnapshot) writing.put(record.snapshotKey, record.encodeSnapshotMeta(snapshot))
+    return next
   }
 
   writePromise(promise: BootstrapPromise): Promise<void> {

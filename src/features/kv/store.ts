@@ -68,7 +68,11 @@ export class KvStore {
   #checkCapacity({ key, value }: { readonly key: string; readonly value: JsonText }): void {
     const { state } = this.#cluster
     const bytesMax = Math.min(kvBytesMax, this.#limits('kv'))
-    if (state.kvBytes + value.length <= bytesMax || value.length <= (state.kvGet(key)?.value.length ?? 0)) return
+    const fits = state.kvBytes + value.length <= bytesMax
+    if (fits) return
+    const oldLength = state.kvGet(key)?.value.length ?? 0
+    if (value.length <= oldLength) return
+
     const orElse = bytesMax < kvBytesMax ? `, or ${largerHeap}` : ''
     const message = `the key-value store is full (${state.kvBytes} of ${bytesMax} bytes); delete some keys${orElse}`
     throw new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 5000 })

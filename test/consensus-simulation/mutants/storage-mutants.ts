@@ -23,8 +23,8 @@ export const storageMutants: readonly Mutant[] = [
     name: 'vote-is-in-one-home',
     what: 'a vote is said when the log has it, and the vote file not yet',
     file: 'src/cluster/storage/record-log-store.ts',
-    search: 'if (isPromise && sync) await this.#vote.saveDurably',
-    replace: 'if (isPromise && sync) void this.#vote.saveDurably',
+    search: 'if (changesVote && sync) await this.#vote.saveDurably',
+    replace: 'if (changesVote && sync) void this.#vote.saveDurably',
     within: 50,
   },
   {
