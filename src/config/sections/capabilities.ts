@@ -6,34 +6,57 @@ import type { Source } from '../source.ts'
 
 const kinds = ['tools', 'resources', 'prompts'] as const
 
-/** True for everything of the kind. Null if the declaration is not understood. */
-function declared({ capabilities }: ServerConfig, kind: keyof OfferedNames): boolean | string[] | null {
-  if (Array.isArray(capabilities)) return listed(capabilities, kind)
-  const value = capabilities[kind] ?? false
-  if (!Array.isArray(value)) return typeof value === 'boolean' ? value : isObject(value) ? true : null
-  const names = value.filter((name) => typeof name === 'string')
-  return names.length < value.length ? null : names.length > 0 && names
+type Kind = (typeof kinds)[number]
+
+/** What a server declares of one kind. A list has at least one name. */
+type Declared = 'all' | 'none' | 'invalid' | string[]
+
+/** In a list of capabilities, these names declare resources. */
+const resourceOperations = new Set(['list_resources', 'read_resource'])
+
+function declared({ capabilities }: ServerConfig, kind: Kind): Declared {
+  return Array.isArray(capabilities) ? declaredInList(capabilities, kind) : declaredInMap(capabilities[kind])
 }
 
-/** A list that names no kind names tools, or the ways to read resources. */
-function listed(names: readonly string[], kind: keyof OfferedNames): boolean | string[] {
-  if (kinds.some((each) => names.includes(each))) return names.includes(kind)
-  const tools = names.filter((name) => name !== 'list_resources' && name !== 'read_resource')
-  if (kind === 'tools') return tools.length > 0 && tools
-  return kind === 'resources' && tools.length < names.length
+/** Reads one value of a map such as `{ tools: [search], resources: true, prompts: {} }`. */
+function declaredInMap(value: unknown): Declared {
+  if (value === undefined || value === null || value === false) return 'none'
+  if (!Array.isArray(value)) return value === true || isObject(value) ? 'all' : 'invalid'
+  if (!value.every((name) => typeof name === 'string')) return 'invalid'
+  return value.length > 0 ? [...value] : 'none'
+}
+
+/** Reads a list of kinds such as `[tools, prompts]`, or of operations such as `[search, read_resource]`. */
+function declaredInList(names: readonly string[], kind: Kind): Declared {
+  const listsKinds = kinds.some((each) => names.includes(each))
+  if (listsKinds) return names.includes(kind) ? 'all' : 'none'
+
+  switch (kind) {
+    case 'tools': {
+      const tools = names.filter((name) => !resourceOperations.has(name))
+      return tools.length > 0 ? tools : 'none'
+    }
+    case 'resources':
+      return names.some((name) => resourceOperations.has(name)) ? 'all' : 'none'
+    case 'prompts':
+      return 'none'
+  }
 }
 
 export function checkCapabilities(path: readonly string[], server: ServerConfig, source: Source): void {
   if (server.enforceCapabilities !== true) return
-  if (kinds.every((kind) => declared(server, kind) === false))
+  const declaresNothing = kinds.every((kind) => declared(server, kind) === 'none')
+  if (declaresNothing)
     source.reject(
       [...path, 'enforceCapabilities'],
       'would hide everything; declare tools, resources or prompts in capabilities, for example capabilities: [tools]',
     )
   for (const kind of kinds) {
-    const names = declared(server, kind)
-    if (names === null) source.reject([...path, 'capabilities', kind], 'expected true, false or a list of names')
-    else if (Array.isArray(names) && server.allow[kind].length > 0)
+    const declaration = declared(server, kind)
+    if (declaration === 'invalid')
+      source.reject([...path, 'capabilities', kind], 'expected true, false or a list of names')
+    const hasTwoLists = Array.isArray(declaration) && server.allow[kind].length > 0
+    if (hasTwoLists)
       source.reject([...path, 'allow', kind], `conflicts with the names in capabilities.${kind}; keep one`)
   }
 }
@@ -43,9 +66,9 @@ export function enforcedFilters(server: ServerConfig): Record<'allow' | 'deny', 
   const allow = { ...server.allow }
   const deny = { ...server.deny }
   for (const kind of kinds) {
-    const names = declared(server, kind)
-    if (Array.isArray(names)) allow[kind] = names
-    else if (names !== true) deny[kind] = ['*']
+    const declaration = declared(server, kind)
+    if (Array.isArray(declaration)) allow[kind] = declaration
+    else if (declaration !== 'all') deny[kind] = ['*']
   }
   return { allow, deny }
 }

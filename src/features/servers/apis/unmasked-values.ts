@@ -7,41 +7,45 @@ import { guessedSecrets, masksSetting, unmaskedSettings } from '../../../model/s
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 
+type Entries = ReadonlyMap<string, RegistryEntry>
+
+/** The configured values of one version of a server. */
 type Values = {
-  readonly unmasked: readonly KnownSecrets[]
+  /** False if this node cannot read the entry as that of an API. The lists are then empty. */
+  readonly isReadable: boolean
   readonly masked: readonly string[]
-  /** Those that are still masked too. Null if this node cannot read the entry as that of an API. */
-  readonly all: readonly string[] | null
+  readonly unmasked: readonly string[]
+  /** One for each unmasked value. */
+  readonly matchers: readonly KnownSecrets[]
 }
 
-const known = new WeakMap<RegistryEntry, Values>()
+const unreadable: Values = { isReadable: false, masked: [], unmasked: [], matchers: [] }
+const cache = new WeakMap<RegistryEntry, Values>()
 
 /**
  * Returns one matcher for each value of an API's `unmaskedSettings`. A server that is only in other nodes' files has
  * none. `maskedBy` names servers, and limits the result to their values. It is ignored if one of them is unknown, as
  * after a rename.
  */
-export function unmaskedValuesOf(
-  entries: ReadonlyMap<string, RegistryEntry>,
-  maskedBy?: readonly string[],
-): KnownSecrets[] {
+export function unmaskedValuesOf(entries: Entries, maskedBy?: readonly string[]): KnownSecrets[] {
   const apis = [...entries.values()].filter(({ policy }) => policy.api)
-  const searches = apis.flatMap(versionsOf).flatMap(({ unmasked }) => unmasked)
-  if (maskedBy === undefined) return searches
-  const own = maskedBy.flatMap((name) => {
-    const entry = entries.get(name)
-    return entry === undefined ? [null] : versionsOf(entry).flatMap(({ all }) => all)
-  })
-  return own.includes(null) ? searches : searches.filter(({ values }) => values.some((value) => own.includes(value)))
+  const allMatchers = apis.flatMap(valuesOfVersions).flatMap(({ matchers }) => matchers)
+  if (maskedBy === undefined) return allMatchers
+
+  const versions = maskedBy.flatMap((server) => valuesOfServer(entries, server))
+  if (!versions.every(({ isReadable }) => isReadable)) return allMatchers
+  const ownValues = new Set(versions.flatMap(({ masked, unmasked }) => [...masked, ...unmasked]))
+  return allMatchers.filter(({ values }) => values.some((value) => ownValues.has(value)))
 }
 
 /** Whether the placeholders of two servers stand for the same values, as with two accounts for one zone. */
-export function masksAlike(entries: ReadonlyMap<string, RegistryEntry>, one: string, other: string): boolean {
-  const [left, right] = [one, other].map((name) => {
-    const entry = entries.get(name)
-    return new Set(entry === undefined ? [] : versionsOf(entry).flatMap(({ masked }) => masked))
-  }) as [Set<string>, Set<string>]
-  return left.size > 0 && left.size === right.size && [...left].every((value) => right.has(value))
+export function masksAlike(entries: Entries, one: string, other: string): boolean {
+  const maskedValuesOf = (server: string): Set<string> =>
+    new Set(valuesOfServer(entries, server).flatMap(({ masked }) => masked))
+  const ofOne = maskedValuesOf(one)
+  const ofOther = maskedValuesOf(other)
+  const areEqual = ofOne.size === ofOther.size && [...ofOne].every((value) => ofOther.has(value))
+  return areEqual && ofOne.size > 0
 }
 
 /** Whether the server's results mask a value of that setting. True if this node cannot read the entry. */
@@ -51,28 +55,39 @@ export function stillMasks(
   setting: string,
 ): boolean {
   const resolved = entries.get(name)?.resolve()
-  return resolved !== undefined && (!('server' in resolved) || masksSetting(resolved.server, env, setting))
+  if (resolved === undefined) return false
+  const isReadable = 'server' in resolved
+  return !isReadable || masksSetting(resolved.server, env, setting)
+}
+
+function valuesOfServer(entries: Entries, server: string): Values[] {
+  const entry = entries.get(server)
+  return entry === undefined ? [unreadable] : valuesOfVersions(entry)
 }
 
 /** During an update, either version may answer. */
-function versionsOf(entry: RegistryEntry): Values[] {
-  return [entry, entry.update?.next ?? []].flat().map((version) => {
-    const values = known.get(version) ?? valuesOf(version)
-    known.set(version, values)
+function valuesOfVersions(entry: RegistryEntry): Values[] {
+  const next = entry.update?.next
+  const versions = next ? [entry, next] : [entry]
+  return versions.map((version) => {
+    const values = cache.get(version) ?? readValues(version)
+    cache.set(version, values)
     return values
   })
 }
 
-function valuesOf(entry: RegistryEntry): Values {
+function readValues(entry: RegistryEntry): Values {
   const resolved = entry.resolve()
-  if (!('server' in resolved) || resolved.server.link.kind !== 'http') return { unmasked: [], masked: [], all: null }
-  const { endpoints, api } = resolved.server
-  const settings = { link: resolved.server.link, endpoints, api, nodeEnv: {}, credentials: [] }
+  if (!('server' in resolved)) return unreadable
+  const { link, endpoints, api } = resolved.server
+  if (link.kind !== 'http') return unreadable
+
+  const settings = { link, endpoints, api, nodeEnv: {}, credentials: [] }
   const unmasked = unmaskedSettings(settings)
-  const masked = guessedSecrets('inResults', settings)
   return {
-    unmasked: unmasked.map((value) => new KnownSecrets([value])),
-    masked,
-    all: [...unmasked, ...masked],
+    isReadable: true,
+    masked: guessedSecrets('inResults', settings),
+    unmasked,
+    matchers: unmasked.map((value) => new KnownSecrets([value])),
   }
 }

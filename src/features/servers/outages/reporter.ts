@@ -118,12 +118,11 @@ export class OutageReporter {
     const isReplaced = (old: Entry): boolean =>
       old.subject === entry.subject && (old.kind === entry.kind || (old.kind === 'report' && disproves(entry, old)))
     const others = this.#own.filter((old) => !isReplaced(old))
-    while (Buffer.byteLength(encodeEntries([entry, ...others])) > stateValueBytesMax)
-      // If all are outages, the index is -1, which removes the oldest.
-      others.splice(
-        others.findLastIndex((old) => !this.#isOutage(old)),
-        1,
-      )
+    while (Buffer.byteLength(encodeEntries([entry, ...others])) > stateValueBytesMax) {
+      const oldestMinor = others.findLastIndex((old) => !this.#isOutage(old))
+      if (oldestMinor === -1) others.pop()
+      else others.splice(oldestMinor, 1)
+    }
     this.#own = [entry, ...others]
     this.#ports.gossip.setState(this.#rule.gossipKey, encodeEntries(this.#own))
   }

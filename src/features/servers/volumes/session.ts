@@ -46,9 +46,15 @@ export const sharingMs = 50
  */
 export const abandonedMs = { blocking: 10_000, atMost: 300_000 } as const
 /** A full volume may exceed its limit by this much, or by its limit again, before its changes are discarded. */
-const overdraftBytes = 256 * 1024 * 1024
+const toleratedExcessBytes = 256 * 1024 * 1024
 /** A last checkpoint that takes longer may never finish, because the other nodes are stopping too. */
 const syncAfterMs = 500
+
+/** A writing call that the process has received and not answered. */
+type OpenCall = {
+  /** Set once its client has given up. It lets checkpoints be read again. */
+  release: (() => void) | null
+}
 
 export class Session {
   readonly writer: number
@@ -61,29 +67,25 @@ export class Session {
   readonly #serially = pLimit(1)
   readonly #ending = new LightSignal()
   readonly #ended = deferred<void>()
-  /**
-   * Writing calls that the process has received and not answered. Those whose clients have given up have a function
-   * that frees the gate.
-   */
-  readonly #calls = new Map<object, (() => void) | null>()
+  readonly #openCalls = new Set<OpenCall>()
   /** The checkpoint that has not begun to read yet, which later calls can share. */
-  #next: Promise<boolean> | null = null
+  #nextCheckpoint: Promise<boolean> | null = null
   /** Resolves when that checkpoint need no longer wait for queued calls. */
-  #sharing: Deferred<void> | null = null
+  #waitForQueued: Deferred<void> | null = null
   #isFinished = false
   #timer: Timer | null = null
   /** Whether a writing call has ended since the last periodic check. */
   #wasCalled = false
   #problem: VolumeProblem | null = null
   /** Why the directory's changes must not be kept. */
-  #ruin: string | null = null
+  #discardReason: string | null = null
 
   constructor(options: SessionOptions, { writer, copy, failure }: ClaimedVolume, gate: WriteGate) {
     this.#options = options
     this.writer = writer
     this.copy = copy
     this.#gate = gate
-    copy.vouch(true)
+    copy.setKeepable(true)
     if (failure !== undefined) this.#failed(failure)
     this.#scheduleCheck(checkpointIntervalMs)
   }
@@ -99,16 +101,19 @@ export class Session {
 
   callSent(): SentCall | null {
     if (this.#isFinished) return null
-    const call = {}
-    if (this.#calls.size === 0) this.copy.vouch(false)
-    this.#calls.set(call, null)
+    const calls = this.#openCalls
+    const call: OpenCall = { release: null }
+    if (calls.size === 0) this.copy.setKeepable(false)
+    calls.add(call)
     return {
       abandoned: () => {
-        if (this.#calls.get(call) === null) this.#calls.set(call, this.#outlive())
+        if (calls.has(call)) call.release ??= this.#holdCheckpoints()
       },
       answered: () => {
-        this.#calls.get(call)?.()
-        if (this.#calls.delete(call) && this.#calls.size === 0 && this.#ruin === null) this.copy.vouch(true)
+        if (!calls.delete(call)) return
+        call.release?.()
+        const isConsistent = calls.size === 0 && this.#discardReason === null
+        if (isConsistent) this.copy.setKeepable(true)
       },
     }
   }
@@ -118,23 +123,26 @@ export class Session {
    * checkpoint waits up to `sharingMs` for `queued`, so that they can share it.
    */
   async flush(queued: Promise<void> | null): Promise<void> {
-    const next = this.#next
+    const sharedCheckpoint = this.#nextCheckpoint
     this.#wasCalled = true
-    if (queued !== null && this.#sharing === null) {
-      const sharing = (this.#sharing = deferred<void>())
-      void within(queued, { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending }).then(() =>
-        sharing.resolve(),
-      )
-    }
+    if (queued !== null) this.#waitForQueued ??= this.#beginWaitFor(queued)
     // A call that changed nothing need not wait for other calls or for a merge.
     const isBusy = this.#gate.hasWriters || this.#serially.activeCount > 0
     if (isBusy && this.isRunning && (await this.copy.isClean())) return
-    if (!(await (next ?? this.#checkpoint()))) await this.detached.promise
+    const isStored = await (sharedCheckpoint ?? this.#checkpoint())
+    if (!isStored) await this.detached.promise
+  }
+
+  #beginWaitFor(queued: Promise<void>): Deferred<void> {
+    const wait = deferred<void>()
+    const limit = { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending }
+    void within(queued, limit).then(() => wait.resolve())
+    return wait
   }
 
   /** The next checkpoint waits for no more queued calls. */
   hurry(): void {
-    this.#sharing?.resolve()
+    this.#waitForQueued?.resolve()
   }
 
   /** The process is ending. */
@@ -146,7 +154,8 @@ export class Session {
     this.copy.follow(null)
   }
 
-  abandon(): void {
+  /** Ends the session, and has the server's process replaced. */
+  restart(): void {
     if (!this.isRunning) return
     this.end()
     this.#options.restart()
@@ -156,10 +165,11 @@ export class Session {
   finish(): Promise<Unstored | null> {
     this.end()
     this.#isFinished = true
-    for (const leave of this.#calls.values()) leave?.()
-    const ruin = this.#ruin ?? (this.#calls.size > 0 ? 'its process ended before a checkpoint' : null)
-    this.#calls.clear()
-    return ruin === null ? this.#storeLast() : this.#serially(() => this.#discard(ruin))
+    for (const call of this.#openCalls) call.release?.()
+    const endedDuringCall = this.#openCalls.size > 0
+    this.#openCalls.clear()
+    const discardReason = this.#discardReason ?? (endedDuringCall ? 'its process ended before a checkpoint' : null)
+    return discardReason === null ? this.#storeLast() : this.#serially(() => this.#discard(discardReason))
   }
 
   /** A process that ended in the middle of a call may have left a torn file. */
@@ -186,8 +196,8 @@ export class Session {
       })
       return null
     } catch (failure) {
-      const error = await this.#gravestOf(failure)
-      const isKept = !(error instanceof DirectoryLost) && !this.#isOverdrawn(error) && !isOutOfSpace(error)
+      const error = await this.#causeOf(failure)
+      const isKept = !this.#isUnusable(error) && !isOutOfSpace(error)
       if (isKept) await sync()
       return { reason: reasonOf(error, this.#options), isKept }
     } finally {
@@ -197,18 +207,19 @@ export class Session {
   }
 
   /** Keeps checkpoints away from a call that its client has given up. Only a restart ends one that never answers. */
-  #outlive(): () => void {
+  #holdCheckpoints(): () => void {
     const { clock, log } = this.#options
     const since = clock.monotonic()
-    const leave = this.#gate.enter(-Infinity)
+    const leave = this.#gate.enterAsSlow()
     const review = (): void => {
       const afterMs = Math.round(clock.monotonic() - since)
-      if (this.#next === null && afterMs < abandonedMs.atMost) {
+      const isBlocking = this.#nextCheckpoint !== null
+      if (!isBlocking && afterMs < abandonedMs.atMost) {
         timer = clock.after(1000, review)
         return
       }
       if (this.isRunning) log.warn('volume-call-stuck', { afterMs })
-      this.abandon()
+      this.restart()
     }
     let timer = clock.after(abandonedMs.blocking, review)
     return () => {
@@ -219,16 +230,20 @@ export class Session {
 
   /** Resolves to false if the process ended first. */
   #checkpoint(): Promise<boolean> {
-    return (this.#next ??= this.#serially(async () => {
+    return (this.#nextCheckpoint ??= this.#serially(async () => {
       try {
-        if (!(await this.#awaitIdle().finally(() => (this.#next = this.#sharing = null)))) return false
+        const mayRead = await this.#awaitIdle().finally(() => {
+          this.#nextCheckpoint = null
+          this.#waitForQueued = null
+        })
+        if (!mayRead) return false
         const hasChanged = await this.copy.checkpoint(this.writer, () => this.#gate.open())
         if (hasChanged) void this.#serially(() => this.#merge())
         this.#report(null)
         return true
       } catch (failure) {
-        const error = await this.#gravestOf(failure)
-        this.#failed(error, isOutOfSpace(error))
+        const error = await this.#causeOf(failure)
+        this.#failed(error, { mayBeTorn: isOutOfSpace(error) })
         throw error
       } finally {
         this.#gate.open()
@@ -244,7 +259,7 @@ export class Session {
     const gate = this.#gate
     const { clock } = this.#options
     if (this.isRunning) await this.copy.settle()
-    if (this.#sharing !== null) await this.#sharing.promise
+    if (this.#waitForQueued !== null) await this.#waitForQueued.promise
     for (let ms = slowCallMs; this.isRunning; ms *= 2) {
       gate.close()
       if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#ending })
@@ -270,7 +285,9 @@ export class Session {
       // A failed checkpoint has reported its cause.
       void this.#check()
         .catch(() => false)
-        .then((isIdle) => isIdle || this.#scheduleCheck(checkpointIntervalMs))
+        .then((isWatched) => {
+          if (!isWatched) this.#scheduleCheck(checkpointIntervalMs)
+        })
     })
   }
 
@@ -283,7 +300,8 @@ export class Session {
     const wasCalled = this.#wasCalled
     this.#wasCalled = false
     if (this.#gate.hasWriters) return false
-    if (!(await this.copy.isClean().catch(() => false))) {
+    const isClean = await this.copy.isClean().catch(() => false)
+    if (!isClean) {
       if (!this.#gate.hasWriters) await this.#checkpoint()
       return false
     }
@@ -297,7 +315,7 @@ export class Session {
    * anything, as when an earlier commit is still refused. That must not hide a full disk, because files that it has cut
    * short would then be kept.
    */
-  async #gravestOf(failure: unknown): Promise<unknown> {
+  async #causeOf(failure: unknown): Promise<unknown> {
     if (isOutOfSpace(failure) || failure instanceof Fenced) return failure
     return this.copy.tryDisk().then(
       () => failure,
@@ -305,20 +323,23 @@ export class Session {
     )
   }
 
-  #isOverdrawn(error: unknown): boolean {
+  /** Whether the directory is gone, or so far over its limits that its changes are discarded. */
+  #isUnusable(error: unknown): boolean {
+    if (error instanceof DirectoryLost) return true
     if (!(error instanceof VolumeFull)) return false
     const { bytes, entries } = error.usage
     const { bytesMax } = this.copy.settings
-    return bytes > bytesMax + Math.max(bytesMax, overdraftBytes) || entries > 2 * limits.entries
+    const toleratedBytes = bytesMax + Math.max(bytesMax, toleratedExcessBytes)
+    return bytes > toleratedBytes || entries > 2 * limits.entries
   }
 
-  #failed(error: unknown, mayBeTorn = false): void {
+  #failed(error: unknown, { mayBeTorn = false } = {}): void {
     const reason = reasonOf(error, this.#options)
-    if (mayBeTorn || this.#isOverdrawn(error) || error instanceof DirectoryLost) {
-      this.#ruin = reason
-      this.copy.vouch(false)
+    if (mayBeTorn || this.#isUnusable(error)) {
+      this.#discardReason = reason
+      this.copy.setKeepable(false)
     }
-    if (this.#ruin !== null || error instanceof Fenced) this.abandon()
+    if (this.#discardReason !== null || error instanceof Fenced) this.restart()
     // Without a quorum nothing can be reported, and that has an alert of its own.
     if (isLocal(error)) this.#report({ isFull: error instanceof VolumeFull, message: reason })
     else this.#options.log.warn('volume-checkpoint-failed', { error })

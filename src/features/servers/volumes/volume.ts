@@ -125,7 +125,7 @@ export class Volume {
 
   /** The replicated record has changed. */
   recordChanged(): void {
-    if (this.#record?.writer !== this.#session?.writer) this.#session?.abandon()
+    if (this.#record?.writer !== this.#session?.writer) this.#session?.restart()
   }
 
   /**
@@ -236,7 +236,7 @@ export class Volume {
       this.#lastLoss = { reason }
       this.#copy = null
     }
-    if (unstored?.isKept !== true) session.copy.vouch(false)
+    if (unstored?.isKept !== true) session.copy.setKeepable(false)
     this.#session = null
     session.detached.resolve()
   }
@@ -323,7 +323,7 @@ export class Volume {
     copy.configure(note.settings)
     try {
       if (await copy.checkpoint(writer)) log.info('volume-kept', { epoch: record.epoch })
-      copy.vouch(false)
+      copy.setKeepable(false)
     } catch (error) {
       if (!(error instanceof Fenced) || this.#record?.node === node) throw error
     }

@@ -143,7 +143,7 @@ export class WorkingCopy {
   }
 
   /** Says whether a later run of the node may keep the directory as it is now. */
-  vouch(isKeepable: boolean): void {
+  setKeepable(isKeepable: boolean): void {
     this.#noted = isKeepable ? 'unsynced' : 'not'
     this.#writeNote()
   }

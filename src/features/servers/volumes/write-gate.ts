@@ -34,6 +34,11 @@ export class WriteGate {
     }
   }
 
+  /** Adds a writer that counts as slow from the start, so that calls that change nothing need not wait for it. */
+  enterAsSlow(): () => void {
+    return this.enter(-Infinity)
+  }
+
   /** Resolves when the present writers have left. */
   passed(): Promise<unknown> {
     return Promise.all(Array.from(this.#writers, ({ left }) => left.promise))
