@@ -84,23 +84,25 @@ export class RunEngine {
     for (const key of draft.deferred) this.#walk.revisit(key)
     draft.deferred.clear()
     const controlsHandled = this.#consume(run.controls, (control) => this.#control(control))
-    this.#events.splice(
-      0,
-      this.#consume(this.#events, (event) => this.#record(event)),
-    )
+    const eventsHandled = this.#consume(this.#events, (event) => this.#record(event))
+    this.#events.splice(0, eventsHandled)
     this.#checkTimeout()
     this.#checkQuota()
     this.#advance()
+    return this.#endTurn(now, run, controlsHandled)
+  }
 
+  /** Collects what the iteration has changed in the draft into one update. */
+  #endTurn(now: number, run: Run, controlsHandled: number): Turn {
+    const draft = this.#draft
     const status = this.#status()
     const needsApproval = (status === 'waiting' && draft.counts.approvals > 0) || undefined
     const isWorking = status === 'running' || status === 'compensating' || draft.counts.running > 0
     const wantsSlot = status === 'queued' || (run.hasSlot && isWorking)
-    const isChanged =
-      draft.changed.size + draft.keys.length + controlsHandled > 0 ||
-      draft.progress !== run.progress ||
-      status !== run.progress.status ||
-      (run.hasSlot && !wantsSlot)
+    const releasesSlot = run.hasSlot && !wantsSlot
+    const changesRecords = draft.changed.size > 0 || draft.keys.length > 0 || controlsHandled > 0
+    const changesProgress = draft.progress !== run.progress || status !== run.progress.status
+    const isChanged = changesRecords || changesProgress || releasesSlot
     const { phase, isPaused, stop, error, outputs, remembered } = draft.progress
     const update = {
       run: draft.spec.id,

@@ -13,7 +13,7 @@ import { effectOf, mayBeInPlace } from '../state/effect.ts'
 import type { PlannedRetry, RetrySetup } from './retry-plan.ts'
 
 export type RepeatedWrite = {
-  /** The written step of the retried run. For a call in a child run, the step that started the child. */
+  /** The step in the retried run's definition. For a call in a child run, the step that started the child. */
   readonly step: string
   /** Its key, after those of the child runs around it: `order[2]/notify`. */
   readonly task: string
@@ -37,53 +37,99 @@ export type WritePorts = {
  * Lists the writes of the tasks that the plan resets. An idempotent call that keeps its idempotency key is left out.
  */
 export function repeatedWrites(setup: RetrySetup, plan: PlannedRetry, ports: WritePorts): RepeatedWrite[] {
-  const { tasks, before, after } = setup
-  const added = [...after.steps.values()].filter(({ name }) => !before.steps.has(name))
-  const addedTargets = new Set(added.flatMap(({ name }) => targetsOf(after, name)))
+  const addedTargets = targetsOfAddedSteps(setup)
+  const tasksAfterReset = new Map([...unreachedTasks(setup, plan), ...resetTasks(setup, plan)])
+  return [...tasksAfterReset].flatMap(([key, afterReset]) => {
+    const isRemoved = afterReset === null
+    if (isRemoved) return isRenamed(setup, key, addedTargets) ? writesOf(setup, key, ports) : []
 
-  // An earlier retry has reset these, and ended before it reached them.
-  const unreached = [...tasks].filter(([key, { status }]) => status === 'pending' && plan.running.has(stepNameOf(key)))
-
-  return [...new Map([...unreached, ...resetTasks(setup, plan)])].flatMap(([key, next]) => {
-    const task = tasks.get(key) as Task
-    if (next === null) {
-      // A step that was renamed, or moved into a block, runs as a new one.
-      const targets = task.tool === undefined ? targetsOf(before, stepNameOf(key)) : [task.tool]
-      const isRenamed = !parseTaskKey(key).isCompensation && targets.some((target) => addedTargets.has(target))
-      return isRenamed ? writesOf(setup, key, ports) : []
-    }
-    if (task.child !== undefined) {
-      // A kept step starts a new child if its inputs turn out to differ.
-      const mayStartAnew = lineageOf(key).some((each) => plan.keptOutdated.has(parseTaskKey(each).step))
-      if (next.child === undefined || mayStartAnew) return writesOf(setup, key, ports)
-      const retry = ports.retryOfChild(task.child)
-      return retry === null ? [] : withinChild(key, repeatedWrites(retry.setup, retry.plan, ports))
-    }
-    const call = callOf(setup, key)
-    if (call === null || next.isUnjudged) return []
-    const isRepeatable = call.until !== null || (call.idempotent ?? ports.isIdempotent(call.tool))
-    const hasNewRound = next.round !== task.round || (task.status === 'pending' && task.keyUses === undefined)
-    const path = parseTaskKey(key).step
-    const hasSameKey = !hasNewRound && !plan.stale.includes(path) && !plan.altered.has(path)
-    if (isRepeatable && hasSameKey) return []
-    if (mayBeMisjudged(setup, key) && !ports.isReadOnly(call.tool))
-      return [{ step: stepNameOf(key), task: key, tool: call.tool, effect: 'possible' as const }]
-    return writesOf(setup, key, ports)
+    const task = setup.tasks.get(key) as Task
+    const reset = { key, task, afterReset }
+    if (task.child !== undefined) return repeatedByChild(setup, plan, reset, task.child, ports)
+    return repeatedByCall(setup, plan, reset, ports)
   })
+}
+
+/** A task as it is now, and as the retry will leave it. */
+type Reset = { readonly key: string; readonly task: Task; readonly afterReset: Task }
+
+/** The tasks that an earlier retry has reset, but did not reach before it ended. */
+function unreachedTasks({ tasks }: RetrySetup, plan: PlannedRetry): [string, Task][] {
+  return [...tasks].filter(([key, { status }]) => status === 'pending' && plan.running.has(stepNameOf(key)))
+}
+
+function targetsOfAddedSteps({ before, after }: RetrySetup): Set<string> {
+  const added = [...after.steps.values()].filter(({ name }) => !before.steps.has(name))
+  return new Set(added.flatMap(({ name }) => targetsOf(after, name)))
+}
+
+/** A step that was renamed, or moved into a block, looks like a removed step and an added one with the same target. */
+function isRenamed({ tasks, before }: RetrySetup, key: string, addedTargets: ReadonlySet<string>): boolean {
+  if (parseTaskKey(key).isCompensation) return false
+  const { tool } = tasks.get(key) as Task
+  const targets = tool === undefined ? targetsOf(before, stepNameOf(key)) : [tool]
+  return targets.some((target) => addedTargets.has(target))
+}
+
+function repeatedByChild(
+  setup: RetrySetup,
+  plan: PlannedRetry,
+  { key, afterReset }: Reset,
+  child: string,
+  ports: WritePorts,
+): RepeatedWrite[] {
+  // A kept step starts a new child if its inputs turn out to differ.
+  const mayGetOtherInputs = lineageOf(key).some((each) => plan.keptOutdated.has(parseTaskKey(each).step))
+  const mayStartNewChild = afterReset.child === undefined || mayGetOtherInputs
+  if (mayStartNewChild) return writesOf(setup, key, ports)
+
+  const retry = ports.retryOfChild(child)
+  return retry === null ? [] : withinChild(key, repeatedWrites(retry.setup, retry.plan, ports))
+}
+
+function repeatedByCall(setup: RetrySetup, plan: PlannedRetry, reset: Reset, ports: WritePorts): RepeatedWrite[] {
+  const { key, afterReset } = reset
+  const call = callOf(setup, key)
+  if (call === null) return []
+  // `failWhen` could not be evaluated, so the retry checks the stored result again instead of calling.
+  if (afterReset.isUnjudged) return []
+
+  const isPolled = call.until !== null
+  const isRepeatable = isPolled || (call.idempotent ?? ports.isIdempotent(call.tool))
+  if (isRepeatable && keepsIdempotencyKey(plan, reset)) return []
+
+  const mayHaveWritten = failedByOldCondition(setup, key) && !ports.isReadOnly(call.tool)
+  if (mayHaveWritten) return [{ step: stepNameOf(key), task: key, tool: call.tool, effect: 'possible' }]
+  return writesOf(setup, key, ports)
+}
+
+function keepsIdempotencyKey(plan: PlannedRetry, { key, task, afterReset }: Reset): boolean {
+  const getsNewKey = afterReset.round !== task.round
+  const gotNewKeyEarlier = task.status === 'pending' && task.keyUses === undefined
+  const { step } = parseTaskKey(key)
+  const mayChangeArguments = plan.stale.includes(step) || plan.altered.has(step)
+  return !getsNewKey && !gotNewKeyEarlier && !mayChangeArguments
 }
 
 /** Whether the call has failed only by a `failWhen` that has changed since. */
-function mayBeMisjudged({ tasks, before, after }: RetrySetup, key: string): boolean {
+function failedByOldCondition({ tasks, before, after }: RetrySetup, key: string): boolean {
   const { result, error } = tasks.get(key) as Task
-  if (error?.code !== 'tool-error' || result === undefined || effectOf(tasks, key) !== 'none') return false
-  if (typeof result === 'string' && jsonScalarAt(result, 'isError') === true) return false
-  const [old, latest] = [before, after].map(({ definition }) => {
-    const source = sourceOf(definition, stepNameOf(key))
-    return (parseTaskKey(key).isCompensation ? source?.compensate : source)?.failWhen
-  })
-  return old !== undefined && old !== latest
+  const countsAsToolError = error?.code === 'tool-error' && result !== undefined && effectOf(tasks, key) === 'none'
+  if (!countsAsToolError) return false
+  const isErrorOfServer = typeof result === 'string' && jsonScalarAt(result, 'isError') === true
+  if (isErrorOfServer) return false
+
+  const oldCondition = failWhenOf(before, key)
+  return oldCondition !== undefined && oldCondition !== failWhenOf(after, key)
 }
 
+function failWhenOf({ definition }: CompiledWorkflow, key: string): unknown {
+  const step = sourceOf(definition, stepNameOf(key))
+  const action = parseTaskKey(key).isCompensation ? step?.compensate : step
+  return action?.failWhen
+}
+
+/** The tasks that the retry changes, each as it will be afterwards. Null: the task is removed. */
 export function resetTasks({ progress, tasks, before }: RetrySetup, plan: PlannedRetry): Map<string, Task | null> {
   if (progress.status === 'compensation-failed')
     return new Map(plan.rerun.map((key) => [key, resetCompensation(key, tasks.get(key) as Task, plan)]))
@@ -94,11 +140,12 @@ export function resetTasks({ progress, tasks, before }: RetrySetup, plan: Planne
 /** The writes of one task, or of its child run, that may still be in place. */
 export function writesOf(run: PastRun, key: string, ports: WritePorts): RepeatedWrite[] {
   const step = run.before.steps.get(stepNameOf(key))
-  const effect = effectOf(run.tasks, key)
   // The compensation of a model step, or of a child run, stands for all of its calls.
-  const written = step?.isGenerated ? enclosingOf(key) : key
-  const hasOwnCompensation = run.before.steps.get(stepNameOf(written))?.compensate !== null
-  if (hasOwnCompensation && effectOf(run.tasks, written) === 'undone') return []
+  const definedKey = step?.isGenerated ? enclosingOf(key) : key
+  const definedStep = stepNameOf(definedKey)
+  const hasCompensation = run.before.steps.get(definedStep)?.compensate !== null
+  const isUndone = hasCompensation && effectOf(run.tasks, definedKey) === 'undone'
+  if (isUndone) return []
 
   const childId = run.tasks.get(key)?.child
   const child = childId === undefined ? null : ports.child(childId)
@@ -108,8 +155,9 @@ export function writesOf(run: PastRun, key: string, ports: WritePorts): Repeated
     return withinChild(key, writes)
   }
   const call = callOf(run, key)
+  const effect = effectOf(run.tasks, key)
   if (call === null || !mayBeInPlace(effect) || ports.isReadOnly(call.tool)) return []
-  return [{ step: stepNameOf(written), task: key, tool: call.tool, effect }]
+  return [{ step: definedStep, task: key, tool: call.tool, effect }]
 }
 
 /** Null if the task itself calls no tool. */

@@ -11,7 +11,7 @@ import { lineageOf, taskKey } from '../base/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
 import { losesEarlierWork, lostWorkAdvice } from './lost-work.ts'
-import type { AttemptOutcome, AttemptReport, NotSent, StoredFiles, Timing } from './ports.ts'
+import type { AttemptOutcome, AttemptReport, NotSent, StepCall, StoredFiles, Timing } from './ports.ts'
 import { growingDelayMs, refusalDelayMs, type ServerWait } from './server-waits.ts'
 import { resultField, textOf } from './values.ts'
 import { effectAtSend, effectOfAttempt, settleEffect } from './record-effect.ts'
@@ -33,16 +33,32 @@ export function advanceTool(draft: Draft, ref: ToolRef): void {
   const { key } = ref
   if (draft.isStopping) withdrawUnsent(draft, ref)
   const task = draft.get(key)
-  // A call that may need undoing is followed to its end. Otherwise its effect could land after the rollback.
-  const mayNeedUndoing = ref.step.compensate !== null
-  if (task.attempt !== undefined) {
-    const isInterrupted = draft.isStopping && draft.progress.stop === 'cancelled' && !mayNeedUndoing
-    const isInDoubt = task.status === 'unknown' || task.isInDoubt
-    if (isInterrupted && draft.ports.supports?.('interruptedTasks')) draft.update(ref, { isInterrupted })
-    if (isInterrupted || draft.abandoned.delete(key)) draft.finish(ref, 'cancelled', { error: task.error, isInDoubt })
-    else draft.watch({ kind: 'attempt', task: key, attempt: task.attempt, call: null })
-  } else if (draft.isStopping && !(task.isInDoubt && mayNeedUndoing)) draft.finish(ref, 'cancelled')
-  else if (draft.isDue(key, task.wakeAt ?? 0) && !draft.hold(key)) sendAttempt(draft, ref, task)
+  if (task.attempt !== undefined) return followAttempt(draft, ref, task, task.attempt)
+
+  const isNeededForRollback = task.isInDoubt && mayNeedUndoing(ref)
+  if (draft.isStopping && !isNeededForRollback) return draft.finish(ref, 'cancelled')
+  if (draft.isDue(key, task.wakeAt ?? 0) && !draft.hold(key)) sendAttempt(draft, ref, task)
+}
+
+/** Waits for the outcome of the open attempt, unless the run has given up on it. */
+function followAttempt(draft: Draft, ref: ToolRef, task: Task, attempt: NonNullable<Task['attempt']>): void {
+  const isRunCancelled = draft.isStopping && draft.progress.stop === 'cancelled'
+  const isInterrupted = isRunCancelled && !mayNeedUndoing(ref)
+  if (isInterrupted && draft.ports.supports?.('interruptedTasks')) draft.update(ref, { isInterrupted })
+
+  const isGivenUp = isInterrupted || draft.abandoned.delete(ref.key)
+  if (!isGivenUp) return draft.watch({ kind: 'attempt', task: ref.key, attempt, call: null })
+  const isInDoubt = task.status === 'unknown' || task.isInDoubt
+  draft.finish(ref, 'cancelled', { error: task.error, isInDoubt })
+}
+
+/** Such a call is followed to its end. Otherwise its effect could land after the rollback. */
+function mayNeedUndoing({ step }: ToolRef): boolean {
+  return step.compensate !== null
+}
+
+function isIdempotent({ ports }: Draft, { action }: ToolRef): boolean {
+  return action.idempotent ?? ports.isIdempotent(action.tool)
 }
 
 /** An interrupted attempt counts as a possible write. One that never left the owner has done nothing. */
@@ -54,44 +70,46 @@ function withdrawUnsent(draft: Draft, ref: ToolRef): void {
 
 function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   const { key, action } = ref
-  const { tool, timeoutMs, resources } = action
   const wasHeld = task.error?.code === 'approval-pending'
   // Checking again costs no commit. The approval's own deadline ends the wait.
   if (wasHeld && draft.ports.awaitsApproval?.(key)) return void draft.isDue(key, draft.now + approvalPollMs)
   const queue = draft.itemQueues.of(ref)
   const isQueued = queue !== null && draft.ports.queuesItems?.() === true
-  if (isQueued && !isUnderWay(ref, task) && !queue.enter(key, task)) {
+  const mustWaitInQueue = isQueued && !isUnderWay(ref, task) && !queue.enter(key, task)
+  if (mustWaitInQueue) {
     // A time in the past would make the step look overdue.
     if (task.wakeAt !== undefined) draft.update(ref, { wakeAt: undefined })
     return
   }
+
   const mayStay = task.node === undefined && draft.watched.size === 0
   // Polls return to the replica that knows the job.
-  const route = draft.ports.route(action, task.polls === undefined ? undefined : task.node, mayStay)
+  const preferredNode = task.polls === undefined ? undefined : task.node
+  const route = draft.ports.route(action, preferredNode, mayStay)
   if (route.kind === 'not-sent') return waitForServer(draft, ref, route)
-  const wait = task.isCollecting ? null : draft.serverWaits.current(route.server, draft.now)
-  if (wait !== null) return keepToWait(draft, ref, wait)
+  const requestedWait = task.isCollecting ? null : draft.serverWaits.current(route.server, draft.now)
+  if (requestedWait !== null) return obeyRequestedWait(draft, ref, requestedWait)
+
   const attempt = { id: `${draft.run.epoch}.${draft.run.sequence + 1}`, ...route.target }
   const attempts = (task.attempts ?? 0) + (task.isCollecting ? 0 : 1)
+  const isPrivate = route.server !== undefined && draft.ports.marksPrivate?.(route.server) === true
   draft.update(ref, {
     status: 'running',
     attempt,
     attempts,
     node: attempt.node,
     server: route.server,
-    ...(route.server !== undefined && draft.ports.marksPrivate?.(route.server) ? { isPrivate: true } : {}),
+    ...(isPrivate && { isPrivate }),
     ...effectAtSend(draft, ref, task),
     wakeAt: undefined,
     error: keepsError(task) ? task.error : undefined,
   })
-  const { round } = draft.get(taskKey(ref.path, ref.item))
-  const idempotencyKey = `${draft.spec.id}/${key}${round ? `/round-${round}` : ''}${task.polls ? `/poll-${task.polls}` : ''}`
-  const call = {
-    tool,
+  const call: StepCall = {
+    tool: action.tool,
     arguments: task.input ?? '{}',
-    idempotencyKey,
-    timeoutMs,
-    resources,
+    idempotencyKey: idempotencyKeyOf(draft, ref, task),
+    timeoutMs: action.timeoutMs,
+    resources: action.resources,
     isPolled: action.until !== null,
     isPaced: queue !== null || undefined,
     pace: isQueued ? queue.paceOn(attempt.node) : undefined,
@@ -100,6 +118,14 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     model: action.model,
   }
   draft.watch({ kind: 'attempt', task: key, attempt, call })
+}
+
+/** All attempts of a call share the key. Each poll has its own, and so has a call that a retry starts afresh. */
+function idempotencyKeyOf(draft: Draft, ref: ToolRef, { polls }: Task): string {
+  const { round } = draft.get(taskKey(ref.path, ref.item))
+  const roundPart = round ? `/round-${round}` : ''
+  const pollPart = polls ? `/poll-${polls}` : ''
+  return `${draft.spec.id}/${ref.key}${roundPart}${pollPart}`
 }
 
 /**
@@ -112,11 +138,13 @@ function isUnderWay({ action }: ToolRef, { node, toolTask }: Task): boolean {
 
 /** A running task shows how its last call failed, but not why it had to wait. */
 function keepsError({ error, blockedSince, isRefused, attempts = 0 }: Task): boolean {
-  return error?.code !== 'approval-pending' && (isRefused ?? (blockedSince === undefined && attempts > 0))
+  if (error?.code === 'approval-pending') return false
+  const hasFailedCall = attempts > 0 && blockedSince === undefined
+  return isRefused ?? hasFailedCall
 }
 
 /** Holds a call back because its server has asked the run to wait. */
-function keepToWait(draft: Draft, ref: ToolRef, { until, task: refused, error }: ServerWait): void {
+function obeyRequestedWait(draft: Draft, ref: ToolRef, { until, task: refused, error }: ServerWait): void {
   const task = draft.get(ref.key)
   const { step, isCompensation } = draft.ref(refused)
   // The other items share the fate of the refused one. Another step, such as a compensation, gets its own chance.
@@ -146,25 +174,28 @@ function waitForServer(draft: Draft, ref: ToolRef, { error, cause, isRefused }: 
     return void draft.isDue(ref.key, wakeAt)
   }
   // The tool's task may still be at work, so a new call could duplicate its effect.
-  const changes = task.toolTask && ({ isUnrepeatable: true } as const)
-  if (cause === 'permanent') return draft.fail(ref, error, changes)
+  const ifFailed = task.toolTask && ({ isUnrepeatable: true } as const)
+  if (cause === 'permanent') return draft.fail(ref, error, ifFailed)
   // Time spent queueing for capacity does not count toward the shorter default wait for a server.
   const isNewWait = ref.action.timeoutMs === null && task.blockedBy !== cause
   const blockedSince = isNewWait ? draft.now : (task.blockedSince ?? draft.now)
   const waitMs = ref.action.timeoutMs ?? defaultWaitMs[cause]
-  const deadline = Math.max(blockedSince + waitMs, draft.adoptedAt + Math.min(waitMs, adoptionGraceMs))
+  const graceEndsAt = draft.adoptedAt + Math.min(waitMs, adoptionGraceMs)
+  const deadline = Math.max(blockedSince + waitMs, graceEndsAt)
   if (draft.now >= deadline)
-    return draft.fail(ref, { ...error, message: `timed out after ${waitMs} ms: ${error.message}` }, changes)
+    return draft.fail(ref, { ...error, message: `timed out after ${waitMs} ms: ${error.message}` }, ifFailed)
   const { serverWaitUntil = 0 } = task
-  if (serverWaitUntil > deadline) return draft.fail(ref, cannotWait(error, waitMs), changes)
+  if (serverWaitUntil > deadline) return draft.fail(ref, cannotWait(error, waitMs), ifFailed)
+
   // Looking for a route is free, but each failed attempt costs commits and an entry in the history.
-  const delayMaxMs = task.status === 'running' && cause === 'unavailable' ? refusalDelayMs.max : 1000
+  const hasSpentAttempt = task.status === 'running' && cause === 'unavailable'
+  const delayMaxMs = hasSpentAttempt ? refusalDelayMs.max : 1000
   const blockedMs = draft.now - blockedSince
   const delayMs = isRefused ? growingDelayMs(blockedMs) : Math.min(delayMaxMs, 50 + Math.round(blockedMs / 2))
   const wakeAt = serverWaitUntil > draft.now ? serverWaitUntil : Math.min(deadline, draft.now + delayMs)
   // Checking again costs no commit.
-  if (task.status !== 'delayed' || task.blockedSince !== blockedSince)
-    draft.update(ref, { status: 'delayed', blockedSince, blockedBy: cause, isRefused, error, wakeAt })
+  const isRecorded = task.status === 'delayed' && task.blockedSince === blockedSince
+  if (!isRecorded) draft.update(ref, { status: 'delayed', blockedSince, blockedBy: cause, isRefused, error, wakeAt })
   draft.isDue(ref.key, wakeAt)
 }
 
@@ -178,52 +209,77 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptReport
   const queue = draft.itemQueues.of(ref)
   if (outcome.pace !== undefined && task.node !== undefined) queue?.setPace(task.node, outcome.pace)
   if (outcome.kind === 'pace') return
+
   queue?.leave(ref.key)
   recordRequestedWait(draft, ref, outcome)
   settleEffect(draft, ref, effectOfAttempt(ref, outcome))
-  if (task.keyUses !== undefined && (outcome.kind === 'not-sent' || outcome.isTurnedDown))
-    draft.update(ref, { keyUses: task.keyUses - 1 })
-  if (task.isCollecting) {
-    draft.update(ref, { isCollecting: undefined })
-    // The files are gone with their node, so the polls go on.
-    return outcome.kind === 'result'
-      ? finishCall(draft, ref, outcome.stored)
-      : delay(draft, ref, ref.action.until?.intervalMs ?? 0)
+  const leftKeyUnused = outcome.kind === 'not-sent' || outcome.isTurnedDown
+  if (leftKeyUnused && task.keyUses !== undefined) draft.update(ref, { keyUses: task.keyUses - 1 })
+  if (task.isCollecting) return recordCollection(draft, ref, outcome)
+
+  switch (outcome.kind) {
+    case 'lost':
+    case 'unknown':
+      if (task.status !== 'unknown') recordUnknown(draft, ref, outcome)
+      return
+    case 'not-sent':
+      return recordNotSent(draft, ref, task, outcome)
+    case 'error':
+      recordAnswer(draft, ref, task, outcome)
+      return recordError(draft, ref, outcome)
+    case 'result':
+      recordAnswer(draft, ref, task, outcome)
+      return recordResult(draft, ref, task, outcome)
   }
-  if (outcome.kind === 'lost' || outcome.kind === 'unknown') {
-    if (task.status !== 'unknown') recordUnknown(draft, ref, outcome)
-    return
-  }
+}
+
+type OutcomeOf<Kind extends AttemptOutcome['kind']> = AttemptOutcome & { kind: Kind }
+
+/** The attempt was only to store the output files of a polled job. */
+function recordCollection(draft: Draft, ref: ToolRef, outcome: AttemptOutcome): void {
+  draft.update(ref, { isCollecting: undefined })
+  if (outcome.kind === 'result') return finishCall(draft, ref, outcome.stored)
+  // The files are gone with their node, so the polls go on.
+  delay(draft, ref, ref.action.until?.intervalMs ?? 0)
+}
+
+function recordNotSent(draft: Draft, ref: ToolRef, before: Task, outcome: OutcomeOf<'not-sent'>): void {
   draft.watched.delete(ref.key)
-  if (outcome.kind === 'not-sent') {
-    draft.update(ref, { attempt: undefined, attempts: (task.attempts ?? 1) - 1 })
-    if (outcome.isWithdrawn)
-      return delay(draft, ref, outcome.withheldMs ?? 0, { blockedSince: task.isRefused && task.blockedSince })
-    return waitForServer(draft, ref, outcome)
-  }
+  draft.update(ref, { attempt: undefined, attempts: (before.attempts ?? 1) - 1 })
+  if (!outcome.isWithdrawn) return waitForServer(draft, ref, outcome)
+  const blockedSince = before.isRefused ? before.blockedSince : undefined
+  delay(draft, ref, outcome.withheldMs ?? 0, { blockedSince })
+}
+
+function recordAnswer(draft: Draft, ref: ToolRef, before: Task, outcome: OutcomeOf<'result' | 'error'>): void {
+  // The compensation of a polled job needs the last good result.
+  const isFailedPoll = outcome.kind === 'error' && before.polls !== undefined
+  draft.watched.delete(ref.key)
   draft.update(ref, {
     blockedSince: undefined,
     isRefused: undefined,
     toolTask: undefined,
-    // The compensation of a polled job needs the last good result.
-    result: outcome.kind === 'error' && task.polls !== undefined ? task.result : outcome.result,
-    callMs: (task.callMs ?? 0) + outcome.ms,
-    bytesReceived: (task.bytesReceived ?? 0) + sizeOf(outcome.result),
+    result: isFailedPoll ? before.result : outcome.result,
+    callMs: (before.callMs ?? 0) + outcome.ms,
+    bytesReceived: (before.bytesReceived ?? 0) + sizeOf(outcome.result),
   })
-  if (outcome.kind === 'result') {
-    if (outcome.hasMaskedSetting && task.server !== undefined) draft.update(ref, { maskedBy: [task.server] })
-    if (outcome.maskedFrom !== undefined) {
-      const isSecret = !outcome.hasMaskedSetting && draft.ports.supports?.('placeholderWrites') === true
-      draft.update(ref, isSecret ? { secretFrom: outcome.maskedFrom } : { maskedFrom: outcome.maskedFrom })
-    }
-    const error = errorInResult(draft, ref, outcome.result)
-    if (error === null) return finishOrPoll(draft, ref, outcome.stored)
-    if (task.polls !== undefined) draft.update(ref, { result: task.result })
-    retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
-  } else recordError(draft, ref, outcome)
 }
 
-function recordError(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kind: 'error' }): void {
+function recordResult(draft: Draft, ref: ToolRef, before: Task, outcome: OutcomeOf<'result'>): void {
+  const { hasMaskedSetting, maskedFrom } = outcome
+  if (hasMaskedSetting && before.server !== undefined) draft.update(ref, { maskedBy: [before.server] })
+  if (maskedFrom !== undefined) {
+    const isSecret = !hasMaskedSetting && draft.ports.supports?.('placeholderWrites') === true
+    draft.update(ref, isSecret ? { secretFrom: maskedFrom } : { maskedFrom })
+  }
+
+  const error = errorInResult(draft, ref, outcome.result)
+  if (error === null) return finishOrPoll(draft, ref, outcome.stored)
+  if (before.polls !== undefined) draft.update(ref, { result: before.result })
+  retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
+}
+
+function recordError(draft: Draft, ref: ToolRef, outcome: OutcomeOf<'error'>): void {
   const { action } = ref
   const { error } = outcome
   const effect = effectOfAttempt(ref, outcome)
@@ -237,13 +293,14 @@ function recordError(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kin
   // The API expects the same request to succeed later, as when it is still working on an earlier attempt.
   const limitMs = action.timeoutMs ?? Infinity
   if (retryAfterMs > limitMs) return draft.fail(ref, cannotWait(error, limitMs))
-  const isIdempotent = action.idempotent ?? draft.ports.isIdempotent(action.tool)
-  retryOrFail(draft, ref, error, action.retry.maxAttempts ?? (isIdempotent ? defaultUnknownAttempts : 1), retryAfterMs)
+  const defaultAttempts = isIdempotent(draft, ref) ? defaultUnknownAttempts : 1
+  retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultAttempts, retryAfterMs)
 }
 
 /** Whether `retry` may repeat a call that has run. A model is told that its call has run, and decides what follows. */
 function mayRepeat(draft: Draft, { key, action: { tool, idempotent, until } }: ToolRef): boolean {
-  if (until !== null || draft.get(key).tool !== undefined) return true
+  const isChosenByModel = draft.get(key).tool !== undefined
+  if (until !== null || isChosenByModel) return true
   return idempotent ?? (draft.ports.isIdempotent(tool) || draft.ports.isReadOnly?.(tool) === true)
 }
 
@@ -286,9 +343,9 @@ function errorInResult(draft: Draft, ref: ToolRef, result: Payload): Failure | n
     // The call may well have taken effect, so a rollback must not pass over it.
     settleEffect(draft, ref, 'possible')
     draft.update(ref, { isInDoubt: true, isUnrepeatable: true })
-    const isIdempotent = ref.action.idempotent ?? draft.ports.isIdempotent(ref.action.tool)
     // A poll is meant to be repeated, and output files are stored only with a result that has passed.
-    if (!isIdempotent && ref.action.until === null && ref.action.files === null) draft.update(ref, { isUnjudged: true })
+    const mayCheckAgain = ref.action.until === null && ref.action.files === null
+    if (mayCheckAgain && !isIdempotent(draft, ref)) draft.update(ref, { isUnjudged: true })
     throw error
   }
 }
@@ -297,27 +354,35 @@ function errorInResult(draft: Draft, ref: ToolRef, result: Payload): Failure | n
  * The call may or may not have run. If its node was lost, another node follows its MCP task. Otherwise an idempotent
  * call is repeated within its limits, and any other pauses the run or fails the task.
  */
-function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kind: 'lost' | 'unknown' }): void {
+function recordUnknown(draft: Draft, ref: ToolRef, outcome: OutcomeOf<'lost' | 'unknown'>): void {
   const { action } = ref
   const { losses = 0, callMs = 0, toolTask, blockedSince, blockedBy } = draft.get(ref.key)
   const error = { code: 'outcome-unknown', message: outcome.error.message }
   draft.update(ref, { blockedSince: undefined, callMs: callMs + ('ms' in outcome ? outcome.ms : 0) })
+  const mayReplaceLostAttempt = outcome.kind === 'lost' && losses < lossesMax
   // The task lives on its server, so another node follows it without a second call.
-  if (toolTask !== undefined && outcome.kind === 'lost' && losses < lossesMax)
+  if (toolTask !== undefined && mayReplaceLostAttempt)
     return delay(draft, ref, 0, { losses: losses + 1, isInDoubt: true })
   draft.update(ref, { toolTask: undefined })
-  const isIdempotent = action.idempotent ?? draft.ports.isIdempotent(action.tool)
-  // The attempt stays open, so its node or an operator can still settle it.
-  if (!isIdempotent && action.onUnknown === 'pause') return draft.update(ref, { status: 'unknown', error })
+  if (!isIdempotent(draft, ref)) return pauseOrFail(draft, ref, error)
+
   draft.update(ref, { isInDoubt: true })
   // A compensation that is still owed would undo the write of a later run.
-  if (isIdempotent && outcome.isOverwrite && ref.step.compensate === null)
-    draft.update(ref, { harmlessAs: 'overwrite' })
-  if (!isIdempotent) draft.fail(ref, error, { isUnrepeatable: true })
-  else if (outcome.isOutage && waitsOutOutage(draft, ref))
-    waitOutOutage(draft, ref, error, blockedBy === 'unavailable' ? blockedSince : undefined)
-  else if (outcome.kind === 'lost' && losses < lossesMax) delay(draft, ref, 0, { losses: losses + 1, error })
-  else retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultUnknownAttempts)
+  if (outcome.isOverwrite && !mayNeedUndoing(ref)) draft.update(ref, { harmlessAs: 'overwrite' })
+  if (outcome.isOutage && waitsOutOutage(draft, ref)) {
+    const outageSince = blockedBy === 'unavailable' ? blockedSince : undefined
+    return waitOutOutage(draft, ref, error, outageSince)
+  }
+  if (mayReplaceLostAttempt) return delay(draft, ref, 0, { losses: losses + 1, error })
+  retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultUnknownAttempts)
+}
+
+/** For a call that may have run, and must not run twice. */
+function pauseOrFail(draft: Draft, ref: ToolRef, error: Failure): void {
+  // The attempt stays open, so its node or an operator can still settle it.
+  if (ref.action.onUnknown === 'pause') return draft.update(ref, { status: 'unknown', error })
+  draft.update(ref, { isInDoubt: true })
+  draft.fail(ref, error, { isUnrepeatable: true })
 }
 
 /**
@@ -352,8 +417,8 @@ function waitOutOutage(draft: Draft, ref: ToolRef, error: Failure, blockedSince 
 /** The call has had its effect, so a problem with its files is never retried. */
 function finishCall(draft: Draft, ref: ToolRef, stored: StoredFiles | undefined): void {
   if (stored?.error === undefined) return draft.finish(ref, 'succeeded', stored && { files: stored.files })
-  const isIdempotent = ref.action.idempotent ?? draft.ports.isIdempotent(ref.action.tool)
-  draft.fail(ref, stored.error, { files: stored.files, isUnrepeatable: isIdempotent ? undefined : true })
+  const isUnrepeatable = isIdempotent(draft, ref) ? undefined : true
+  draft.fail(ref, stored.error, { files: stored.files, isUnrepeatable })
 }
 
 function finishOrPoll(draft: Draft, ref: ToolRef, stored: StoredFiles | undefined): void {

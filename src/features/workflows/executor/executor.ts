@@ -14,6 +14,7 @@
  * tools.ts makes the call itself, and item-pacer.ts decides when the call of a `forEach` item may leave.
  */
 import { builtinServerName } from '../../../model/server/builtin-server.ts'
+import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -21,7 +22,7 @@ import { describeError, type OperatingError } from '../../../model/operating-err
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { pollTag, type RunBlobs } from '../runtime/run-blobs.ts'
-import type { AttemptOutcome, AttemptReport } from '../core/ports.ts'
+import type { AttemptOutcome, AttemptReport, Timing } from '../core/ports.ts'
 import { Workspaces } from './files/workspaces.ts'
 import { CallReports } from './call-reports.ts'
 import { ItemPacer, unpaced, type Slot } from './item-pacer.ts'
@@ -49,8 +50,10 @@ type Execution = {
   readonly cancelled: LightSignal
   readonly outcome: Promise<AttemptOutcome>
   readonly reports: CallReports
-  /** Until when it holds up a drain. Null: it no longer does. */
-  holdsDrainUntil: number | null
+  /** Null while the call is running. */
+  endedAt: number | null
+  /** A drain waits for the call, and then for up to `collectMs` more. */
+  holdsDrain: boolean
 }
 
 type Sending = Pick<AttemptRequest, 'run' | 'task' | 'id' | 'index'> &
@@ -94,8 +97,8 @@ export class Executor {
   handle(request: AttemptRequest, { from }: { from: NodeId }): AttemptOutcome | Promise<AttemptReport> {
     const { self, traffic, clock } = this.#options
     const { id, index, call } = request
-    if (request.generation !== self.generation)
-      return call === null ? lost(`node ${self.node} restarted during the call`) : this.#notStarted()
+    const hasRestarted = request.generation !== self.generation
+    if (hasRestarted) return call === null ? lost(`node ${self.node} restarted during the call`) : this.#notStarted()
     const key = `${request.run}/${request.task}`
     const executions = this.#executions.get(key) ?? []
     const known = executions.find((execution) => execution.id === id)
@@ -106,10 +109,10 @@ export class Executor {
     const reports = new CallReports(this.#options.state.tables, key)
     const outcome =
       call === null ? Promise.resolve(this.#notStarted()) : this.#execute(request, call, from, cancelled, reports)
-    const execution: Execution = { id, index, cancelled, outcome, reports, holdsDrainUntil: Infinity }
+    const execution: Execution = { id, index, cancelled, outcome, reports, endedAt: null, holdsDrain: true }
     this.#executions.set(key, [...executions, execution])
     traffic.begin()
-    void outcome.then(() => (execution.holdsDrainUntil &&= clock.monotonic() + collectMs))
+    void outcome.then(() => (execution.endedAt = clock.monotonic()))
     const answer = answerOf(execution, request)
     return call?.pace === undefined ? answer : reports.paceOr(answer)
   }
@@ -149,8 +152,10 @@ export class Executor {
     this.#waits.sweep()
     const now = this.#options.clock.monotonic()
     for (const executions of this.#executions.values())
-      for (const execution of executions)
-        if ((execution.holdsDrainUntil ?? Infinity) <= now) this.#releaseDrain(execution)
+      for (const execution of executions) {
+        const isOverdue = execution.endedAt !== null && execution.endedAt + collectMs <= now
+        if (isOverdue) this.#releaseDrain(execution)
+      }
   }
 
   stop(): void {
@@ -226,28 +231,40 @@ export class Executor {
     const { run, task, id, call, argumentsText, cancelled, reports } = sending
     const { tools, clock, state } = this.#options
     // Nothing may wait between this check and the call.
-    if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
+    const hasLease = this.#lease.isFresh || (await this.#renewLease())
+    if (!hasLease) return this.#notStarted()
     if (cancelled.aborted || this.#isSuperseded(`${run}/${task}`, sending)) return this.#notStarted()
-    const leftMs = this.#waits.isEmpty ? 0 : this.#waits.leftMs(run, this.#serverOf(call), sending.index)
-    if (leftMs > 0) return { ...withdrawn(), withheldMs: Math.min(leftMs, ownerHearsMs) }
+    const waitLeftMs = this.#waits.isEmpty ? 0 : this.#waits.leftMs(run, this.#serverOf(call), sending.index)
+    if (waitLeftMs > 0) return { ...withdrawn(), withheldMs: Math.min(waitLeftMs, ownerHearsMs) }
+
     const startedAt = clock.monotonic()
     slot?.sent()
     const outcome = await (call.model === undefined
       ? tools.call(call, argumentsText, cancelled, reports, sending.stepFiles)
       : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled))
     const ms = Math.round(clock.monotonic() - startedAt)
+
     this.#lease.renewAhead()
     const timing = state.featureLevel >= levelOf.serverWaits ? timingOf(outcome) : null
     const waitMs = timing?.requestedWaitMs
     if (waitMs !== undefined) this.#waits.add(run, this.#serverOf(call), waitMs || ownerHearsMs)
     slot?.release(callEndOf(outcome))
     const tag = call.isPolled ? pollTag(task, id) : undefined
-    let end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
-    if ((end.kind === 'error' || end.kind === 'unknown') && state.featureLevel >= levelOf.recordedEffects)
-      end = { ...end, ...failureFactsOf(outcome) }
-    if (this.#serverOf(call) === builtinServerName) end = withBuiltinNote(end, outcome, state.featureLevel)
-    if (timing === null) return withApiNotes(end, outcome, state.featureLevel)
-    return { ...end, ...timing, ...(end.kind === 'not-sent' && waitMs !== undefined && { cause: 'busy' as const }) }
+    const end = await toAttemptOutcome(outcome, ms, { run, tag, isSealed: call.isSealed }, this.#blobs)
+    return this.#withDetails(end, call, outcome, timing)
+  }
+
+  /** Adds what the owner needs to know about the call's outcome, as far as the cluster's feature level allows. */
+  #withDetails(given: AttemptOutcome, call: ToolCall, outcome: Outcome, timing: Timing | null): AttemptOutcome {
+    const { featureLevel } = this.#options.state
+    let end = given
+    const hasFailed = end.kind === 'error' || end.kind === 'unknown'
+    if (hasFailed && featureLevel >= levelOf.recordedEffects) end = { ...end, ...failureFactsOf(outcome) }
+    if (this.#serverOf(call) === builtinServerName) end = withBuiltinNote(end, outcome, featureLevel)
+    if (timing === null) return withApiNotes(end, outcome, featureLevel)
+
+    const isAskedToWait = end.kind === 'not-sent' && timing.requestedWaitMs !== undefined
+    return { ...end, ...timing, ...(isAskedToWait && { cause: 'busy' as const }) }
   }
 
   #serverOf({ tool, model }: ToolCall): string | undefined {
@@ -291,13 +308,14 @@ export class Executor {
   }
 
   #end(execution: Execution): void {
-    if (execution.holdsDrainUntil === Infinity) execution.cancelled.abort()
+    const isRunning = execution.holdsDrain && execution.endedAt === null
+    if (isRunning) execution.cancelled.abort()
     this.#releaseDrain(execution)
   }
 
   #releaseDrain(execution: Execution): void {
-    if (execution.holdsDrainUntil === null) return
-    execution.holdsDrainUntil = null
+    if (!execution.holdsDrain) return
+    execution.holdsDrain = false
     this.#options.traffic.end()
   }
 }

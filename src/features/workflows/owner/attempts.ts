@@ -30,6 +30,8 @@ export type FollowedAttempt = {
 }
 
 const requestTimeoutMs = 60_000
+/** The time between two requests for an outcome grows by this step, up to the maximum. */
+const requestIntervalMs = { step: 100, max: 1000 }
 /** The errors with which RPC promises that the handler did not run. */
 const undeliveredCodes = new Set(['server-unavailable', 'overloaded', 'too-large'])
 
@@ -54,21 +56,21 @@ export class Attempts {
 
   async follow(followed: FollowedAttempt): Promise<void> {
     const { attempt, call } = followed.effect
-    const asked = call && this.#options.responsiveness.ask(attempt.node)
-    if (call !== null && asked !== null) {
+    const ping = call && this.#options.responsiveness.ask(attempt.node)
+    if (call !== null && ping !== null) {
       const key = `${followed.spec.id}/${followed.effect.task}/${attempt.id}`
       this.#delayed.add(key)
-      const unsent = await this.#delay(followed, call, asked)
+      const unsent = await this.#delay(followed, call, ping)
       const isWithdrawn = !this.#delayed.delete(key)
       if (isWithdrawn) return
       if (unsent !== null) return followed.report(unsent)
     }
-    const end = call && this.#options.tools.track(attempt.node, call)
+    const endTracking = call && this.#options.tools.track(attempt.node, call)
     const handle = ++this.#lastHandle
     this.#unreported.set(handle, followed)
     const outcome = await this.#outcomeOf(followed)
     this.#unreported.delete(handle)
-    end?.(outcome)
+    endTracking?.(outcome)
     if (outcome !== null) followed.report(outcome)
   }
 
@@ -95,10 +97,10 @@ export class Attempts {
   async #delay(
     { spec, effect: { task, attempt } }: FollowedAttempt,
     call: StepCall,
-    asked: Promise<boolean>,
+    ping: Promise<boolean>,
   ): Promise<AttemptOutcome | null> {
     const { responsiveness, tools, state } = this.#options
-    await asked
+    await ping
     if (responsiveness.isUnresponsive(attempt.node)) {
       if (tools.hasResponsiveReplica({ ...call, context: this.#contextOf(spec, task) }, spec.id)) return withdrawn()
       const end = await responsiveness.wait(attempt.node, {
@@ -130,22 +132,26 @@ export class Attempts {
     const context = this.#contextOf(spec, task)
     const { id, node, generation } = effect.attempt
     const key = `${run}/${task}`
-    let wantsTask = (state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(key)?.toolTask) || undefined
-    for (let tries = 0; !stopped.aborted && state.tables.tasks.get(key)?.attempt?.id === id; tries++) {
-      const call = tries === 0 && effect.call !== null ? { context, isSealed: spec.isSealed, ...effect.call } : null
+    const isWanted = (): boolean => !stopped.aborted && state.tables.tasks.get(key)?.attempt?.id === id
+    const mayStartToolTask = state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(key)?.toolTask
+    let wantsTask = mayStartToolTask || undefined
+    for (let tries = 0; isWanted(); tries++) {
+      // Only the first request carries the call. The others ask what became of it.
+      const sendsCall = tries === 0 && effect.call !== null
+      const call = sendsCall ? { context, isSealed: spec.isSealed, ...effect.call } : null
       const request = { run, task, id, generation, index: state.appliedIndex, call, wantsTask }
       const sentAt = clock.monotonic()
-      const outcome = await rpc.request(node, executeAttempt, request, { timeoutMs: requestTimeoutMs }).then(
-        async (answer) =>
-          answer.kind === 'task' || answer.kind === 'pace' ? answer : this.#withResult(run, node, answer),
-        (error: OperatingError) => (call !== null && undeliveredCodes.has(error.code) ? notSent(error) : null),
+      const answer = await rpc.request(node, executeAttempt, request, { timeoutMs: requestTimeoutMs }).then(
+        async (given) => (isOutcome(given) ? this.#withResult(run, node, given) : given),
+        (error: OperatingError) => (sendsCall && undeliveredCodes.has(error.code) ? notSent(error) : null),
       )
-      if (outcome?.kind === 'task') {
-        wantsTask = undefined
-        report(outcome)
-      } else if (outcome?.kind === 'pace') report(outcome)
-      else if (outcome !== null) return outcome
-      await pause(Math.max(0, sentAt + Math.min(1000, 100 * tries) - clock.monotonic()), { clock })
+      if (answer !== null) {
+        if (isOutcome(answer)) return answer
+        if (answer.kind === 'task') wantsTask = undefined
+        report(answer)
+      }
+      const nextAt = sentAt + Math.min(requestIntervalMs.max, requestIntervalMs.step * tries)
+      await pause(Math.max(0, nextAt - clock.monotonic()), { clock })
     }
     return null
   }
@@ -158,4 +164,8 @@ export class Attempts {
       (error: OperatingError) => (error.code === 'not-found' ? lost(error.message) : null),
     )
   }
+}
+
+function isOutcome(report: AttemptReport): report is AttemptOutcome {
+  return report.kind !== 'task' && report.kind !== 'pace'
 }

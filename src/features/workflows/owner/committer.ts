@@ -35,11 +35,10 @@ export class Committer {
   readonly #stopped: Signal
   readonly #queue: Pending[] = []
   #queuedWeight = 0
-  #shortened: Deferred<void> | undefined
+  #backlogCleared: Deferred<void> | undefined
   #isBusy = false
   #isLoaded = false
-  /** `enough` is the length of the queue that ends it. */
-  #pause: { readonly timer: Timer; readonly enough: number } | undefined
+  #pause: { readonly timer: Timer; readonly endsAtQueueLength: number } | undefined
   #nextCommand: { readonly timer: Timer; readonly sent: Deferred<void> } | undefined
 
   constructor(options: RuntimeOptions, stopped: Signal) {
@@ -53,7 +52,7 @@ export class Committer {
 
   /** Set while the queue is full, and no iteration may start. Check it again after it has resolved. */
   get backlog(): Promise<void> | undefined {
-    return this.#queuedWeight < queuedWeightMax ? undefined : (this.#shortened ??= deferred()).promise
+    return this.#queuedWeight < queuedWeightMax ? undefined : (this.#backlogCleared ??= deferred()).promise
   }
 
   /** Resolves once this node has applied the command. False: the update was refused. */
@@ -61,7 +60,7 @@ export class Committer {
     return new Promise((settle) => {
       this.#queue.push({ update, weight, settle })
       this.#queuedWeight += weight
-      if (this.#queue.length >= (this.#pause?.enough ?? 0)) this.#resume()
+      if (this.#queue.length >= (this.#pause?.endsAtQueueLength ?? 0)) this.#resume()
     })
   }
 
@@ -92,25 +91,39 @@ export class Committer {
   }
 
   async #flush(): Promise<void> {
-    let total = 0
-    const overflow = this.#queue.findIndex(({ weight }, index) => (total += weight) > batchWeightMax && index > 0)
-    const batch = this.#queue.splice(0, overflow === -1 ? Infinity : overflow)
-    for (const { weight } of batch) this.#queuedWeight -= weight
-    if (this.#queuedWeight < queuedWeightMax / 2) {
-      this.#shortened?.resolve()
-      this.#shortened = undefined
-    }
     const { clock } = this.#options
+    const batch = this.#takeBatch()
+    const tookAll = this.#queue.length === 0
     const beganMs = clock.monotonic()
     const results = await this.#propose(batch.map(({ update }) => update))
     this.#isBusy = false
     batch.forEach(({ settle }, index) => settle(results[index] === true))
-    this.#isLoaded = overflow === -1 && batch.length + this.#queue.length >= loadedUpdates
-    const expected = batch.filter(({ update }) => update.progress.phase !== 'done').length
-    const pauseMs = Math.round(Math.min(pauseMsMax, pauseCommitsMax * (clock.monotonic() - beganMs)))
-    if (!this.#isLoaded || expected === 0 || pauseMs === 0) return this.#resume()
+
+    this.#isLoaded = tookAll && batch.length + this.#queue.length >= loadedUpdates
+    const continuingRuns = batch.filter(({ update }) => update.progress.phase !== 'done').length
+    const commitMs = clock.monotonic() - beganMs
+    const pauseMs = Math.round(Math.min(pauseMsMax, pauseCommitsMax * commitMs))
+    const isWorthPausing = this.#isLoaded && continuingRuns > 0 && pauseMs !== 0
+    if (!isWorthPausing) return this.#resume()
     const timer = clock.after(pauseMs, () => this.#resume())
-    this.#pause = { timer, enough: this.#queue.length + enoughShare * expected }
+    this.#pause = { timer, endsAtQueueLength: this.#queue.length + enoughShare * continuingRuns }
+  }
+
+  /** Removes from the queue as many updates as fit into one command, and at least one. */
+  #takeBatch(): Pending[] {
+    let count = 0
+    let batchWeight = 0
+    for (const { weight } of this.#queue) {
+      if (count > 0 && batchWeight + weight > batchWeightMax) break
+      count += 1
+      batchWeight += weight
+    }
+    this.#queuedWeight -= batchWeight
+    if (this.#queuedWeight < queuedWeightMax / 2) {
+      this.#backlogCleared?.resolve()
+      this.#backlogCleared = undefined
+    }
+    return this.#queue.splice(0, count)
   }
 
   async #propose(updates: readonly RunUpdate[]): Promise<readonly boolean[]> {
@@ -121,7 +134,7 @@ export class Committer {
       try {
         return await state.propose('update', updates, repeatedSoon)
       } catch (error) {
-        if (!(error instanceof OperatingError) || error.code === 'internal' || error.code === 'too-large') {
+        if (isCausedByUpdate(error)) {
           // One bad update must not hold up the other runs.
           if (updates.length > 1) return (await Promise.all(updates.map((update) => this.#propose([update])))).flat()
           log.error('run-update-failed', { run: updates[0]?.run, error })
@@ -134,4 +147,9 @@ export class Committer {
     }
     return updates.map(() => false)
   }
+}
+
+/** Such a command would fail again, whatever the state of the cluster. */
+function isCausedByUpdate(error: unknown): boolean {
+  return !(error instanceof OperatingError) || error.code === 'internal' || error.code === 'too-large'
 }

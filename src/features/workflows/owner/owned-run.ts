@@ -150,7 +150,7 @@ export class OwnedRun {
 
   /** No update is in flight once this settles, so another driver may then take over within the same epoch. */
   async drive(): Promise<void> {
-    const { options, committer, probation, pacer, masks, capacity } = this.#services
+    const { options, committer, probation, masks } = this.#services
     if (this.#firstTurn !== undefined) this.#afterCommit(this.#firstTurn)
     this.#firstTurn = undefined
     await this.#fetchValues(this.#spec.id)
@@ -162,40 +162,62 @@ export class OwnedRun {
         this.#mask = await masks.of(this.#spec)
         continue
       }
-      if (isQuarantined(run) || this.#engine?.hasWork(run) === false) {
+      const isIdle = isQuarantined(run) || this.#engine?.hasWork(run) === false
+      if (isIdle) {
         if (run.progress.status !== 'running') this.#values.release()
         await new Promise<void>((resolve) => (this.#wake = resolve))
         continue
       }
-      const obstacle =
-        pacer.resting ??
-        committer.backlog ??
-        (this.#hasGrown ? capacity.makeRoom(quotaOwnerOf(this.#spec.context)) : undefined)
-      if (obstacle !== undefined) {
-        await obstacle
+      const nodeBusy = this.#waitForNode()
+      if (nodeBusy !== undefined) {
+        await nodeBusy
         continue
       }
-      if (run.quarantine !== undefined) [this.#probationTurns, this.#wasQuarantined] = [probationTurns, true]
+
+      if (run.quarantine !== undefined) this.#restartProbation()
       const isOnProbation = this.#probationTurns > 0
       const turn = isOnProbation
         ? await probation.guard({ run: this.#spec.id, epoch: this.epoch }, () => this.#turn())
         : this.#turn()
       if (turn === undefined) continue
       const { weight, effects } = turn
-      const update = turn.update && errorMask.apply(this.#mask?.update(turn.update) ?? turn.update)
-      if (isOnProbation) {
-        const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
-        this.#probationTurns = hasFinishedStep && !this.#wasQuarantined ? 0 : this.#probationTurns - 1
-      }
+      const update = turn.update && this.#masked(turn.update, errorMask)
+      if (isOnProbation) this.#countProbationTurn(update)
+
       const { unreadable } = this.#values
       if (unreadable !== null)
         throw new OperatingError('storage-failed', `blob ${unreadable} is missing or damaged here`)
       if (update !== null) {
         await this.#values.persist(update)
-        if (!(await committer.commit(update, weight))) return
+        const isApplied = await committer.commit(update, weight)
+        if (!isApplied) return
       }
       this.#afterCommit({ update, effects })
     }
+  }
+
+  /** Undefined if the node has the time, the space in its commit queue and the memory for an iteration now. */
+  #waitForNode(): Promise<unknown> | undefined {
+    const { pacer, committer, capacity } = this.#services
+    const busy = pacer.resting ?? committer.backlog
+    if (busy !== undefined) return busy
+    return this.#hasGrown ? capacity.makeRoom(quotaOwnerOf(this.#spec.context)) : undefined
+  }
+
+  #masked(update: RunUpdate, errorMask: ErrorMask): RunUpdate {
+    const withoutSecrets = this.#mask?.update(update) ?? update
+    return errorMask.apply(withoutSecrets)
+  }
+
+  #restartProbation(): void {
+    this.#probationTurns = probationTurns
+    this.#wasQuarantined = true
+  }
+
+  #countProbationTurn(update: RunUpdate | null): void {
+    const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
+    const endsEarly = hasFinishedStep && !this.#wasQuarantined
+    this.#probationTurns = endsEarly ? 0 : this.#probationTurns - 1
   }
 
   async #fetchValues(id: string): Promise<void> {
