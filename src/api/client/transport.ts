@@ -215,7 +215,7 @@ export type TransportOptions = {
   readonly signal?: AbortSignal | undefined
   /** The advice in the error for a failed connection. */
   readonly connectHint?: string
-  /** For the command that replaces a CA: accepts a certificate that is not valid yet from a node on this machine. */
+  /** For the command that replaces a CA: connects only to this machine, and accepts a certificate that is not valid yet. */
   readonly acceptsFutureCa?: boolean | undefined
 }
 

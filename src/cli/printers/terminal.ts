@@ -26,7 +26,7 @@ export type Terminal = {
   onClient?(): void
   /** Set if root runs a command on a machine with the service, and has no other login that can work. */
   readonly machineLogin?: MachineLogin
-  /** Set while the command replaces the CA. See net/http-client/future-certificate.ts. */
+  /** Set while the command replaces a CA that is not valid yet. See net/http-client/future-certificate.ts. */
   readonly acceptsFutureCa?: boolean
 }
 

@@ -11,7 +11,7 @@ import { connect as connectTls, type ConnectionOptions } from 'node:tls'
 import { openFiles, tooManyFiles } from '../../std/os/open-files.ts'
 import { clientError } from './client-error.ts'
 import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
-import { refusalExceptForStart } from './future-certificate.ts'
+import { connectOnThisMachine } from './future-certificate.ts'
 import { Greetings } from './greetings.ts'
 import { requestHead } from './request-head.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
@@ -175,14 +175,7 @@ export class DirectPool implements Sender, ConnectionOwner {
     }
     // TLS allows no IP address as the server's name.
     tls.servername = [name, options.host].find((each) => isIP(each) === 0)
-    if (this.#options.acceptsFutureCa === true) {
-      // This listener is the first, so a refused connection is destroyed before its request is written.
-      const socket = connectTls({ ...tls, rejectUnauthorized: false })
-      return socket.once('secureConnect', () => {
-        const refusal = refusalExceptForStart(socket, name, this.#options.ca ?? '')
-        if (refusal !== null) socket.destroy(refusal)
-      })
-    }
+    if (this.#options.acceptsFutureCa === true) return connectOnThisMachine(tls, name, this.#options.ca ?? '')
     tls.session = this.#tlsSession
     return connectTls(tls).on('session', (session: Buffer) => (this.#tlsSession = session))
   }

@@ -3,21 +3,47 @@
  * node, including the command that would replace that CA. That command therefore ignores the start date, but only on a
  * connection that never leaves the machine. The signature, the name and the expiry are still checked.
  *
- * Node.js cannot leave out one check. So the connection is made with `rejectUnauthorized: false`, and must pass this
- * function before anything is sent.
+ * Node.js cannot leave out one check. So the connection is made with `rejectUnauthorized: false`, and is destroyed
+ * before anything is sent unless it passes the checks here.
  */
-import { checkServerIdentity, type TLSSocket } from 'node:tls'
+import { networkInterfaces } from 'node:os'
+import { checkServerIdentity, connect, type ConnectionOptions, type TLSSocket } from 'node:tls'
 import { isLoopbackHost } from '../../model/addresses.ts'
 import { authoritiesIn } from './trust.ts'
 
-/** Null if the connection may be used. `name` is the host for which the certificate must be valid. */
-export function refusalExceptForStart(socket: TLSSocket, name: string, ca: string): Error | null {
-  if (socket.authorized) return null
-  const code = String(socket.authorizationError)
-  const { remoteAddress = '', localAddress } = socket
-  const isOnThisMachine = isLoopbackHost(remoteAddress) || remoteAddress === localAddress
-  if (code === 'CERT_NOT_YET_VALID' && isOnThisMachine && isSignedFor(socket, name, ca)) return null
-  return Object.assign(new Error(`its certificate was rejected (${code})`), { code })
+const notYetValid = 'CERT_NOT_YET_VALID'
+
+/** Whether a request of the API client has failed because a certificate is not valid yet. */
+export function isFutureCertificateError(error: unknown): error is Error {
+  return error instanceof Error && (error.cause as NodeJS.ErrnoException | undefined)?.code === notYetValid
+}
+
+/**
+ * Connects to the port of `tls` on this machine, whatever its host is, because a node behind NAT does not have the address
+ * that it advertises. The certificate must still be valid for `name`.
+ */
+export function connectOnThisMachine(tls: ConnectionOptions, name: string, ca: string): TLSSocket {
+  const { host = '' } = tls
+  const socket = connect({
+    ...tls,
+    host: isOwnAddress(host) ? host : '127.0.0.1',
+    rejectUnauthorized: false,
+    checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
+  })
+  // This listener is the first, so it runs before a request is written.
+  return socket.once('secureConnect', () => {
+    if (socket.authorized) return
+    const code = String(socket.authorizationError)
+    const { remoteAddress = '', localAddress } = socket
+    const isOnThisMachine = isLoopbackHost(remoteAddress) || remoteAddress === localAddress
+    if (code === notYetValid && isOnThisMachine && isSignedFor(socket, name, ca)) return
+    socket.destroy(Object.assign(new Error(`its certificate was rejected (${code})`), { code }))
+  })
+}
+
+function isOwnAddress(host: string): boolean {
+  if (isLoopbackHost(host)) return true
+  return Object.values(networkInterfaces()).some((each = []) => each.some(({ address }) => address === host))
 }
 
 /** OpenSSL reports only one of a chain's faults, so its code says nothing about the others. */

@@ -7,7 +7,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
 import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
-import { hasNamespaces } from '../machine-network.ts'
+import { hasNamespaces, MachineNetwork } from '../machine-network.ts'
 
 vi.setConfig({ testTimeout: 240_000 })
 
@@ -19,16 +19,16 @@ function newCluster(setup: object): CreatedCluster {
   return cluster
 }
 
+const aheadMs = 30 * 86_400_000
+const ahead = `const{now}=Date;Date.now=()=>now()+${aheadMs}`
+/** OpenSSL has its own clock, so these processes must not verify certificates. */
+const withClockAhead = {
+  NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(ahead)}`,
+  NODE_TLS_REJECT_UNAUTHORIZED: '0',
+}
+
 it('replaces a CA that was made while the clock was ahead, and keeps the data', async () => {
-  const aheadMs = 30 * 86_400_000
-  // OpenSSL has its own clock, so these processes must not verify certificates.
-  const ahead = `const{now}=Date;Date.now=()=>now()+${aheadMs}`
-  const setup = {
-    env: {
-      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(ahead)}`,
-      NODE_TLS_REJECT_UNAUTHORIZED: '0',
-    },
-  }
+  const setup = { env: withClockAhead }
   const cluster = newCluster(setup)
   await cluster.create('a')
   await cluster.json('kv', 'put', 'kept', '1')
@@ -48,6 +48,39 @@ it('replaces a CA that was made while the clock was ahead, and keeps the data', 
   const [link] = /quorate:\/\/[^\s"]+/.exec(JSON.stringify(await cluster.json('token', 'create')))
   expect((await cluster.join('b', link)).stderr).toContain('node n2 is ready')
   await waitFor('health', async () => (await cluster.run(['status', '--healthy'])).code === 0, 60_000)
+})
+
+it.runIf(hasNamespaces)("replaces such a CA behind NAT, and only from the node's machine", async () => {
+  const network = new MachineNetwork()
+  await network.add('a', '192.0.2.1')
+  await network.add('router', '192.0.2.2')
+  await network.add('laptop', '192.0.2.3')
+  let env = withClockAhead
+  const cluster = new CreatedCluster((machine) => ({ via: network.via(machine), env }))
+  const forward = `net.createServer((from) => {
+    const to = net.connect(6270, '192.0.2.1')
+    stream.pipeline(from, to, from, () => to.destroy())
+  }).listen(6270, () => console.log())`
+  const router = spawn('env', [...network.via('router'), process.execPath, '--eval', forward])
+  onTestFinished(async () => {
+    router.kill()
+    await cluster.close()
+    network.close()
+  })
+  await once(router.stdout, 'data')
+  await cluster.launch('a', ['create', cluster.at('a'), '--host', '192.0.2.2'])
+  await cluster.stop('a', 'SIGTERM')
+  env = {}
+  await cluster.start('a')
+
+  const rotate = ['secret', 'rotate', 'new-secret', '--new-ca']
+  const withAdminLogin = { HOME: path.join(cluster.root, 'a') }
+  expect(await cluster.run(rotate, 'laptop', withAdminLogin)).toMatchObject({
+    code: 4,
+    stderr: expect.stringContaining('on a node\'s machine, run "quorate secret rotate'),
+  })
+  await waitFor('a new CA', async () => (await cluster.run(rotate)).code === 0, 60_000)
+  expect((await cluster.run(['kv', 'put', 'a', '1'], 'laptop', withAdminLogin)).code).toBe(0)
 })
 
 it.runIf(hasNamespaces && hasSandbox)(

@@ -3,6 +3,8 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, writeFileSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
 import type { Command } from 'commander'
+import type { ApiClient } from '../../../api/client/client.ts'
+import { isFutureCertificateError } from '../../../net/http-client/future-certificate.ts'
 import type { View } from '../../../operations/operation.ts'
 import { idOf } from '../../../features/cluster/secret-rotation/held-secrets.ts'
 import { secretRotate, secretStatus, type secretView } from '../../../features/cluster/secret-rotation/operations.ts'
@@ -41,13 +43,29 @@ async function show({ terminal, client, report }: Invocation): Promise<void> {
 /** The CA may be the reason why no other command can connect. */
 async function rotate(invocation: Invocation<RotateOptions>, file: string): Promise<void> {
   const { options, report } = invocation
-  if (options.newCa !== true) return rotateThrough(invocation, file)
+  const lockout = options.newCa === true ? await futureCaError(invocation.client) : null
+  if (lockout === null) return rotateThrough(invocation, file)
   const terminal = { ...invocation.terminal, acceptsFutureCa: true }
   const client = makeClient(terminal, options.url)
   try {
+    await client.call(secretStatus, {}).catch((error: unknown) => {
+      // No node of the cluster answers here. The first error says where to run the command.
+      throw error instanceof OperatingError && error.code === 'timeout' ? lockout : error
+    })
     await rotateThrough({ terminal, client, options, report }, file)
   } finally {
     await client.close()
+  }
+}
+
+/** Null unless the nodes are rejected because a certificate is not valid yet. Throws any other error. */
+async function futureCaError(client: ApiClient): Promise<Error | null> {
+  try {
+    await client.call(secretStatus, {})
+    return null
+  } catch (error) {
+    if (isFutureCertificateError(error)) return error
+    throw error
   }
 }
 

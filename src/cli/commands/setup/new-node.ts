@@ -6,6 +6,7 @@ import { nodeReady } from '../../../features/observability/status/operations.ts'
 import { rootOf } from '../../../features/security/invitations/certificates.ts'
 import { formatAddress, isLoopbackHost, isWildcardHost, parseAddress, type Address } from '../../../model/addresses.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import { isFutureCertificateError } from '../../../net/http-client/future-certificate.ts'
 import { connectOnce } from '../../../net/peers/connect-once.ts'
 import { pause } from '../../../std/pause.ts'
 import { clientAt } from '../../client.ts'
@@ -129,10 +130,13 @@ async function announce(
   }
   const quietUntil = performance.now() + patienceMs
   let [shown, last, stalledAt] = ['', '', Infinity]
+  let futureCaAdvice: string | undefined
   for (; !stopped.aborted; await pause(pollMs, { signal: stopped })) {
     const reason = await whyNotReady(terminal, place, node).catch(async (error: unknown) => {
       await onNoAnswer?.()
-      // The error's own advice is for commands that take --url.
+      // This advice quotes the clock, so only its first text is kept, or it would be shown at every attempt.
+      if (isFutureCertificateError(error)) return (futureCaAdvice ??= describeError(error))
+      // Any other advice of the error is for commands that take --url.
       const cause = error instanceof OperatingError && error.code === 'timeout' ? error.cause : undefined
       return cause === undefined
         ? describeError(error)
