@@ -13,11 +13,11 @@ describe('data below node_modules', () => {
   const data = '.own/node_modules/@scope/memory/dist/memory.jsonl'
 
   /** A data directory with one copy of a package, into which a server has written one file. */
-  function dataDirWith(notes: object, written: string): string {
+  function dataDirWith(notes: object, written: string, copy = 'package.launch'): string {
     const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-unstored-'))
     onTestFinished(() => rmSync(dataDir, { recursive: true }))
     const write = (name: string, text: string, seconds: number): void => {
-      const file = path.join(dataDir, 'packages/memory/package.launch', name)
+      const file = path.join(dataDir, 'packages/memory', copy, name)
       mkdirSync(path.dirname(file), { recursive: true })
       writeFileSync(file, text)
       utimesSync(file, seconds, seconds)
@@ -36,6 +36,12 @@ describe('data below node_modules', () => {
       `  FILE    ${dataDir}/packages/memory/package.launch/code/${data}`,
       '  PLACE   .package/modules/@scope+memory/main/dist/memory.jsonl',
     ])
+  })
+
+  it("names the user whose volume lacks the file, also if the upload's root is not in that volume", async () => {
+    const dataDir = dataDirWith({ own: { directory: '' } }, 'node_modules/memory/memory.jsonl', 'package.launch@k1')
+    mkdirSync(path.join(dataDir, 'user-volumes/memory@k1'), { recursive: true })
+    await expect(refuseUnstoredData(dataDir, 10)).rejects.toThrow(/USER +k1\n.*add --user USER/s)
   })
 
   it.each([
@@ -77,6 +83,7 @@ it.each([
   ['0.12.0', '0.11.0', true],
   ['0.9.0', '0.11.0', false],
   ['0.11.0', '0.11.0', false],
+  ['0.12.0-rc.1', '0.12.0', false],
   [null, '0.11.0', false],
 ])('lets a script go from %s to %s, with a warning: %s', async (from, to, isWarned) => {
   let said = ''

@@ -5,8 +5,10 @@ import { askYesOrNo, canAsk } from '../../question.ts'
 
 type Change = { readonly from: string | null; readonly to: string }
 
+/** Only the numbers count, or 1.0.0 would seem older than 1.0.0-rc.1. */
 export function isDowngrade({ from, to }: Change): boolean {
-  return from !== null && to.localeCompare(from, 'en', { numeric: true }) < 0
+  const numbersOf = (version: string): string => version.replace(/[-+].*/, '')
+  return from !== null && numbersOf(to).localeCompare(numbersOf(from), 'en', { numeric: true }) < 0
 }
 
 /** A script only gets the warning, because it may be going back on purpose. */

@@ -13,8 +13,10 @@ import { serverOfFolder } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asOwner, ownerOf } from '../../offline/owner.ts'
 
+/** `user` is set if each user of the server has a volume. */
+type Upload = { readonly server: string; readonly user: string | undefined; readonly copy: string }
 /** `place` is where the file belongs in the volume, once that stores its package. */
-type UnstoredFile = { readonly server: string; readonly file: string; readonly place: string }
+type UnstoredFile = Upload & { readonly file: string; readonly place: string }
 
 const filesShownMax = 20
 /** The innermost package that contains a file, and the file's path in it. */
@@ -28,16 +30,18 @@ export async function refuseUnstoredData(dataDir: string, featureLevel: number):
 
 async function unstoredFiles(dataDir: string): Promise<UnstoredFile[]> {
   const found: UnstoredFile[] = []
-  for (const { server, copy } of uploadsWithVolume(dataDir))
-    for await (const changed of changedFiles(path.join(copy, 'code'), madeAtOf(copy))) {
+  for (const upload of uploadsWithVolume(dataDir)) {
+    const code = path.join(upload.copy, 'code')
+    for await (const changed of changedFiles(code, madeAtOf(upload.copy))) {
       const [, module, file = ''] = inModule.exec(changed) ?? []
       if (module === undefined) continue
-      found.push({ server, file: path.join(copy, 'code', changed), place: path.join(placeInVolume('', module), file) })
+      found.push({ ...upload, file: path.join(code, changed), place: path.join(placeInVolume('', module), file) })
     }
+  }
   return found
 }
 
-function uploadsWithVolume(dataDir: string): { server: string; copy: string }[] {
+function uploadsWithVolume(dataDir: string): Upload[] {
   const packages = path.join(dataDir, 'packages')
   const folders = entriesOf(packages).filter(({ name }) => name !== '.tmp')
   return folders.flatMap(({ name: folder }) =>
@@ -45,8 +49,10 @@ function uploadsWithVolume(dataDir: string): { server: string; copy: string }[] 
       const copy = path.join(packages, folder, name)
       const { own, isInVolume } = notesOf(copy)
       const isUpload = own?.directory === ''
-      const hasVolume = isInVolume === true || existsSync(path.join(dataDir, 'volumes', folder))
-      return isUpload && hasVolume ? [{ server: serverOfFolder(folder), copy }] : []
+      const [, user] = /@([^+]+)/.exec(name) ?? []
+      const volume = user === undefined ? `volumes/${folder}` : `user-volumes/${folder}@${user}`
+      const hasVolume = isInVolume === true || existsSync(path.join(dataDir, volume))
+      return isUpload && hasVolume ? [{ server: serverOfFolder(folder), user, copy }] : []
     }),
   )
 }
@@ -56,7 +62,12 @@ function describe(found: readonly UnstoredFile[]): string {
   const others = found.length - shown.length
   return [
     'the service was not changed, because a server would start without its data. Up to 0.10.0, a volume did not store files below node_modules, so only this machine has these:',
-    ...shown.flatMap(({ server, file, place }) => [`  SERVER  ${server}`, `  FILE    ${file}`, `  PLACE   ${place}`]),
+    ...shown.flatMap(({ server, user, file, place }) => [
+      `  SERVER  ${server}`,
+      ...(user === undefined ? [] : [`  USER    ${user}`]),
+      `  FILE    ${file}`,
+      `  PLACE   ${place}`,
+    ]),
     ...(others > 0
       ? [`  and ${others} more; "Save data that lies below node_modules" in the upgrade guide lists all`]
       : []),
@@ -68,5 +79,8 @@ function describe(found: readonly UnstoredFile[]): string {
     '     quorate server volume export SERVER volume.tar',
     '     mkdir volume && tar -C volume -xf volume.tar',
     '     install -D -m 644 SAVED volume/PLACE && tar -C volume -c . | quorate server volume import SERVER',
+    ...(found.some(({ user }) => user !== undefined)
+      ? ['   For a file with a USER, add --user USER to the export and the import, and start with an empty folder.']
+      : []),
   ].join('\n')
 }
