@@ -1,5 +1,6 @@
 /** Gathers the facts from which a node evaluates the health of its cluster. */
 import { isMember } from '../../cluster/raft/quorum.ts'
+import { stoppingKey } from '../../features/cluster/drain/draining-members.ts'
 import { downSince } from '../../features/cluster/membership/directory/down-since.ts'
 import { historiesState, isUnresolved } from '../../features/cluster/membership/histories/state.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
@@ -34,15 +35,8 @@ export function healthFacts(
   const isOutside = raft === null || !isMember(raft.configuration, parts.node)
   const reachableLevels = parts.consensus.levels.nodes().filter(({ supports }) => supports !== null)
   const quorum = quorumFacts(parts)
-  // A node that stops drains itself, although no operator has asked for a drain.
-  const draining = new Set<string>(
-    views
-      .members()
-      .flatMap((each) => (each.draining === 'no' || isGossipOutdated(parts, each.id as NodeId) ? [] : each.id)),
-  )
   return {
     ...quorum,
-    members: quorum.members.map((member) => ({ ...member, isStopping: !member.isDrained && draining.has(member.id) })),
     leader,
     // The members and the leader that such a node remembers say nothing about the present.
     ...(isOutside && { leader: null, members: [], voterSets: [] }),
@@ -136,6 +130,7 @@ export function quorumFacts(parts: MemberParts): QuorumFacts {
       contact: contactOf(id),
       downSince: downSinceOf(parts, id),
       isDrained: drains.has(id),
+      isStopping: peers.gossip.stateValue(id, stoppingKey) === 'true' && !isGossipOutdated(parts, id),
       isAwaited: !registered.has(id),
       hasMissedRotation: wasRotated && !progress.has(id),
       otherHistory: otherHistoryOf(parts, id),

@@ -178,3 +178,37 @@ it.each(['kill', 'terminate'] as const)('is healthy as soon as the links are ope
     }
   }),
 )
+
+/** The different summaries that n1 gives during `work`, and for five seconds after it. */
+async function summariesDuring(cluster: Cluster, work: () => Promise<unknown>): Promise<string[]> {
+  const seen = new Set<string>()
+  const state = { isOver: false }
+  const ended = work()
+    .then(() => cluster.time.sleep(5000))
+    .finally(() => (state.isOver = true))
+  while (!state.isOver) {
+    seen.add((await verdictOn(cluster, 'n1')).summary)
+    await cluster.time.sleep(10)
+  }
+  await ended
+  return [...seen]
+}
+
+it('names a node that is stopping, and no node whose drain begins or ends', () =>
+  simulate({ scripts }, async (cluster) => {
+    const drainAndCancel = async () => {
+      await cluster.admin('POST /nodes/n3/drain', {})
+      await cluster.time.sleep(2000)
+      await cluster.admin('DELETE /nodes/n3/drain')
+    }
+    expect((await summariesDuring(cluster, drainAndCancel)).join()).not.toContain('stopping')
+
+    // n3 waits until its replica has started on another node.
+    for (const id of ['n1', 'n2']) await cluster.admin(`POST /nodes/${id}/drain`, {})
+    await cluster.admin('POST /servers', { name: 's', command: 'slow', placement: { replicas: 1 } })
+    await cluster.serverWhen('s', ({ isServing }) => isServing)
+    for (const id of ['n1', 'n2']) await cluster.admin(`DELETE /nodes/${id}/drain`)
+    await cluster.time.sleep(10_000)
+    const summaries = await summariesDuring(cluster, () => cluster.machine('n3').terminate())
+    expect(summaries).toContain('Healthy: all 3 nodes are up. n3 is stopping. One failure can stop writes.')
+  }))
