@@ -103,6 +103,7 @@ describe.runIf(hasNamespaces)('a machine', () => {
     network.sh('c', 'ip addr add 198.51.100.3/32 dev lo')
     const { stderr } = await cluster.launch('c', ['join', link, cluster.at('c'), '--host', '198.51.100.3'])
     expect(stderr).toContain('"join" needs --host 192.0.2.3')
+    expect(stderr).not.toContain('has enough machines')
     const { advice } = await waitFor(
       'the warning',
       async () => (await verdict())?.problems.find((each) => each.subject === 'n3' && each.advice.includes('--host')),
@@ -114,8 +115,15 @@ describe.runIf(hasNamespaces)('a machine', () => {
     await cluster.stop('c', 'SIGTERM')
     replaceInFile('c', '198.51.100.3:', `${steps.exec(advice)[1]}:`)
     await cluster.start('c')
-    await waitFor('redundancy', async () => (await cluster.run(['status', '--tolerates', '1'])).code === 0, 90_000)
-    expect((await verdict()).problems).toEqual([])
+    // n3 answers at its new address once it has renewed its certificate. Its own verdict needs no gossip about that.
+    const atNewAddress = ['--url', 'https://192.0.2.3:6270']
+    const isRedundant = async () => {
+      // The login learns the new address from another member.
+      await cluster.run(['status'])
+      return (await cluster.run(['status', '--tolerates', '1', ...atNewAddress])).code === 0
+    }
+    await waitFor('redundancy', isRedundant, 90_000)
+    expect((await verdict(...atNewAddress)).problems).toEqual([])
   })
 
   it('behind NAT gets no warning', async () => {

@@ -45,6 +45,8 @@ export type Joined = {
   /** The running members that may vote, without this one. Null if an earlier attempt had done everything. */
   readonly otherVoters: number | null
   readonly mayVote: boolean
+  /** The cluster cannot connect to the node, which may keep it from voting. */
+  readonly hasClosedPorts?: boolean
 }
 
 export async function joinCluster(context: CommandContext, request: JoinRequest): Promise<Joined> {
@@ -134,7 +136,8 @@ export async function joinCluster(context: CommandContext, request: JoinRequest)
   })
   say(terminal, `wrote ${configFile}`)
   const hasOwnCertificate = kept !== null && hasOwnCertificateIn(kept)
-  return { node: { ...node, hasOwnCertificate }, otherVoters: enrolment.possibleVoters, mayVote }
+  const hasClosedPorts = enrolment.closedPorts.length > 0
+  return { node: { ...node, hasOwnCertificate }, otherVoters: enrolment.possibleVoters, mayVote, hasClosedPorts }
 }
 
 /** An earlier attempt with this link has written everything, and only the start remains. */

@@ -65,11 +65,11 @@ async function join(
     isReplacing: options.replace === true,
     place: placeOf(terminal, dir, options.service === true),
   }
-  const { node, otherVoters, mayVote } = await joinCluster(context, request)
+  const { node, otherVoters, mayVote, hasClosedPorts } = await joinCluster(context, request)
   const sayNext = (): void => {
     if (otherVoters === null) return
     // A cluster that had three machines before this one has nothing to wait for.
-    if (otherVoters < 3) say(terminal, redundancyText(otherVoters + Number(mayVote)))
+    if (otherVoters < 3 && !hasClosedPorts) say(terminal, redundancyText(otherVoters + Number(mayVote)))
     const sudo = request.place.isService ? selfWithMachineKey(terminal) : null
     const where = sudo === null ? 'where you are signed in, such as on the first machine' : 'to check the cluster'
     say(terminal, `next: run "${sudo ?? terminal.self} status" ${where}`)
