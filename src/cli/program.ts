@@ -37,7 +37,8 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
     await program.parseAsync(withJoinedLists(program, args), { from: 'user' })
     return work === null ? exitCodes.done : await (work as Work)()
   } catch (error) {
-    if (error instanceof CommanderError && error.code === 'commander.unknownCommand' && args.includes('import'))
+    const triedImport = /^(?:server )?import(?: |$)/.test(args.join(' '))
+    if (error instanceof CommanderError && error.code === 'commander.unknownCommand' && triedImport)
       say(terminal, `to add the servers of an MCP client's file, run: ${terminal.self} apply FILE`)
     if (error instanceof CommanderError) return wasRequested(error, args) ? exitCodes.done : exitCodes.badUsage
     return reportFailure(terminal, error, await suggestion(terminal, chosen, error))

@@ -356,6 +356,7 @@ describe('views', () => {
   it('points from "server import" to apply', async () => {
     const { code, stderr } = await run(['server', 'import', 'mcp.json'])
     expect([code, stderr]).toEqual([2, expect.stringMatching(/unknown command 'import'.*apply FILE/s)])
+    expect((await run(['kv', 'import', 'keys.json'])).stderr).not.toContain('apply FILE')
   })
 
   it('server list reports the entries that a name collision hides', async () => {

@@ -1,6 +1,7 @@
 /** Prints runs and their reports. */
 import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/api/schemas.ts'
 import { stringifyExact } from '../../std/json/exact-json.ts'
+import { amountAndMessage } from '../../std/text/progress.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
 import { say, type Terminal } from './terminal.ts'
 import { toleratedText } from './workflow-record.ts'
@@ -17,10 +18,8 @@ export function elapsedText(startedAt: number | undefined, finishedAt = Date.now
 }
 
 function progressText({ progress, total, message }: NonNullable<StepView['progress']>): string {
-  const amount = progress !== undefined && total ? `${Math.floor((100 * progress) / total)}%` : progress
-  // A message such as "512 bytes" has the amount already.
-  if (message?.startsWith(`${amount} `) === true) return message
-  return [amount, message].filter((part) => part !== undefined).join(' ')
+  if (progress === undefined || !total) return amountAndMessage({ progress, message })
+  return `${Math.floor((100 * progress) / total)}% ${message ?? ''}`.trimEnd()
 }
 
 export function stepDetail(step: StepView): string {

@@ -1,5 +1,6 @@
 /** What the running tools of a run report about their progress. */
 import type { VNode } from 'preact'
+import { amountAndMessage } from '../../../std/text/progress.ts'
 import { Card, Facts } from '../../components/layout.tsx'
 import type { RunTask } from '../../core/tasks.ts'
 
@@ -19,10 +20,10 @@ export function ToolProgress({ tasks }: { tasks: readonly RunTask[] }): VNode | 
 
 function Bar({ task }: { task: RunTask }): VNode {
   const { progress, total, message } = task.progress ?? {}
+  if (progress === undefined || !total) return <>{amountAndMessage({ progress, message })}</>
   return (
     <>
-      {progress !== undefined && total ? <progress aria-label={task.key} value={progress} max={total} /> : progress}{' '}
-      {message}
+      <progress aria-label={task.key} value={progress} max={total} /> {message}
     </>
   )
 }

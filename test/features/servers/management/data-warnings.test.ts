@@ -23,6 +23,12 @@ it.each([
   }
 })
 
+it('advises no volume for files in a folder of sandbox.write', async () => {
+  const warning = await warningFor({}, { files: ['/srv/out/a'], defaults: null, areInWriteFolders: true })
+  expect(warning).toMatch(/stay on n1 when it moves \(\/srv\/out\/a\).*keep the server on n1/)
+  expect(warning).not.toContain('volume')
+})
+
 it("calls no user's files left behind while the update that puts them in volumes runs", async () => {
   const before = { package: true, isolation: 'principal' }
   const after = { ...before, volume: { home: true, per: 'principal' } }
