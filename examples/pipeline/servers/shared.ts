@@ -19,6 +19,7 @@ type Tool = (server: McpServer) => void
 /**
  * A repeated call returns the stored result of the first. A crash can fall between the effect and that receipt, so `execute`
  * must be repeatable too. It names whatever it creates after `id`, which is the same for every attempt.
+ * It creates that atomically, so the effect happens only once even if two attempts overlap.
  */
 export function tool<Shape extends z.ZodRawShape>(
   name: string,
