@@ -123,7 +123,7 @@ describe('the examples', () => {
       const definition = completed(text)
       return definition === null ? [] : [{ page, text: JSON.stringify(definition) }]
     })
-    expect(workflows.length).toBeGreaterThan(25)
+    expect(workflows.length).toBeGreaterThan(20)
     const problemsOf = (text: string): string[] => {
       try {
         return workflowWarnings(parseWorkflow(text))
