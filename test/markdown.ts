@@ -26,14 +26,15 @@ export function linksOf(root: string, page: string): Link[] {
   })
 }
 
+export const slugOf = (heading: string): string =>
+  heading
+    .toLowerCase()
+    .replaceAll(/[^\w -]/g, '')
+    .replaceAll(' ', '-')
+
 /** As on GitHub, a repeated heading gets a number. */
 function anchorsOf(root: string, page: string): string[] {
-  const slugs = captures(prose(root, page), /^#+ (.*)/gm).map((title) =>
-    title
-      .toLowerCase()
-      .replaceAll(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  )
+  const slugs = captures(prose(root, page), /^#+ (.*)/gm).map(slugOf)
   return slugs.map((slug, index) => {
     const earlier = slugs.slice(0, index).filter((other) => other === slug).length
     return earlier === 0 ? slug : `${slug}-${earlier}`

@@ -3,7 +3,7 @@ import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
 import { marker } from '../../scripts/lib/references/pages.ts'
-import { captures, isBroken, linksOf, pagesIn } from '../markdown.ts'
+import { captures, isBroken, linksOf, pagesIn, slugOf } from '../markdown.ts'
 import { parse } from './command-tree.ts'
 
 const resolve = (file: string) => path.join(repositoryRoot, file)
@@ -79,18 +79,24 @@ it('mentions older releases only on the pages about releases', () => {
 })
 
 it('has every page and heading that messages, help, the dashboard, comments and examples refer to', () => {
-  const files = ['src', 'scripts', 'examples'].flatMap((folder) =>
+  const files = ['src', 'scripts', 'examples', '.github', '.ci'].flatMap((folder) =>
     readdirSync(resolve(folder), { recursive: true, encoding: 'utf8' }).map((name) => `${folder}/${name}`),
   )
-  const links = ['cluster.example.yaml', ...files.filter((file) => statSync(resolve(file)).isFile())].flatMap((from) =>
-    [...read(from).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)].map(([, file = '', anchor]) => ({
+  const sources = ['cluster.example.yaml', ...files.filter((file) => statSync(resolve(file)).isFile())]
+  // A message names a section by its anchor, or as: "Heading" in docs/PAGE.md.
+  const link = /(?:"([^"\n]+)" in )?\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g
+  const links = sources.flatMap((from) =>
+    [...read(from).matchAll(link)].map(([, heading, file = '', anchor]) => ({
       from,
       file,
-      anchor,
+      anchor: heading === undefined ? anchor : slugOf(heading),
     })),
   )
   expect(links.length).toBeGreaterThan(15)
-  expect(links.filter((link) => isBroken(repositoryRoot, link))).toEqual([])
+  expect(links.filter((found) => isBroken(repositoryRoot, found))).toEqual([])
+  // These two forms would escape the check above.
+  const withoutPath = /\$\{\w+\}#[a-z]+-[a-z]|" in the \w+ guide/
+  expect(sources.filter((file) => withoutPath.test(read(file)))).toEqual([])
 })
 
 /** Skips synopses, which have [optional] parts or a|b alternatives. */

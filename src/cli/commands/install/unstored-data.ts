@@ -69,7 +69,9 @@ function describe(found: readonly UnstoredFile[]): string {
       `  PLACE   ${place}`,
     ]),
     ...(others > 0
-      ? [`  and ${others} more; "Save data that lies below node_modules" in the upgrade guide lists all`]
+      ? [
+          `  and ${others} more; to list all, see docs/reference/operate/upgrade.md#save-data-that-lies-below-node_modules`,
+        ]
       : []),
     '1. Keep clients from writing to the server, and save each file:',
     '     sudo cat FILE >SAVED',

@@ -7,8 +7,7 @@ import { membersWith } from './quorum.ts'
 
 type Text = Pick<Problem, 'message' | 'advice'>
 
-const guide = 'docs/operate/backup-and-recovery.md'
-const steps = `The steps are in ${guide}#if-the-nodes-have-different-histories.`
+const steps = 'The steps are in docs/operate/backup-and-recovery.md#if-the-nodes-have-different-histories.'
 
 export function describeOtherHistory(member: string, history: OtherHistoryFacts, self: string): Text {
   const entries = `log entries ${history.firstIndex} to ${history.lastIndex}`
@@ -55,5 +54,5 @@ function recoveryAdvice(intactVoters: readonly string[], { members }: HealthFact
     candidates.length === 1
       ? `on ${candidates.join()}`
       : `on whichever of ${namesInWords(candidates)} has the newest data`
-  return `The cluster cannot repair that by itself. Stop all nodes, and run "quorate raft recover" ${where}. The steps are in ${guide}#lost-quorum.`
+  return `The cluster cannot repair that by itself. Stop all nodes, and run "quorate raft recover" ${where}. The steps are in docs/operate/backup-and-recovery.md#lost-quorum.`
 }
