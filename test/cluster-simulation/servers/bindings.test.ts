@@ -106,7 +106,10 @@ describe('a session', () => {
       await count()
       await cluster.time.sleep(500)
       const [{ id, pins }] = cluster.machines[0].parts.cluster.state.clientSessions()
-      const leader = leaderOf(cluster)
+      // The node that is cut off from the leader must still reach the node of the old pin.
+      const leader = cluster.machines.find((each) => each.id !== pins.get('s'))
+      if (leaderOf(cluster) !== leader) await cluster.admin('POST /raft/transfer', { to: leader.id, forward: true })
+      await cluster.time.sleep(500)
       const [behind, next] = cluster.machines.filter((each) => each !== leader && each.id !== pins.get('s'))
       const heal = cluster.network.cut([behind.id], [leader.id])
       leader.parts.servers.bindings.sessions.pin(id, 's', next.id)
