@@ -1,3 +1,5 @@
+import { Agent, fetch as fetchWithAgent } from 'undici'
+import { openPool } from './http-pool.ts'
 import { proxyAdvice } from './proxy-advice.ts'
 import { proxyVariable } from './proxy-settings.ts'
 
@@ -8,11 +10,10 @@ import { proxyVariable } from './proxy-settings.ts'
 export async function proxiedFetch(url: string, signal: AbortSignal): Promise<Response> {
   const { env } = process
   if (proxyVariable(env, 'https_proxy') + proxyVariable(env, 'http_proxy') === '') return fetch(url, { signal })
-  const [undici, { openPool }] = await Promise.all([import('undici'), import('./http-pool.ts')])
   // A redirect may lead to an origin with other settings.
-  const dispatcher = new undici.Agent({ factory: (origin) => openPool(String(origin), {}, env) })
+  const dispatcher = new Agent({ factory: (origin) => openPool(String(origin), {}, env) })
   try {
-    return await undici.fetch(url, { signal, dispatcher })
+    return await fetchWithAgent(url, { signal, dispatcher })
   } catch (error) {
     // Callers recognize a timeout or a cancellation by the error itself.
     if (!signal.aborted && error instanceof Error && URL.canParse(url))

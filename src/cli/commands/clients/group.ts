@@ -1,6 +1,7 @@
 /** `quorate group`: a group serves chosen tools of several servers at an endpoint of its own. */
 import path from 'node:path'
 import type { Command } from 'commander'
+import { stringify } from 'yaml'
 import { groupApply, groupDelete, groupList, groupShow } from '../../../features/clients/groups/operations.ts'
 import { groupNamePattern } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -69,11 +70,8 @@ async function show({ terminal, client, options }: Invocation<Options>, name: st
   const shown = await client.call(groupShow, { name })
   if (options.json === true) return printJson(terminal, shown)
   for (const warning of shown.warnings) warn(terminal, warning)
-  if (options.definition === true) {
-    // In the bundle, a dynamically imported CommonJS package has only a default export.
-    const { stringify } = (await import('yaml')).default
+  if (options.definition === true)
     return void terminal.stdout.write(harmless(terminal.stdout, stringify(shown.definition ?? {}, { lineWidth: 0 })))
-  }
   printPairs(terminal, [
     ['path', shown.path],
     ['source', shown.source],
