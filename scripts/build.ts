@@ -67,11 +67,11 @@ const modules = {
   // For packages in CommonJS.
   banner: { js: `import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);` },
 } satisfies BuildOptions
-const [dashboard, ...bundles] = await Promise.all([
+const [dashboard, scripts, ...bundles] = await Promise.all([
   buildDashboard(root, dist),
+  buildScripts({ ...modules, plugins: vendored }),
   // Chunks are as deep as the programs, so that the same relative paths work in both.
   build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]' }),
-  buildScripts({ ...modules, plugins: vendored }),
   build({
     ...modules,
     entryPoints: {
@@ -95,7 +95,7 @@ const [dashboard, ...bundles] = await Promise.all([
 ])
 // The demo server needs one of the many builds in sql.js, which loads this file from its own folder.
 await copyFile(path.join(root, 'node_modules/sql.js/dist/sql-wasm.wasm'), path.join(dist, 'vendor/sql-wasm.wasm'))
-writeInventory(root, dist, [dashboard, ...bundles.flat().map(({ metafile }) => metafile)])
+writeInventory(root, dist, [dashboard, ...scripts, ...bundles.map(({ metafile }) => metafile)])
 writeFileSync(path.join(dist, 'cli', buildIdFile), `${hashOfFiles(dist)}\n`)
 replaceFiles(dist, path.join(root, 'dist'))
 

@@ -89,7 +89,7 @@ it("leaves compiled code that belongs to root, and that the node's user loads", 
     vm.Script = class extends Script {
       constructor(code, options) {
         super(code, options)
-        if (options?.filename) require('fs').writeSync(2, require('path').basename(options.filename) + ' rejected: ' + this.cachedDataRejected + require('os').EOL)
+        if (options?.filename?.endsWith('.script')) require('fs').writeSync(2, require('path').basename(options.filename) + ' rejected: ' + this.cachedDataRejected + require('os').EOL)
       }
     }`
   await hosts[0].sh(`cat >/etc/quorate/spy.cjs <<'END'\n${spy}\nEND

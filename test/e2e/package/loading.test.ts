@@ -11,7 +11,8 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { api } from '../../../scripts/lib/workflow-api.ts'
 
-type Loaded = { files: string[]; bytes: number; evaluated: string[]; builtins: string[] }
+/** `chunks` has the first line of each chunk that was loaded from program.chunks. */
+type Loaded = { files: string[]; bytes: number; chunks: number[]; builtins: string[] }
 
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-loading-'))
 const copy = path.join(dir, 'a copy')
@@ -22,16 +23,24 @@ const matching = (names: string[], pattern: RegExp): string[] => names.filter((n
 let status: Loaded, bridge: Loaded, node: Loaded, consensus: Loaded
 let caches: string[][]
 
-/** The size of the lines that the script's source map attributes to our own source. */
+/** The size of the lines that the script's source map attributes to our own source, or to the code that joins its chunks. */
 function ownBytesOf(script: string): number {
   const map = new SourceMap(JSON.parse(readFileSync(`${script}.map`, 'utf8')))
   const lines = readFileSync(script, 'utf8').split('\n')
-  return lines.filter((_, line) => map.findEntry(line, 0).originalSource?.startsWith('../../src/')).join('\n').length
+  return lines
+    .filter((_, line) => /^(?:\.\.\/\.\.\/src\/|chunk:)/.test(map.findEntry(line, 0).originalSource))
+    .join('\n').length
 }
 
 /** Runs the commands in a fresh copy of the CLI, and returns the purposes of the code caches that exist after each. */
 async function cachesAfter(...commands: string[][]): Promise<string[][]> {
-  for (const name of ['package.json', 'dist/cli/package.json', 'dist/cli/main.js', 'dist/cli/program.script'])
+  for (const name of [
+    'package.json',
+    'dist/cli/package.json',
+    'dist/cli/main.js',
+    'dist/cli/program.script',
+    'dist/cli/program.chunks',
+  ])
     cpSync(path.join(repositoryRoot, name), path.join(copy, name))
   const cli = path.join(copy, 'dist/cli')
   const found: string[][] = []
@@ -64,9 +73,9 @@ afterAll(() => rmSync(dir, { recursive: true }))
 
 it('starts a node, and serves a write and a status, from a few files', () => {
   expect(node.files.length).toBeLessThan(10)
-  // The script holds all of our own source, which grows with each feature. A large library belongs in a file of its own.
+  // Our own source grows with each feature. A large library belongs in a module that loads on first use.
   expect(node.bytes - ownBytesOf(path.join(path.dirname(builtCli), 'program.script'))).toBeLessThan(1_100_000)
-  expect(node.evaluated).toContain('src/node/services.ts')
+  expect(node.chunks).toEqual([])
   expect(matching(consensus.files, /\.node$/)).toHaveLength(2)
   expect(consensus.files.length).toBeLessThan(10)
   expect(consensus.bytes).toBeLessThan(700_000)
@@ -75,18 +84,18 @@ it('starts a node, and serves a write and a status, from a few files', () => {
 it('leaves the features of a node that nobody uses unloaded', () => {
   expect(matching([...node.builtins, ...consensus.builtins], /undici/)).toEqual([])
   expect(matching(node.files, /vendor/)).toEqual([])
-  expect(matching(node.evaluated, /workflow-engine|policy-engine|sandbox\/sandbox\.ts|api\/oauth\/endpoints/)).toEqual(
-    [],
-  )
-  expect(matching(node.evaluated, /cli\/commands\//)).toEqual([
-    'src/cli/commands/setup/start.ts',
-    'src/cli/commands/setup/lost-address.ts',
-  ])
+  const { sources } = JSON.parse(readFileSync(path.join(path.dirname(builtCli), 'program.script.map'), 'utf8'))
+  expect(sources).toContain('../../src/node/services.ts')
+  expect(matching(sources, /(?:workflow|policy)-engine\.ts|sandbox\/sandbox\.ts|api\/oauth\/endpoints/)).toEqual([])
+  expect(
+    matching(sources, /cli\/commands\//)
+      .map((file) => path.basename(file))
+      .sort(),
+  ).toEqual(['cluster-views.ts', 'lost-address.ts', 'start.ts'])
 })
 
-it('loads only its own command for quorate status', () => {
-  expect(matching(status.evaluated, /cli\/commands\//)).toEqual(['src/cli/commands/cluster/cluster-views.ts'])
-  expect(matching(status.evaluated, /^src\/(?:node|cluster|state)\//)).toEqual([])
+it('runs quorate status from the script alone, without the parts of a node', () => {
+  expect(status.chunks).toEqual([])
   expect(status.files.map((file) => path.basename(file))).toEqual(['program.script', 'main.js'])
   expect(matching(status.builtins, /undici/)).toEqual([])
 })

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { beforeEach, expect, it, onTestFinished } from 'vitest'
 import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { api } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
 import { startProcess } from '../one-process.ts'
 
@@ -33,7 +34,7 @@ function reinstall(buildId?: string): void {
 }
 
 /** Starts a node through a link, as a command on PATH is started. */
-async function startNode(shell = ''): Promise<{ verdict(): Promise<Verdict>; end(): Promise<void> }> {
+async function startNode(shell = ''): Promise<{ url: string; verdict(): Promise<Verdict>; end(): Promise<void> }> {
   rmSync(at('quorate'), { force: true })
   symlinkSync(at('first/dist/cli/main.js'), at('quorate'))
   const config = { node: { id: 'n1', dataDir: at('data') }, cluster: { secret: 's'.repeat(32) } }
@@ -42,7 +43,7 @@ async function startNode(shell = ''): Promise<{ verdict(): Promise<Verdict>; end
   await node.waitReady()
   const verdict = async (): Promise<Verdict> =>
     ((await (await fetch(`${node.url}/v1/status`)).json()) as { verdict: Verdict }).verdict
-  return { verdict, end: () => node.end() }
+  return { url: node.url, verdict, end: () => node.end() }
 }
 
 const aboutProgram = ({ problems }: Verdict): Verdict['problems'] =>
@@ -85,4 +86,21 @@ it('warns only once the files differ from those that the node has started with',
   }
   rmSync(at('first'), { recursive: true })
   expect(aboutProgram(await node.verdict())).toMatchObject([{ advice: expect.stringContaining('"quorate start"') }])
+})
+
+it('loads the workflow engine after its files have been deleted', async () => {
+  installInto('first')
+  const node = await startNode()
+  rmSync(at('first/dist/cli'), { recursive: true })
+  await api(node, 'PUT /v1/workflows/nap', { steps: { nap: { sleepMs: 1 } } })
+  expect(await api(node, 'POST /v1/workflows/nap/runs?wait=true', {})).toMatchObject({ status: 'succeeded' })
+})
+
+it('refuses to run code from a file that has been overwritten', () => {
+  installInto('first')
+  const file = at('first/dist/cli/program.chunks')
+  writeFileSync(file, readFileSync(file).toReversed())
+  expect(() =>
+    execFileSync(process.execPath, [at('first/dist/cli/main.js'), 'kv', '--help'], { stdio: 'pipe' }),
+  ).toThrow(/program\.chunks is damaged or was overwritten/)
 })
