@@ -26,16 +26,21 @@ export function noteOf(schema: z.ZodType): KeyNote | undefined {
 
 type NumberRule = { readonly unit: string; readonly min: number; readonly max: number }
 
-export function wholeNumber(rule: About<number> & NumberRule): z.ZodDefault<z.ZodNumber> {
-  const schema = z.number().int().min(rule.min).max(rule.max).default(rule.default)
+export function wholeNumber(rule: About<number> & NumberRule): z.ZodDefault<z.ZodType<number, number>> {
+  const schema = wholeNumberIn(rule).default(rule.default)
   return noted(schema, { kind: 'number', about: rule.about, default: rule.default, expected: numberText(rule) })
 }
 
 export function optionalWholeNumber(
   rule: { readonly about: string } & NumberRule,
-): z.ZodDefault<z.ZodNullable<z.ZodNumber>> {
-  const schema = z.number().int().min(rule.min).max(rule.max).nullable().default(null)
+): z.ZodDefault<z.ZodNullable<z.ZodType<number, number>>> {
+  const schema = wholeNumberIn(rule).nullable().default(null)
   return noted(schema, { kind: 'number', about: rule.about, default: null, expected: numberText(rule) })
+}
+
+/** A chain of zod's own checks takes over three times the memory, for each of hundreds of keys. */
+function wholeNumberIn({ min, max }: Omit<NumberRule, 'unit'>): z.ZodType<number, number> {
+  return z.custom<number>((value) => Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max)
 }
 
 /** Rules for the kinds of text. */
@@ -50,7 +55,7 @@ export function oneOf(values: readonly string[]): { expected: string; test: (val
 export function optionalBytes(
   rule: { readonly about: string } & Omit<NumberRule, 'unit'>,
 ): z.ZodDefault<z.ZodType<number | null, unknown>> {
-  const number = z.number().int().min(rule.min).max(rule.max).nullable()
+  const number = wholeNumberIn(rule).nullable()
   const expected = `${numberText({ ...rule, unit: 'bytes' })}, or a size in KiB, MiB or GiB, for example 16GiB`
   const schema = z.preprocess(bytesOf, number).default(null)
   return noted(schema, { kind: 'number', about: rule.about, default: null, expected })

@@ -153,10 +153,31 @@ export type AuditRule = {
 
 export type AuditFields = { readonly target?: unknown; readonly run?: unknown; readonly roles?: unknown }
 
+type Declaration<Input extends z.ZodType, Output extends z.ZodType> = Omit<
+  Operation<Input, Output>,
+  'input' | 'output'
+> & {
+  readonly input: Input | (() => Input)
+  readonly output: Output | (() => Output)
+}
+
+/**
+ * A node uses few of its operations, and the schemas of all would take megabytes. So give each schema as a function,
+ * which is called on first use. For the same reason, put a large schema that several operations share in `z.lazy`.
+ */
 export function defineOperation<Input extends z.ZodType, Output extends z.ZodType>(
-  operation: Operation<Input, Output>,
+  declaration: Declaration<Input, Output>,
 ): Operation<Input, Output> {
-  return operation
+  let { input, output } = declaration
+  return {
+    ...declaration,
+    get input() {
+      return typeof input === 'function' ? (input = input()) : input
+    },
+    get output() {
+      return typeof output === 'function' ? (output = output()) : output
+    },
+  }
 }
 
 /**

@@ -5,7 +5,7 @@ import { targetHeaders, targetUrl } from './http-target.ts'
 
 const monthMs = 2_592_000_000
 
-function milliseconds(value: number, about: string, min = 0, max = monthMs): z.ZodDefault<z.ZodNumber> {
+function milliseconds(value: number, about: string, min = 0, max = monthMs): ReturnType<typeof wholeNumber> {
   return wholeNumber({ default: value, unit: 'ms', min, max, about })
 }
 

@@ -31,27 +31,32 @@ export const managedList = defineOperation({
   summary: 'List the objects that "quorate apply" manages, with their owners',
   method: 'GET',
   path: '/v1/managed',
-  input: z.strictObject({
-    kind: kind.optional(),
-    name: z.string().optional(),
-    owner: z.string().optional(),
-    ...pageInput,
-    consistency,
-  }),
-  output: z.object({
-    objects: z.array(
-      z.object({
-        kind,
-        name: z.string(),
-        owner: z.string().describe('The name of the set of files.'),
-        source,
-        exists: z.boolean().describe('False before it is created, and after it was deleted by hand.'),
-        prunable: z.boolean().describe('Whether the owner has created it or taken it over.'),
-      }),
-    ),
-    recordsSources: z.boolean().optional().describe('Whether a claim may have a source, which needs feature level 7.'),
-    ...pageOutput,
-  }),
+  input: () =>
+    z.strictObject({
+      kind: kind.optional(),
+      name: z.string().optional(),
+      owner: z.string().optional(),
+      ...pageInput,
+      consistency,
+    }),
+  output: () =>
+    z.object({
+      objects: z.array(
+        z.object({
+          kind,
+          name: z.string(),
+          owner: z.string().describe('The name of the set of files.'),
+          source,
+          exists: z.boolean().describe('False before it is created, and after it was deleted by hand.'),
+          prunable: z.boolean().describe('Whether the owner has created it or taken it over.'),
+        }),
+      ),
+      recordsSources: z
+        .boolean()
+        .optional()
+        .describe('Whether a claim may have a source, which needs feature level 7.'),
+      ...pageOutput,
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -63,23 +68,24 @@ export const managedClaim = defineOperation({
     'The caller needs the right to change each object. The claim of an object that does not exist ends if a request without this `owner` creates it.',
   method: 'POST',
   path: '/v1/managed/claim',
-  input: z.strictObject({
-    owner,
-    source,
-    objects: z
-      .array(
-        object.extend({
-          definition: z
-            .string()
-            .optional()
-            .describe('The definition of a group, used to check the permissions of the caller.'),
-        }),
-      )
-      .max(objectsPerRequestMax),
-    takeOver: z.boolean().default(false).describe('Also claims the objects of other owners, and makes all prunable.'),
-    dryRun: z.boolean().default(false).describe("Only checks the caller's rights."),
-  }),
-  output: z.object({ owner: z.string() }),
+  input: () =>
+    z.strictObject({
+      owner,
+      source,
+      objects: z
+        .array(
+          object.extend({
+            definition: z
+              .string()
+              .optional()
+              .describe('The definition of a group, used to check the permissions of the caller.'),
+          }),
+        )
+        .max(objectsPerRequestMax),
+      takeOver: z.boolean().default(false).describe('Also claims the objects of other owners, and makes all prunable.'),
+      dryRun: z.boolean().default(false).describe("Only checks the caller's rights."),
+    }),
+  output: () => z.object({ owner: z.string() }),
   permission: 'operate',
   mutates: true,
   audit,
@@ -91,8 +97,8 @@ export const managedRelease = defineOperation({
   description: 'The objects stay. The caller needs the right to change each.',
   method: 'POST',
   path: '/v1/managed/release',
-  input: z.strictObject({ owner, objects: z.array(object).max(objectsPerRequestMax) }),
-  output: z.object({ owner: z.string() }),
+  input: () => z.strictObject({ owner, objects: z.array(object).max(objectsPerRequestMax) }),
+  output: () => z.object({ owner: z.string() }),
   permission: 'operate',
   mutates: true,
   audit,

@@ -11,17 +11,19 @@ const section = z.enum(settingSections)
 const names = z.array(z.string())
 const revision = z.int().describe('The log index of the last change of any section, or 0. For `ifRevision`.')
 
-const change = z.object({
-  section: z.string(),
-  name: z.string().nullable().describe('Of a role or a policy.'),
-  action: z.enum(['add', 'change', 'remove', 'reorder']),
-  keys: names.describe('The keys whose values differ, for `change`.'),
-  affects: z.object({
-    keys: names.describe(`The names of at most ${affectedKeysMax} API keys.`),
-    keyCount: z.int(),
-    tokens: z.boolean().describe('Whether it may affect people who sign in at the issuer.'),
+const change = z.lazy(() =>
+  z.object({
+    section: z.string(),
+    name: z.string().nullable().describe('Of a role or a policy.'),
+    action: z.enum(['add', 'change', 'remove', 'reorder']),
+    keys: names.describe('The keys whose values differ, for `change`.'),
+    affects: z.object({
+      keys: names.describe(`The names of at most ${affectedKeysMax} API keys.`),
+      keyCount: z.int(),
+      tokens: z.boolean().describe('Whether it may affect people who sign in at the issuer.'),
+    }),
   }),
-})
+)
 
 const outcome = z.object({
   revision,
@@ -50,28 +52,29 @@ export const settingsShow = defineOperation({
   summary: 'Show the settings in force, and where each comes from',
   method: 'GET',
   path: '/v1/settings',
-  input: z.strictObject({ consistency }),
-  output: z.object({
-    revision,
-    settings: z.array(
-      z.object({
-        key: z.string().describe('For example `auth.roles.analyst` or `alerts`.'),
-        section: z.string(),
-        name: z.string().nullable().describe('Of a role or a policy.'),
-        value: z.unknown().describe('Without defaults and secrets. Null if its node does not answer.'),
-        source: z.enum(['stored', 'file', 'lost-file']),
-        nodes: names.describe("The nodes whose file has this value. A file's `alerts` and `llm` apply only there."),
-        stored: z.enum(['no', 'same', 'different']).describe('Whether the cluster also stores it.'),
-      }),
-    ),
-    stored: z
-      .partialRecord(section, z.unknown())
-      .describe('The stored sections as they were given. `[stored]` stands for a secret.'),
-    departures: z
-      .array(z.object({ node: z.string(), settings: names }))
-      .describe("What only a member's file has, and its removal would take away."),
-    warnings: names,
-  }),
+  input: () => z.strictObject({ consistency }),
+  output: () =>
+    z.object({
+      revision,
+      settings: z.array(
+        z.object({
+          key: z.string().describe('For example `auth.roles.analyst` or `alerts`.'),
+          section: z.string(),
+          name: z.string().nullable().describe('Of a role or a policy.'),
+          value: z.unknown().describe('Without defaults and secrets. Null if its node does not answer.'),
+          source: z.enum(['stored', 'file', 'lost-file']),
+          nodes: names.describe("The nodes whose file has this value. A file's `alerts` and `llm` apply only there."),
+          stored: z.enum(['no', 'same', 'different']).describe('Whether the cluster also stores it.'),
+        }),
+      ),
+      stored: z
+        .partialRecord(section, z.unknown())
+        .describe('The stored sections as they were given. `[stored]` stands for a secret.'),
+      departures: z
+        .array(z.object({ node: z.string(), settings: names }))
+        .describe("What only a member's file has, and its removal would take away."),
+      warnings: names,
+    }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: false,
@@ -85,7 +88,7 @@ export const settingsSet = defineOperation({
     'The body is the value of the section, as in a file. `${NAME}` is never expanded. `[stored]` in place of a secret keeps the stored one.',
   method: 'PUT',
   path: '/v1/settings/{section}',
-  input: z.strictObject({ section, value: z.unknown(), ...conditions }),
+  input: () => z.strictObject({ section, value: z.unknown(), ...conditions }),
   query: ['dryRun', 'ifRevision'],
   body: { field: 'value', format: 'json' },
   bodyRequired: true,
@@ -99,7 +102,7 @@ export const settingsDelete = defineOperation({
   summary: 'Delete one stored section of the settings',
   method: 'DELETE',
   path: '/v1/settings/{section}',
-  input: z.strictObject({ section, ...conditions }),
+  input: () => z.strictObject({ section, ...conditions }),
   audit: { fields: (input) => ({ target: targetOf([input['section']], input) }) },
   proposes: (input) => ({ settings: { [input.section]: null } }),
 })
@@ -110,11 +113,12 @@ export const settingsUpdate = defineOperation({
   summary: 'Store or delete several sections of the settings at one moment',
   method: 'PATCH',
   path: '/v1/settings',
-  input: z.strictObject({
-    sections: z.partialRecord(section, z.unknown()).describe('Each replaces its section. Null deletes it.'),
-    owner: managingOwner,
-    ...conditions,
-  }),
+  input: () =>
+    z.strictObject({
+      sections: z.partialRecord(section, z.unknown()).describe('Each replaces its section. Null deletes it.'),
+      owner: managingOwner,
+      ...conditions,
+    }),
   bodyBytesMax: settingSections.length * sectionBytesMax,
   audit: {
     hidesArguments: true,
@@ -130,12 +134,13 @@ export const settingsAdopt = defineOperation({
   description: 'It adopts no API key. A lost file then no longer wins over what is stored.',
   method: 'POST',
   path: '/v1/settings/adopt',
-  input: z.strictObject({
-    node: nodeId.optional().describe('Default: the node that receives the request.'),
-    discard: z.boolean().default(false).describe("Ends what the node's lost file has declared, and stores nothing."),
-    dryRun: conditions.dryRun,
-  }),
-  output: outcome.extend({ node: z.string() }),
+  input: () =>
+    z.strictObject({
+      node: nodeId.optional().describe('Default: the node that receives the request.'),
+      discard: z.boolean().default(false).describe("Ends what the node's lost file has declared, and stores nothing."),
+      dryRun: conditions.dryRun,
+    }),
+  output: () => outcome.extend({ node: z.string() }),
   audit: { fields: (input, output) => ({ target: targetOf([input['node'] ?? Object(output).node], input) }) },
 })
 

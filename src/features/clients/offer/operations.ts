@@ -15,20 +15,21 @@ export const offerShow = defineOperation({
   description: 'Every principal with a role may use this operation.',
   method: 'GET',
   path: '/v1/offer',
-  input: z.strictObject({}),
-  output: z.object({
-    servers: z
-      .array(z.object({ name: z.string(), description: z.string().nullable(), ...counts }))
-      .describe('Those at `/mcp`. The description is `metadata.description`.'),
-    groups: z.array(
-      z.object({
-        name: z.string(),
-        discovery: z.enum(['list', 'search']),
-        servers: z.array(z.string()),
-        ...counts,
-      }),
-    ),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      servers: z
+        .array(z.object({ name: z.string(), description: z.string().nullable(), ...counts }))
+        .describe('Those at `/mcp`. The description is `metadata.description`.'),
+      groups: z.array(
+        z.object({
+          name: z.string(),
+          discovery: z.enum(['list', 'search']),
+          servers: z.array(z.string()),
+          ...counts,
+        }),
+      ),
+    }),
   permission: 'discover',
   mutates: false,
 })

@@ -17,14 +17,16 @@ export const resourceContents = z.array(
   z.object({ uri: optionalText, mimeType: optionalText, text: optionalText, blob: optionalText }),
 )
 
-const gatheredServer = z.object({
-  name: z.string(),
-  priority: z.number(),
-  domains: z.array(z.string()),
-  capabilities: z.union([z.array(z.string()), z.record(z.string(), z.unknown())]),
-  resources: z.array(listedResource.extend({ contents: resourceContents })),
-  durationMs: z.number(),
-})
+const gatheredServer = z.lazy(() =>
+  z.object({
+    name: z.string(),
+    priority: z.number(),
+    domains: z.array(z.string()),
+    capabilities: z.union([z.array(z.string()), z.record(z.string(), z.unknown())]),
+    resources: z.array(listedResource.extend({ contents: resourceContents })),
+    durationMs: z.number(),
+  }),
+)
 export type GatheredServer = View<typeof gatheredServer>
 export type GatheredResource = GatheredServer['resources'][number]
 
@@ -57,11 +59,12 @@ export const resourceGather = defineOperation({
   summary: 'List and read the current resources of all servers, in priority order',
   method: 'POST',
   path: '/v1/resources/gather',
-  input: z.strictObject({
-    ...gatherScope,
-    timeoutMs: integerBetween(1, 600_000).optional().describe('The time allowed for each server.'),
-  }),
-  output: z.object({ servers: z.array(gatheredServer), failures: gatherFailures }),
+  input: () =>
+    z.strictObject({
+      ...gatherScope,
+      timeoutMs: integerBetween(1, 600_000).optional().describe('The time allowed for each server.'),
+    }),
+  output: () => z.object({ servers: z.array(gatheredServer), failures: gatherFailures }),
   permission: 'use',
   mutates: false,
   drain: 'wait',
@@ -76,12 +79,13 @@ export const resourceResolve = defineOperation({
   description: 'Searches resource names and the keys of JSON resources, five levels deep. Tolerates case and typos.',
   method: 'POST',
   path: '/v1/resources/resolve',
-  input: z.strictObject({
-    name: z.string().min(1).max(1000),
-    ...gatherScope,
-    threshold: z.number().min(0).max(1).optional().describe('The lowest acceptable score. Default: 0.8.'),
-  }),
-  output: resolution.extend({ failures: gatherFailures }),
+  input: () =>
+    z.strictObject({
+      name: z.string().min(1).max(1000),
+      ...gatherScope,
+      threshold: z.number().min(0).max(1).optional().describe('The lowest acceptable score. Default: 0.8.'),
+    }),
+  output: () => resolution.extend({ failures: gatherFailures }),
   permission: 'use',
   mutates: false,
   drain: 'wait',
@@ -97,10 +101,11 @@ export const resourceRead = defineOperation({
   summary: 'Read a resource',
   method: 'POST',
   path: '/v1/resources/read',
-  input: z.strictObject({
-    uri: z.string().min(1).max(8192),
-    server: z.string().optional().describe('Default: the highest-ranking server that has the URI.'),
-  }),
+  input: () =>
+    z.strictObject({
+      uri: z.string().min(1).max(8192),
+      server: z.string().optional().describe('Default: the highest-ranking server that has the URI.'),
+    }),
   output: serverResult,
   permission: 'use',
   mutates: false,
@@ -114,7 +119,7 @@ export const promptGet = defineOperation({
   summary: 'Render a prompt by its public name',
   method: 'POST',
   path: '/v1/prompts/{name}/get',
-  input: z.strictObject({ name: z.string(), arguments: z.record(z.string(), z.string()).default({}) }),
+  input: () => z.strictObject({ name: z.string(), arguments: z.record(z.string(), z.string()).default({}) }),
   output: serverResult,
   permission: 'use',
   mutates: false,

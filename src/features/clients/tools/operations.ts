@@ -13,8 +13,8 @@ export const toolList = defineOperation({
   summary: 'List the tools of all servers',
   method: 'GET',
   path: '/v1/tools',
-  input: z.strictObject({}),
-  output: z.object({ tools: namedEntries }),
+  input: () => z.strictObject({}),
+  output: () => z.object({ tools: namedEntries }),
   permission: 'discover',
   mutates: false,
 })
@@ -25,8 +25,8 @@ export const promptList = defineOperation({
   summary: 'List the prompts of all servers',
   method: 'GET',
   path: '/v1/prompts',
-  input: z.strictObject({}),
-  output: z.object({ prompts: namedEntries }),
+  input: () => z.strictObject({}),
+  output: () => z.object({ prompts: namedEntries }),
   permission: 'discover',
   mutates: false,
 })
@@ -37,11 +37,12 @@ export const resourceList = defineOperation({
   summary: 'List the resources and resource templates of all servers',
   method: 'GET',
   path: '/v1/resources',
-  input: z.strictObject({}),
-  output: z.object({
-    resources: z.array(z.object({ uri: z.string(), ...entry })),
-    resourceTemplates: z.array(z.object({ uriTemplate: z.string(), ...entry })),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      resources: z.array(z.object({ uri: z.string(), ...entry })),
+      resourceTemplates: z.array(z.object({ uriTemplate: z.string(), ...entry })),
+    }),
   permission: 'discover',
   mutates: false,
 })
@@ -51,18 +52,19 @@ export const toolCall = defineOperation({
   summary: 'Call a tool by its public name',
   method: 'POST',
   path: '/v1/tools/{name}/call',
-  input: z.strictObject({
-    name: z.string(),
-    arguments: rawJsonObject.optional(),
-    idempotencyKey: z
-      .string()
-      .min(1)
-      .max(255)
-      .optional()
-      .describe('Calls with the same key run once and get the same answer.'),
-    timeoutMs: integerBetween(1, 3_600_000).nullable().default(null).describe("Default: the server's timeout."),
-  }),
-  output: z.object({ result: rawJsonObject.describe("The server's result, which may have `isError`.") }),
+  input: () =>
+    z.strictObject({
+      name: z.string(),
+      arguments: rawJsonObject.optional(),
+      idempotencyKey: z
+        .string()
+        .min(1)
+        .max(255)
+        .optional()
+        .describe('Calls with the same key run once and get the same answer.'),
+      timeoutMs: integerBetween(1, 3_600_000).nullable().default(null).describe("Default: the server's timeout."),
+    }),
+  output: () => z.object({ result: rawJsonObject.describe("The server's result, which may have `isError`.") }),
   permission: 'use',
   mutates: true,
   charge: 'calls',
@@ -83,10 +85,11 @@ export const toolShow = defineOperation({
   summary: 'Show the definition of a tool',
   method: 'GET',
   path: '/v1/tools/{name}',
-  input: z.strictObject({ name: z.string() }),
-  output: namedEntries.element.extend({
-    readOnly: z.boolean().describe('Whether the operator marks the tool as read-only and allows retries.'),
-  }),
+  input: () => z.strictObject({ name: z.string() }),
+  output: () =>
+    namedEntries.element.extend({
+      readOnly: z.boolean().describe('Whether the operator marks the tool as read-only and allows retries.'),
+    }),
   permission: 'discover',
   mutates: false,
   entry: { list: 'tools', field: 'name', isConcealed: true },
@@ -100,12 +103,13 @@ export const toolSearch = defineOperation({
   method: 'GET',
   path: '/v1/tools',
   selectedBy: 'query',
-  input: z.strictObject({
-    query: z.string().trim().min(1, 'the query is empty').max(2000).describe('Words that describe the task.'),
-    server: z.string().optional().describe('Search only this server.'),
-    limit: integerBetween(1, 1000).default(10),
-  }),
-  output: z.object({ tools: z.array(namedEntries.element.extend({ score: z.number() })), total: z.int() }),
+  input: () =>
+    z.strictObject({
+      query: z.string().trim().min(1, 'the query is empty').max(2000).describe('Words that describe the task.'),
+      server: z.string().optional().describe('Search only this server.'),
+      limit: integerBetween(1, 1000).default(10),
+    }),
+  output: () => z.object({ tools: z.array(namedEntries.element.extend({ score: z.number() })), total: z.int() }),
   permission: 'discover',
   mutates: false,
   tool: { name: 'search_tools', tier: 'read' },

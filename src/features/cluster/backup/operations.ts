@@ -9,7 +9,7 @@ export const snapshotSave = defineOperation({
   summary: 'Download a snapshot of the replicated state',
   method: 'GET',
   path: '/v1/snapshot',
-  input: z.strictObject({ consistency }),
+  input: () => z.strictObject({ consistency }),
   output: byteStream,
   permission: 'admin',
   mutates: false,

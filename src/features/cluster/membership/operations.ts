@@ -41,8 +41,8 @@ export const nodeList = defineOperation({
   summary: 'List the nodes with their liveness, roles and load',
   method: 'GET',
   path: '/v1/members',
-  input: z.strictObject({}),
-  output: z.object({ members: z.array(memberSchema) }),
+  input: () => z.strictObject({}),
+  output: () => z.object({ members: z.array(memberSchema) }),
   permission: 'read',
   mutates: false,
   tool: { name: 'list_nodes', tier: 'read' },
@@ -67,7 +67,7 @@ export const nodeUndrain = defineOperation({
   summary: 'Cancel a drain or a pending leave',
   method: 'DELETE',
   path: '/v1/nodes/{id}/drain',
-  input: z.strictObject({ id: nodeId }),
+  input: () => z.strictObject({ id: nodeId }),
   output: desiredState,
   permission: 'operate',
   mutates: true,
@@ -91,13 +91,14 @@ export const nodeRemove = defineOperation({
   summary: 'Remove a dead node from the cluster',
   method: 'DELETE',
   path: '/v1/nodes/{id}',
-  input: z.strictObject({
-    id: nodeId,
-    force: z
-      .boolean()
-      .default(false)
-      .describe('Remove it even if it is alive, or may hold a needed copy of stored data.'),
-  }),
+  input: () =>
+    z.strictObject({
+      id: nodeId,
+      force: z
+        .boolean()
+        .default(false)
+        .describe('Remove it even if it is alive, or may hold a needed copy of stored data.'),
+    }),
   output: changed,
   permission: 'admin',
   mutates: true,
@@ -118,7 +119,7 @@ export const raftStatus = defineOperation({
   summary: "Show this node's Raft state",
   method: 'GET',
   path: '/v1/raft',
-  input: z.strictObject({}),
+  input: () => z.strictObject({}),
   output: raftSchema,
   permission: 'read',
   mutates: false,
@@ -129,11 +130,12 @@ export const raftTransfer = defineOperation({
   summary: 'Transfer leadership',
   method: 'POST',
   path: '/v1/raft/transfer',
-  input: z.strictObject({
-    to: nodeId.nullable().default(null).describe('Default: the most up-to-date voter.'),
-    forward: z.boolean().optional().describe('Pass the request on if this node is not the leader.'),
-  }),
-  output: z.object({ leader: z.string() }),
+  input: () =>
+    z.strictObject({
+      to: nodeId.nullable().default(null).describe('Default: the most up-to-date voter.'),
+      forward: z.boolean().optional().describe('Pass the request on if this node is not the leader.'),
+    }),
+  output: () => z.object({ leader: z.string() }),
   permission: 'operate',
   mutates: true,
   description:
@@ -146,11 +148,12 @@ export const raftAddLearner = defineOperation({
   summary: 'Add a learner',
   method: 'POST',
   path: '/v1/raft/learners',
-  input: z.strictObject({
-    id: nodeId,
-    address: raftAddress.nullable().default(null),
-    promote: z.boolean().default(false).describe('Promote it once it has the log and the stored data.'),
-  }),
+  input: () =>
+    z.strictObject({
+      id: nodeId,
+      address: raftAddress.nullable().default(null),
+      promote: z.boolean().default(false).describe('Promote it once it has the log and the stored data.'),
+    }),
   output: changed,
   permission: 'admin',
   mutates: true,
@@ -162,7 +165,7 @@ export const raftPromote = defineOperation({
   summary: 'Promote a learner to voter',
   method: 'POST',
   path: '/v1/raft/promote',
-  input: z.strictObject({ id: nodeId }),
+  input: () => z.strictObject({ id: nodeId }),
   output: changed,
   permission: 'admin',
   mutates: true,
@@ -174,10 +177,11 @@ export const raftRemove = defineOperation({
   summary: 'Remove a voter or learner, even a live one',
   method: 'DELETE',
   path: '/v1/raft/members/{id}',
-  input: z.strictObject({
-    id: nodeId,
-    force: z.boolean().optional().describe('Remove it even if it may hold a needed copy of stored data.'),
-  }),
+  input: () =>
+    z.strictObject({
+      id: nodeId,
+      force: z.boolean().optional().describe('Remove it even if it may hold a needed copy of stored data.'),
+    }),
   output: changed,
   permission: 'admin',
   mutates: true,
@@ -189,8 +193,8 @@ export const tokenList = defineOperation({
   summary: 'List the join tokens, without their secrets',
   method: 'GET',
   path: '/v1/tokens',
-  input: z.strictObject({}),
-  output: z.object({ tokens: z.array(tokenSchema) }),
+  input: () => z.strictObject({}),
+  output: () => z.object({ tokens: z.array(tokenSchema) }),
   permission: 'admin',
   mutates: false,
 })
@@ -200,20 +204,21 @@ export const tokenCreate = defineOperation({
   summary: 'Create a join token',
   method: 'POST',
   path: '/v1/tokens',
-  input: z.strictObject({
-    expiresInMs: integerBetween(joinTokenLifetimeMinMs, joinTokenLifetimeMaxMs)
-      .nullish()
-      .describe('Default: one hour.'),
-    uses: integerBetween(1, joinTokenUsesMax).nullish().describe('Default: 1.'),
-    note: z
-      .string(`expected a string of at most ${joinTokenNoteMax} characters`)
-      .refine((text) => text.length <= joinTokenNoteMax)
-      .nullish(),
-    replace: z
-      .string()
-      .nullish()
-      .describe('A dead member. It is replaced as by `node.replace`, and the link admits one machine under its id.'),
-  }),
+  input: () =>
+    z.strictObject({
+      expiresInMs: integerBetween(joinTokenLifetimeMinMs, joinTokenLifetimeMaxMs)
+        .nullish()
+        .describe('Default: one hour.'),
+      uses: integerBetween(1, joinTokenUsesMax).nullish().describe('Default: 1.'),
+      note: z
+        .string(`expected a string of at most ${joinTokenNoteMax} characters`)
+        .refine((text) => text.length <= joinTokenNoteMax)
+        .nullish(),
+      replace: z
+        .string()
+        .nullish()
+        .describe('A dead member. It is replaced as by `node.replace`, and the link admits one machine under its id.'),
+    }),
   output: createdTokenSchema,
   permission: 'admin',
   mutates: true,
@@ -225,7 +230,8 @@ export const tokenRevoke = defineOperation({
   summary: 'Revoke a join token',
   method: 'DELETE',
   path: '/v1/tokens/{id}',
-  input: z.strictObject({ id: z.string().refine(isJoinTokenId, 'expected a join token id: 16 hexadecimal digits') }),
+  input: () =>
+    z.strictObject({ id: z.string().refine(isJoinTokenId, 'expected a join token id: 16 hexadecimal digits') }),
   output: changed,
   permission: 'admin',
   mutates: true,

@@ -50,11 +50,12 @@ export const alertList = defineOperation({
   description: 'Works without a quorum. `/v1/events` sends `alert-firing` and `alert-resolved`.',
   method: 'GET',
   path: '/v1/alerts',
-  input: z.strictObject({
-    state: z.enum([...alertSchema.shape.state.options, 'all']).default('firing'),
-    rule: rule.optional(),
-  }),
-  output: z.object({ alerts: z.array(alertSchema) }),
+  input: () =>
+    z.strictObject({
+      state: z.enum([...alertSchema.shape.state.options, 'all']).default('firing'),
+      rule: rule.optional(),
+    }),
+  output: () => z.object({ alerts: z.array(alertSchema) }),
   permission: 'read',
   mutates: false,
 })
@@ -64,8 +65,8 @@ export const alertTest = defineOperation({
   summary: "Send a test notification to this node's alert webhook",
   method: 'POST',
   path: '/v1/alerts/test',
-  input: z.strictObject({}),
-  output: z.object({ delivered: z.literal(true) }),
+  input: () => z.strictObject({}),
+  output: () => z.object({ delivered: z.literal(true) }),
   permission: 'operate',
   mutates: true,
 })

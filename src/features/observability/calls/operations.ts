@@ -10,17 +10,19 @@ const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'u
 const code = z.string().nullable().describe('An error code, `tool-error`, or the JSON-RPC code of the server.')
 const error = z.string().nullable().describe('Masked. Null without an error, or if `isRestricted`.')
 
-const attempt = z.object({
-  replica: z.string(),
-  server: z.string().optional().describe('Set at a fallback.'),
-  reason: z
-    .string()
-    .optional()
-    .describe('Why this replica was chosen, in words that may change. Absent if not recorded.'),
-  outcome,
-  code,
-  error,
-})
+const attempt = z.lazy(() =>
+  z.object({
+    replica: z.string(),
+    server: z.string().optional().describe('Set at a fallback.'),
+    reason: z
+      .string()
+      .optional()
+      .describe('Why this replica was chosen, in words that may change. Absent if not recorded.'),
+    outcome,
+    code,
+    error,
+  }),
+)
 export type AttemptView = View<typeof attempt>
 
 const callSchema = z.object({
@@ -93,23 +95,27 @@ export const callList = defineOperation({
   description: `${rights} The filters \`server\`, \`tool\` and \`principal\` accept \`*\`. Works without a quorum.`,
   method: 'GET',
   path: '/v1/calls',
-  input: callFilter.extend({
-    from: time.describe('An age such as 15m, an ISO 8601 time or a Unix time.'),
-    to: time,
-    ...pageInput,
-  }),
-  output: z.object({
-    calls: z.array(callSchema),
-    unreachable: z.array(z.string()).describe('Nodes that did not answer, or run an older release.'),
-    disabled: z.array(z.string()).describe('Nodes with `calls.enabled: false`.'),
-    gaps: z.array(gap).describe('Where, when and why calls may be missing from this page. Empty if it is complete.'),
-    cancelled: z
-      .number()
-      .optional()
-      .describe(`With \`outcome=failed\`: how many cancelled calls the whole list omits, up to ${cancelledCountMax}.`),
-    ...namesOutput,
-    ...pageOutput,
-  }),
+  input: () =>
+    callFilter.extend({
+      from: time.describe('An age such as 15m, an ISO 8601 time or a Unix time.'),
+      to: time,
+      ...pageInput,
+    }),
+  output: () =>
+    z.object({
+      calls: z.array(callSchema),
+      unreachable: z.array(z.string()).describe('Nodes that did not answer, or run an older release.'),
+      disabled: z.array(z.string()).describe('Nodes with `calls.enabled: false`.'),
+      gaps: z.array(gap).describe('Where, when and why calls may be missing from this page. Empty if it is complete.'),
+      cancelled: z
+        .number()
+        .optional()
+        .describe(
+          `With \`outcome=failed\`: how many cancelled calls the whole list omits, up to ${cancelledCountMax}.`,
+        ),
+      ...namesOutput,
+      ...pageOutput,
+    }),
   principals: { field: 'principal', shownIn: ({ calls }) => calls.map(({ principal }) => principal) },
   permission: 'discover',
   mutates: false,
@@ -123,7 +129,7 @@ export const callWatch = defineOperation({
   method: 'GET',
   path: '/v1/calls',
   selectedBy: 'follow',
-  input: callFilter.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
+  input: () => callFilter.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
   output: eventStream,
   principals: { field: 'principal' },
   permission: 'discover',
@@ -136,13 +142,14 @@ export const callShow = defineOperation({
   description: rights,
   method: 'GET',
   path: '/v1/calls/{id}',
-  input: z.strictObject({
-    id: z
-      .string()
-      .max(512)
-      .describe('A call id, or a trace id for the latest failed or else the latest call of that trace.'),
-  }),
-  output: callDetail.extend(namesOutput),
+  input: () =>
+    z.strictObject({
+      id: z
+        .string()
+        .max(512)
+        .describe('A call id, or a trace id for the latest failed or else the latest call of that trace.'),
+    }),
+  output: () => callDetail.extend(namesOutput),
   principals: { shownIn: ({ principal }) => [principal] },
   permission: 'discover',
   mutates: false,

@@ -12,11 +12,13 @@ import { eventStream } from '../../../operations/streams.ts'
 import { nodeId, timestamp } from '../../../operations/fields.ts'
 import { alertSchema } from '../alerts/operations.ts'
 
-const stateCheck = z.object({
-  index: z.int().describe('The index at which the voters last compared their state digests, or 0.'),
-  agreed: z.array(z.string()).describe('The majority that has the same digest.'),
-  diverged: z.array(z.string()).describe('The other voters that reported a digest.'),
-})
+const stateCheck = z.lazy(() =>
+  z.object({
+    index: z.int().describe('The index at which the voters last compared their state digests, or 0.'),
+    agreed: z.array(z.string()).describe('The majority that has the same digest.'),
+    diverged: z.array(z.string()).describe('The other voters that reported a digest.'),
+  }),
+)
 
 const link = z.object({
   from: z.string(),
@@ -26,15 +28,17 @@ const link = z.object({
   message: z.string(),
 })
 
-const topologyLink = z.object({
-  from: z.string(),
-  to: z.string(),
-  roundTripMs: z
-    .number()
-    .nullable()
-    .describe('The lowest recent one. Null if it is not measured, or the link is broken.'),
-  callsPerSecond: z.number().describe('Forwarded in either direction, in the last seconds.'),
-})
+const topologyLink = z.lazy(() =>
+  z.object({
+    from: z.string(),
+    to: z.string(),
+    roundTripMs: z
+      .number()
+      .nullable()
+      .describe('The lowest recent one. Null if it is not measured, or the link is broken.'),
+    callsPerSecond: z.number().describe('Forwarded in either direction, in the last seconds.'),
+  }),
+)
 export type TopologyLink = View<typeof topologyLink>
 
 const status = z.object({
@@ -63,38 +67,44 @@ const status = z.object({
 })
 export type StatusView = View<typeof status>
 
-const problem = z.object({
-  kind: z.enum(['node', 'link', 'cluster', 'server']),
-  subject: z.string().describe('A node id, FROM/TO/PORT, `cluster` or a server name.'),
-  severity: z.enum(['critical', 'warning']).describe('A cluster that has only warnings is healthy.'),
-  message: z.string(),
-  advice: z.string().describe('The next step.'),
-  since: timestamp.nullable().describe('Null if this node does not know when it began.'),
-})
+const problem = z.lazy(() =>
+  z.object({
+    kind: z.enum(['node', 'link', 'cluster', 'server']),
+    subject: z.string().describe('A node id, FROM/TO/PORT, `cluster` or a server name.'),
+    severity: z.enum(['critical', 'warning']).describe('A cluster that has only warnings is healthy.'),
+    message: z.string(),
+    advice: z.string().describe('The next step.'),
+    since: timestamp.nullable().describe('Null if this node does not know when it began.'),
+  }),
+)
 export type Problem = View<typeof problem>
 
-const verdict = z.object({
-  summary: z.string().describe('For people. It begins with `Healthy`, `Degraded` or `Unavailable`.'),
-  state: z
-    .enum(['healthy', 'degraded', 'unavailable'])
-    .describe(
-      '`unavailable`: writes through this node fail. `degraded`: something is down, or makes correct requests fail.',
-    ),
-  failureTolerance: z
-    .int()
-    .nullable()
-    .describe(
-      'How many more nodes may fail before writes stop, or stored data may have no copy left. Null without a leader.',
-    ),
-  problems: z.array(problem).describe('Up to 100. Critical ones come first, and causes before their consequences.'),
-})
+const verdict = z.lazy(() =>
+  z.object({
+    summary: z.string().describe('For people. It begins with `Healthy`, `Degraded` or `Unavailable`.'),
+    state: z
+      .enum(['healthy', 'degraded', 'unavailable'])
+      .describe(
+        '`unavailable`: writes through this node fail. `degraded`: something is down, or makes correct requests fail.',
+      ),
+    failureTolerance: z
+      .int()
+      .nullable()
+      .describe(
+        'How many more nodes may fail before writes stop, or stored data may have no copy left. Null without a leader.',
+      ),
+    problems: z.array(problem).describe('Up to 100. Critical ones come first, and causes before their consequences.'),
+  }),
+)
 export type Verdict = View<typeof verdict>
 
-const caller = z.object({
-  caller: z.string().describe('A principal, or the address of a client without one.'),
-  requestsPerSecond: z.number(),
-  refusedPerSecond: z.number().describe('Those that the node has refused because it was overloaded.'),
-})
+const caller = z.lazy(() =>
+  z.object({
+    caller: z.string().describe('A principal, or the address of a client without one.'),
+    requestsPerSecond: z.number(),
+    refusedPerSecond: z.number().describe('Those that the node has refused because it was overloaded.'),
+  }),
+)
 export type CallerView = View<typeof caller>
 
 const readiness = z.object({ ready: z.boolean(), reasons: z.array(z.string()) })
@@ -105,19 +115,20 @@ export const clusterStatus = defineOperation({
   summary: 'Show the health of the cluster, with its problems, leader and members',
   method: 'GET',
   path: '/v1/status',
-  input: z.strictObject({}),
-  output: z.object({
-    verdict,
-    ...status.shape,
-    members: z.array(memberSchema),
-    topology: z
-      .array(topologyLink)
-      .describe('Each pair of live members. At most 120: broken links first, then the busiest.'),
-    alerts: z.array(alertSchema).describe('The firing alerts whose condition still holds.'),
-    callers: z
-      .array(caller)
-      .describe('Who has sent this node the most work in the last 10 to 20 seconds. At most ten.'),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      verdict,
+      ...status.shape,
+      members: z.array(memberSchema),
+      topology: z
+        .array(topologyLink)
+        .describe('Each pair of live members. At most 120: broken links first, then the busiest.'),
+      alerts: z.array(alertSchema).describe('The firing alerts whose condition still holds.'),
+      callers: z
+        .array(caller)
+        .describe('Who has sent this node the most work in the last 10 to 20 seconds. At most ten.'),
+    }),
   permission: 'read',
   mutates: false,
   tool: { name: 'cluster_status', tier: 'read' },
@@ -128,7 +139,7 @@ export const clusterEvents = defineOperation({
   summary: 'Stream cluster events as this node sees them',
   method: 'GET',
   path: '/v1/events',
-  input: z.strictObject({}),
+  input: () => z.strictObject({}),
   output: eventStream,
   permission: 'read',
   mutates: false,
@@ -140,7 +151,7 @@ export const nodeReady = defineOperation({
   summary: 'Check whether this node is ready to serve',
   method: 'GET',
   path: '/readyz',
-  input: z.strictObject({}),
+  input: () => z.strictObject({}),
   output: readiness,
   permission: 'public',
   mutates: false,
@@ -155,8 +166,8 @@ export const metricsScrape = defineOperation({
   summary: "Read this node's metrics in Prometheus format",
   method: 'GET',
   path: '/metrics',
-  input: z.strictObject({}),
-  output: z.string(),
+  input: () => z.strictObject({}),
+  output: () => z.string(),
   permission: 'read',
   mutates: false,
   contentType: 'text/plain; version=0.0.4; charset=utf-8',
@@ -168,14 +179,20 @@ export const nodeMetrics = defineOperation({
   summary: 'Read the current metrics of a node, such as CPU, memory, calls and Raft',
   method: 'GET',
   path: '/v1/metrics',
-  input: z.strictObject({
-    node: nodeId.optional().describe('Default: the node that receives the request.'),
-    match: z.string().max(200).optional().describe('Return only series that contain this text, for example "memory".'),
-  }),
-  output: z.object({
-    node: z.string(),
-    metrics: z.record(z.string(), z.number()).describe('By Prometheus series, without histogram buckets.'),
-  }),
+  input: () =>
+    z.strictObject({
+      node: nodeId.optional().describe('Default: the node that receives the request.'),
+      match: z
+        .string()
+        .max(200)
+        .optional()
+        .describe('Return only series that contain this text, for example "memory".'),
+    }),
+  output: () =>
+    z.object({
+      node: z.string(),
+      metrics: z.record(z.string(), z.number()).describe('By Prometheus series, without histogram buckets.'),
+    }),
   permission: 'read',
   mutates: false,
   tool: { name: 'node_metrics', tier: 'read' },

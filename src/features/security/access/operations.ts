@@ -56,20 +56,21 @@ export const authWhoami = defineOperation({
   description: 'Every authenticated caller may use this operation, even without a role.',
   method: 'GET',
   path: '/v1/whoami',
-  input: z.strictObject({}),
-  output: z.object({
-    authentication: z.boolean(),
-    principal: z.string().nullable(),
-    roles: strings,
-    operations: strings.describe('The names of the operations that the caller may invoke.'),
-    tools: strings,
-    resources: strings,
-    prompts: strings,
-    groups: strings.describe('The groups that a role of the caller is restricted to.'),
-    claims: z.record(z.string(), z.unknown()).describe('What policies read as `principal.claims`.'),
-    rateLimit: z.object({ requests: z.number(), perMs: z.number() }).nullable(),
-    ...namesOutput,
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      authentication: z.boolean(),
+      principal: z.string().nullable(),
+      roles: strings,
+      operations: strings.describe('The names of the operations that the caller may invoke.'),
+      tools: strings,
+      resources: strings,
+      prompts: strings,
+      groups: strings.describe('The groups that a role of the caller is restricted to.'),
+      claims: z.record(z.string(), z.unknown()).describe('What policies read as `principal.claims`.'),
+      rateLimit: z.object({ requests: z.number(), perMs: z.number() }).nullable(),
+      ...namesOutput,
+    }),
   principals: { shownIn: ({ principal }) => [principal] },
   permission: 'discover',
   mutates: false,
@@ -80,13 +81,14 @@ export const keyCreate = defineOperation({
   summary: 'Create an API key',
   method: 'POST',
   path: '/v1/keys',
-  input: z.strictObject({
-    name,
-    roles: roleNames,
-    expiresInMs: keyLifeMs.optional().describe('Default: the key does not expire.'),
-    fresh: z.boolean().optional().describe('Take over nothing from earlier keys of this name.'),
-  }),
-  output: keyWithSecret.extend({ takesOver: holdings, warnings: strings.optional() }),
+  input: () =>
+    z.strictObject({
+      name,
+      roles: roleNames,
+      expiresInMs: keyLifeMs.optional().describe('Default: the key does not expire.'),
+      fresh: z.boolean().optional().describe('Take over nothing from earlier keys of this name.'),
+    }),
+  output: () => keyWithSecret.extend({ takesOver: holdings, warnings: strings.optional() }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: true,
@@ -99,8 +101,8 @@ export const keyList = defineOperation({
   summary: 'List API keys',
   method: 'GET',
   path: '/v1/keys',
-  input: z.strictObject(pageInput),
-  output: z.object({ keys: z.array(key), ...pageOutput }),
+  input: () => z.strictObject(pageInput),
+  output: () => z.object({ keys: z.array(key), ...pageOutput }),
   permission: 'admin',
   mutates: false,
 })
@@ -110,15 +112,16 @@ export const keyHoldings = defineOperation({
   summary: 'Show what revoking a key would delete, and what a new key of its name would take over',
   method: 'GET',
   path: '/v1/keys/{name}/holdings',
-  input: z.strictObject({ name }),
-  output: z.object({
-    isActive: z.boolean().describe('Whether an active key has this name.'),
-    isLastAdmin: z.boolean(),
-    deletes: holdings,
-    leaves: holdings.describe('What belongs to the principal, and outlives the key.'),
-    made: holdings.describe('What else it has made that outlives it. No later key takes this over.'),
-    unattributed,
-  }),
+  input: () => z.strictObject({ name }),
+  output: () =>
+    z.object({
+      isActive: z.boolean().describe('Whether an active key has this name.'),
+      isLastAdmin: z.boolean(),
+      deletes: holdings,
+      leaves: holdings.describe('What belongs to the principal, and outlives the key.'),
+      made: holdings.describe('What else it has made that outlives it. No later key takes this over.'),
+      unattributed,
+    }),
   permission: 'admin',
   mutates: false,
 })
@@ -130,25 +133,27 @@ export const keyRotate = defineOperation({
     'Its processes, files, accounts, grants and runs stay, unless `endGrants` ends them. Every key with a role may rotate itself.',
   method: 'POST',
   path: '/v1/keys/{name}/rotate',
-  input: z.strictObject({
-    name,
-    overlapMs: integerBetween(0, 30 * 86_400_000)
-      .default(0)
-      .describe('How long the old secret still works.'),
-    endGrants: z
-      .boolean()
-      .default(false)
-      .describe('The old secret has leaked: end what it has left pending, and list what stays.'),
-    newKey,
-  }),
-  output: keyWithSecret.extend({
-    overlapEndsAt: timestamp.nullable(),
-    unconfirmed,
-    ended: holdings.optional().describe('With `endGrants`, like the next three fields.'),
-    stays: holdings.optional(),
-    unattributed: unattributed.optional(),
-    warnings: strings.optional(),
-  }),
+  input: () =>
+    z.strictObject({
+      name,
+      overlapMs: integerBetween(0, 30 * 86_400_000)
+        .default(0)
+        .describe('How long the old secret still works.'),
+      endGrants: z
+        .boolean()
+        .default(false)
+        .describe('The old secret has leaked: end what it has left pending, and list what stays.'),
+      newKey,
+    }),
+  output: () =>
+    keyWithSecret.extend({
+      overlapEndsAt: timestamp.nullable(),
+      unconfirmed,
+      ended: holdings.optional().describe('With `endGrants`, like the next three fields.'),
+      stays: holdings.optional(),
+      unattributed: unattributed.optional(),
+      warnings: strings.optional(),
+    }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: true,
@@ -163,15 +168,17 @@ export const keyUpdate = defineOperation({
   description: 'It stays the same person, with the same secret. Its open sessions, grants, runs and schedules follow.',
   method: 'PATCH',
   path: '/v1/keys/{name}',
-  input: z.strictObject({
-    name,
-    roles: roleNames.describe('They replace its roles.'),
-    force: z.boolean().optional().describe('Change it even if no admin key remains.'),
-  }),
-  output: key.extend({
-    unconfirmed: strings.describe('Nodes that may apply the old roles until they reach the leader again.'),
-    warnings: strings.optional(),
-  }),
+  input: () =>
+    z.strictObject({
+      name,
+      roles: roleNames.describe('They replace its roles.'),
+      force: z.boolean().optional().describe('Change it even if no admin key remains.'),
+    }),
+  output: () =>
+    key.extend({
+      unconfirmed: strings.describe('Nodes that may apply the old roles until they reach the leader again.'),
+      warnings: strings.optional(),
+    }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: true,
@@ -184,17 +191,19 @@ export const keyRevoke = defineOperation({
   summary: 'Revoke an API key on all nodes and close its streams',
   method: 'DELETE',
   path: '/v1/keys/{name}',
-  input: z.strictObject({
-    name,
-    force: z.boolean().optional().describe('Revoke it even if it is the last admin key.'),
-  }),
-  output: z.object({
-    name: z.string(),
-    revoked: z.literal(true),
-    warnings: strings.optional(),
-    unconfirmed,
-    deleted: holdings.optional().describe('Its volumes, if it had any.'),
-  }),
+  input: () =>
+    z.strictObject({
+      name,
+      force: z.boolean().optional().describe('Revoke it even if it is the last admin key.'),
+    }),
+  output: () =>
+    z.object({
+      name: z.string(),
+      revoked: z.literal(true),
+      warnings: strings.optional(),
+      unconfirmed,
+      deleted: holdings.optional().describe('Its volumes, if it had any.'),
+    }),
   permission: 'admin',
   mutates: true,
   // A revocation that failed may have been given the secret instead of the name.

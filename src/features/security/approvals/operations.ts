@@ -61,14 +61,15 @@ export const approvalList = defineOperation({
   description: 'Without the `read` permission, a principal sees its own and those that it may decide.',
   method: 'GET',
   path: '/v1/approvals',
-  input: z.strictObject({
-    status: z
-      .enum([...approvalStatuses, 'all'])
-      .optional()
-      .describe('Default: all held calls, and the steps that wait.'),
-    ...pageInput,
-  }),
-  output: z.object({ approvals: z.array(approval), ...namesOutput, ...pageOutput }),
+  input: () =>
+    z.strictObject({
+      status: z
+        .enum([...approvalStatuses, 'all'])
+        .optional()
+        .describe('Default: all held calls, and the steps that wait.'),
+      ...pageInput,
+    }),
+  output: () => z.object({ approvals: z.array(approval), ...namesOutput, ...pageOutput }),
   principals: {
     shownIn: ({ approvals }) =>
       approvals.flatMap(({ principal, decisions }) => [principal, ...decisions.map(({ by }) => by)]),
@@ -83,8 +84,8 @@ export const approvalShow = defineOperation({
   summary: 'Show an approval with its arguments',
   method: 'GET',
   path: '/v1/approvals/{id}',
-  input: z.strictObject({ id }),
-  output: approval.extend(namesOutput),
+  input: () => z.strictObject({ id }),
+  output: () => approval.extend(namesOutput),
   principals: { shownIn: ({ principal, decisions }) => [principal, ...decisions.map(({ by }) => by)] },
   permission: 'discover',
   mutates: false,
@@ -98,10 +99,11 @@ export const approvalApprove = defineOperation({
     'It takes one of the roles of the policy or the step, or else `operate`. Nobody may approve their own call.',
   method: 'POST',
   path: '/v1/approvals/{id}/approve',
-  input: z.strictObject({ id, comment, data: z.unknown().optional().describe('For a step that asks for data.') }),
-  output: approval.extend({
-    warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
-  }),
+  input: () => z.strictObject({ id, comment, data: z.unknown().optional().describe('For a step that asks for data.') }),
+  output: () =>
+    approval.extend({
+      warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
+    }),
   permission: 'use',
   mutates: true,
   exactNumbers: true,
@@ -113,7 +115,7 @@ export const approvalReject = defineOperation({
   description: 'A principal that rejects its own call withdraws it.',
   method: 'POST',
   path: '/v1/approvals/{id}/reject',
-  input: z.strictObject({ id, comment }),
+  input: () => z.strictObject({ id, comment }),
   output: approval,
   permission: 'use',
   mutates: true,

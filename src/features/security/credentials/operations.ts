@@ -16,21 +16,22 @@ export const serverCredentials = defineOperation({
   method: 'GET',
   path: '/v1/servers/{name}/login',
   input: named,
-  output: z.object({
-    name: z.string(),
-    status: z.enum(['none', 'active', 'login-required']),
-    grant: z.enum(oauthGrants),
-    owner: z.enum(['cluster', 'principal']).optional().describe("`principal`: this is the caller's own login."),
-    issuer: z.string().nullable(),
-    scope: z.string().nullable().describe('The requested scopes.'),
-    expiresAt: timestamp.nullable().describe('When the current access token expires.'),
-    refreshable: z.boolean(),
-    reason: z
-      .string()
-      .nullish()
-      .describe('Why a login is required: what the issuer said, or that the server refuses its tokens.'),
-    redirectUri: z.string().nullish().describe('The configured redirect URI for the CLI.'),
-  }),
+  output: () =>
+    z.object({
+      name: z.string(),
+      status: z.enum(['none', 'active', 'login-required']),
+      grant: z.enum(oauthGrants),
+      owner: z.enum(['cluster', 'principal']).optional().describe("`principal`: this is the caller's own login."),
+      issuer: z.string().nullable(),
+      scope: z.string().nullable().describe('The requested scopes.'),
+      expiresAt: timestamp.nullable().describe('When the current access token expires.'),
+      refreshable: z.boolean(),
+      reason: z
+        .string()
+        .nullish()
+        .describe('Why a login is required: what the issuer said, or that the server refuses its tokens.'),
+      redirectUri: z.string().nullish().describe('The configured redirect URI for the CLI.'),
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -40,12 +41,13 @@ export const serverLogin = defineOperation({
   summary: 'Begin an OAuth login to a hosted server',
   method: 'POST',
   path: '/v1/servers/{name}/login',
-  input: named.extend({ redirectUri: url }),
-  output: z.object({
-    authorizationUrl: z.string().describe('The page to open in a browser.'),
-    ticket: z.string().describe('Completes the login on any node.'),
-    expiresAt: timestamp,
-  }),
+  input: () => named.extend({ redirectUri: url }),
+  output: () =>
+    z.object({
+      authorizationUrl: z.string().describe('The page to open in a browser.'),
+      ticket: z.string().describe('Completes the login on any node.'),
+      expiresAt: timestamp,
+    }),
   permission: 'operate',
   mutates: true,
 })
@@ -55,10 +57,11 @@ export const serverAuthorize = defineOperation({
   summary: 'Complete an OAuth login and reconnect the server',
   method: 'PUT',
   path: '/v1/servers/{name}/login',
-  input: named.extend({
-    ticket: z.string(),
-    callbackUrl: url.describe('The URL to which the browser was redirected.'),
-  }),
+  input: () =>
+    named.extend({
+      ticket: z.string(),
+      callbackUrl: url.describe('The URL to which the browser was redirected.'),
+    }),
   output: serverCredentials.output,
   permission: 'operate',
   mutates: true,
@@ -70,11 +73,12 @@ export const serverLogout = defineOperation({
   method: 'DELETE',
   path: '/v1/servers/{name}/login',
   input: named,
-  output: z.object({
-    name: z.string(),
-    removed: z.boolean(),
-    revoked: z.boolean().describe('The issuer confirmed the revocation.'),
-  }),
+  output: () =>
+    z.object({
+      name: z.string(),
+      removed: z.boolean(),
+      revoked: z.boolean().describe('The issuer confirmed the revocation.'),
+    }),
   permission: 'operate',
   mutates: true,
 })

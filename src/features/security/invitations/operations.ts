@@ -30,30 +30,32 @@ export const invitationCreate = defineOperation({
   description: 'It replaces an earlier invitation for the name.',
   method: 'POST',
   path: '/v1/invitations',
-  input: z.strictObject({
-    name,
-    roles: roleNames,
-    expiresInMs: integerBetween(1, 90 * dayMs)
-      .default(7 * dayMs)
-      .describe('The life of the link.'),
-    keyExpiresInMs: keyLifeMs.optional().describe('The life of the key. Default: it does not expire.'),
-    fresh: z
-      .boolean()
-      .optional()
-      .describe('Take over nothing from earlier keys of this name. Default: true if they have left anything.'),
-    ca: z
-      .string()
-      .max(caLengthMax)
-      .optional()
-      .describe('PEM certificates for the link to pin. Default: the root in `tls.certFile`, if it has one.'),
-  }),
-  output: invitation.extend({
-    link: z.string().describe('It is not stored and cannot be shown again.'),
-    replaced: z.boolean(),
-    takesOver: holdings,
-    declines: holdings.describe('What earlier keys of the name have left, and a fresh key does not get.'),
-    warnings: z.array(z.string()),
-  }),
+  input: () =>
+    z.strictObject({
+      name,
+      roles: roleNames,
+      expiresInMs: integerBetween(1, 90 * dayMs)
+        .default(7 * dayMs)
+        .describe('The life of the link.'),
+      keyExpiresInMs: keyLifeMs.optional().describe('The life of the key. Default: it does not expire.'),
+      fresh: z
+        .boolean()
+        .optional()
+        .describe('Take over nothing from earlier keys of this name. Default: true if they have left anything.'),
+      ca: z
+        .string()
+        .max(caLengthMax)
+        .optional()
+        .describe('PEM certificates for the link to pin. Default: the root in `tls.certFile`, if it has one.'),
+    }),
+  output: () =>
+    invitation.extend({
+      link: z.string().describe('It is not stored and cannot be shown again.'),
+      replaced: z.boolean(),
+      takesOver: holdings,
+      declines: holdings.describe('What earlier keys of the name have left, and a fresh key does not get.'),
+      warnings: z.array(z.string()),
+    }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: true,
@@ -66,8 +68,8 @@ export const invitationList = defineOperation({
   summary: 'List invitations, without their links',
   method: 'GET',
   path: '/v1/invitations',
-  input: z.strictObject(pageInput),
-  output: z.object({ invitations: z.array(invitation), ...pageOutput }),
+  input: () => z.strictObject(pageInput),
+  output: () => z.object({ invitations: z.array(invitation), ...pageOutput }),
   permission: 'admin',
   mutates: false,
 })
@@ -77,8 +79,8 @@ export const invitationRevoke = defineOperation({
   summary: 'Revoke an invitation that has not been accepted',
   method: 'DELETE',
   path: '/v1/invitations/{name}',
-  input: z.strictObject({ name }),
-  output: z.object({ name: z.string(), revoked: z.literal(true) }),
+  input: () => z.strictObject({ name }),
+  output: () => z.object({ name: z.string(), revoked: z.literal(true) }),
   permission: 'admin',
   mutates: true,
   // A revocation that failed may have been given the secret instead of the name.
@@ -90,7 +92,7 @@ export const invitationPreview = defineOperation({
   summary: 'Show the invitation behind a link, without using it',
   method: 'POST',
   path: '/v1/invitation/preview',
-  input: z.strictObject({ token }),
+  input: () => z.strictObject({ token }),
   output: invitation,
   ...withLink,
   mutates: false,
@@ -102,7 +104,7 @@ export const invitationAccept = defineOperation({
   description: 'After an unknown outcome, repeat it on any node with the same `newKey`.',
   method: 'POST',
   path: '/v1/invitation/accept',
-  input: z.strictObject({ token, newKey }),
+  input: () => z.strictObject({ token, newKey }),
   output: keyWithSecret,
   ...withLink,
   mutates: true,
@@ -120,8 +122,8 @@ export const invitationCa = defineOperation({
   summary: 'Get the certificates that a link pins',
   method: 'GET',
   path: '/v1/invitation/ca/{pin}',
-  input: z.strictObject({ pin: z.string().max(64) }),
-  output: z.object({ ca: z.string() }),
+  input: () => z.strictObject({ pin: z.string().max(64) }),
+  output: () => z.object({ ca: z.string() }),
   permission: 'public',
   mutates: false,
 })
@@ -132,14 +134,18 @@ export const clientSetup = defineOperation({
   description: 'Every principal with a role may use this operation.',
   method: 'GET',
   path: '/v1/client-setup',
-  input: z.strictObject({}),
-  output: z.object({
-    urls: z.array(z.string()).describe('`http.publicUrl`, or else the addresses of the nodes.'),
-    lastResortUrls: z.array(z.string()).optional().describe('Those of `urls` whose nodes may not vote. Try them last.'),
-    link: z.string().describe('For `quorate connect`. It holds no secret.'),
-    ca: z.string().nullable().describe('The root in `tls.certFile`, if it has one.'),
-    offersOAuth: z.boolean(),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      urls: z.array(z.string()).describe('`http.publicUrl`, or else the addresses of the nodes.'),
+      lastResortUrls: z
+        .array(z.string())
+        .optional()
+        .describe('Those of `urls` whose nodes may not vote. Try them last.'),
+      link: z.string().describe('For `quorate connect`. It holds no secret.'),
+      ca: z.string().nullable().describe('The root in `tls.certFile`, if it has one.'),
+      offersOAuth: z.boolean(),
+    }),
   permission: 'discover',
   mutates: false,
 })

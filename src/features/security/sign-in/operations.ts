@@ -18,11 +18,12 @@ export const loginShow = defineOperation({
   summary: 'Show where users sign in',
   method: 'GET',
   path: '/v1/login',
-  input: z.strictObject({}),
-  output: z.object({
-    issuer: z.string().nullable().describe('Null if sign-in is not configured.'),
-    redirectUri: z.string().nullable().describe('The configured redirect URI for the CLI.'),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      issuer: z.string().nullable().describe('Null if sign-in is not configured.'),
+      redirectUri: z.string().nullable().describe('The configured redirect URI for the CLI.'),
+    }),
   permission: 'public',
   mutates: false,
 })
@@ -32,11 +33,12 @@ export const loginBegin = defineOperation({
   summary: 'Begin a sign-in at the issuer',
   method: 'POST',
   path: '/v1/login',
-  input: z.strictObject({ redirectUri: url }),
-  output: z.object({
-    authorizationUrl: z.string().describe('The page to open in a browser.'),
-    ticket: z.string().describe('Completes the sign-in within 10 minutes. Keep it secret.'),
-  }),
+  input: () => z.strictObject({ redirectUri: url }),
+  output: () =>
+    z.object({
+      authorizationUrl: z.string().describe('The page to open in a browser.'),
+      ticket: z.string().describe('Completes the sign-in within 10 minutes. Keep it secret.'),
+    }),
   ...step,
   mutates: false,
 })
@@ -46,8 +48,9 @@ export const loginFinish = defineOperation({
   summary: 'Complete a sign-in',
   method: 'PUT',
   path: '/v1/login',
-  input: z.strictObject({ ticket: sealed, callbackUrl: url.describe('The URL to which the browser was redirected.') }),
-  output: tokens.extend({ principal: z.string(), roles: z.array(z.string()) }),
+  input: () =>
+    z.strictObject({ ticket: sealed, callbackUrl: url.describe('The URL to which the browser was redirected.') }),
+  output: () => tokens.extend({ principal: z.string(), roles: z.array(z.string()) }),
   ...step,
   mutates: true,
   audit: { fields: (_, output) => ({ target: (output as { principal: string } | undefined)?.principal }) },
@@ -59,7 +62,7 @@ export const loginRefresh = defineOperation({
   description: 'Returns 401 if the sign-in has ended. Use the returned session from then on.',
   method: 'POST',
   path: '/v1/login/refresh',
-  input: z.strictObject({ session: sealed }),
+  input: () => z.strictObject({ session: sealed }),
   output: tokens,
   ...step,
   mutates: true,
@@ -71,8 +74,8 @@ export const loginEnd = defineOperation({
   summary: 'Ask the issuer to revoke a sign-in',
   method: 'POST',
   path: '/v1/login/end',
-  input: z.strictObject({ session: sealed }),
-  output: z.object({ revoked: z.boolean().describe('The issuer confirmed the revocation.') }),
+  input: () => z.strictObject({ session: sealed }),
+  output: () => z.object({ revoked: z.boolean().describe('The issuer confirmed the revocation.') }),
   ...step,
   mutates: true,
   audit: notRecorded,

@@ -8,8 +8,9 @@ export const serverFreeNames = defineOperation({
   description: 'The server need not exist any more. Names that it still serves are reserved again.',
   method: 'DELETE',
   path: '/v1/servers/{name}/names',
-  input: z.strictObject({ name: z.string().max(200) }),
-  output: z.object({ name: z.string(), freed: z.int().describe('How many names were reserved, over all endpoints.') }),
+  input: () => z.strictObject({ name: z.string().max(200) }),
+  output: () =>
+    z.object({ name: z.string(), freed: z.int().describe('How many names were reserved, over all endpoints.') }),
   permission: 'admin',
   mutates: true,
 })

@@ -18,31 +18,33 @@ const replicaStates = [...upstreamStates, 'sleeping'] as const
 const health = z.enum(['healthy', 'unhealthy', 'unknown', 'disconnected'])
 const jsonMap = z.record(z.string(), z.unknown())
 
-const replica = z.object({
-  node: z.string(),
-  transport: z.enum(['stdio', 'http']),
-  status: z
-    .enum([...replicaStates, 'drained', 'stopped'])
-    .describe(
-      '`drained` and `stopped` are the states of its node. On a node that is unreachable otherwise, it counts as failed.',
-    ),
-  phase: z
-    .enum([...phases, 'stopped'])
-    .describe(
-      'Where the replica is in its life. The phase `trial`, in which a new version must stay healthy, does not appear in a list of servers.',
-    ),
-  cause: z
-    .enum([...causes, 'unreachable'])
-    .nullable()
-    .describe('Why it is not simply serving. Unlike `reason`, it is for programs.'),
-  isServing: z.boolean().describe('Whether the replica would accept a call now.'),
-  reason: z.string().describe('Why the replica is not ready, or does not serve.'),
-  priority: z.number(),
-  health,
-  breaker: z.enum(['closed', 'open', 'half-open']).describe("The answering node's circuit breaker for the replica."),
-  placement: z.string().describe('Why the replica is on this node.'),
-  stderr: z.array(z.string()).optional().describe('The last distinct stderr lines of a failed replica.'),
-})
+const replica = z.lazy(() =>
+  z.object({
+    node: z.string(),
+    transport: z.enum(['stdio', 'http']),
+    status: z
+      .enum([...replicaStates, 'drained', 'stopped'])
+      .describe(
+        '`drained` and `stopped` are the states of its node. On a node that is unreachable otherwise, it counts as failed.',
+      ),
+    phase: z
+      .enum([...phases, 'stopped'])
+      .describe(
+        'Where the replica is in its life. The phase `trial`, in which a new version must stay healthy, does not appear in a list of servers.',
+      ),
+    cause: z
+      .enum([...causes, 'unreachable'])
+      .nullable()
+      .describe('Why it is not simply serving. Unlike `reason`, it is for programs.'),
+    isServing: z.boolean().describe('Whether the replica would accept a call now.'),
+    reason: z.string().describe('Why the replica is not ready, or does not serve.'),
+    priority: z.number(),
+    health,
+    breaker: z.enum(['closed', 'open', 'half-open']).describe("The answering node's circuit breaker for the replica."),
+    placement: z.string().describe('Why the replica is on this node.'),
+    stderr: z.array(z.string()).optional().describe('The last distinct stderr lines of a failed replica.'),
+  }),
+)
 
 const hiddenEntry = z.object({
   path: z.string(),
@@ -52,17 +54,22 @@ const hiddenEntry = z.object({
   shown: z.string().describe('The server whose entry is shown instead.'),
 })
 
-const refusal = z.object({
-  kind: z.enum(refusalKinds),
-  host: z.string().nullable().describe('As `allowHosts` would name it. Null if it is unknown, or only for operators.'),
-  path: z.string().nullable(),
-  count: z.int(),
-  lastAt: timestamp,
-  failedCalls: z.int().describe('The calls that failed with this refusal.'),
-  isAllowable: z.boolean().describe('Whether `server allow` ends it.'),
-  isHarmless: z.boolean().describe('A host without which the server works so far, such as one for telemetry.'),
-  message: z.string().describe('The cause and the way out.'),
-})
+const refusal = z.lazy(() =>
+  z.object({
+    kind: z.enum(refusalKinds),
+    host: z
+      .string()
+      .nullable()
+      .describe('As `allowHosts` would name it. Null if it is unknown, or only for operators.'),
+    path: z.string().nullable(),
+    count: z.int(),
+    lastAt: timestamp,
+    failedCalls: z.int().describe('The calls that failed with this refusal.'),
+    isAllowable: z.boolean().describe('Whether `server allow` ends it.'),
+    isHarmless: z.boolean().describe('A host without which the server works so far, such as one for telemetry.'),
+    message: z.string().describe('The cause and the way out.'),
+  }),
+)
 export type RefusalView = View<typeof refusal>
 
 const serverHealth = z.enum([...health.options, 'degraded'])
@@ -109,14 +116,15 @@ export const serverList = defineOperation({
   summary: 'List the MCP servers and their replicas',
   method: 'GET',
   path: '/v1/servers',
-  input: z.strictObject({
-    tool: z.string().optional().describe('A tool name, with or without the server prefix.'),
-    domain: z.string().optional(),
-    capability: z.string().optional().describe('A configured capability: NAME or NAME=VALUE.'),
-    health: serverHealth.optional(),
-    all: z.boolean().optional().describe('Also list servers that are disabled in their files.'),
-  }),
-  output: z.object({ servers: z.array(server) }),
+  input: () =>
+    z.strictObject({
+      tool: z.string().optional().describe('A tool name, with or without the server prefix.'),
+      domain: z.string().optional(),
+      capability: z.string().optional().describe('A configured capability: NAME or NAME=VALUE.'),
+      health: serverHealth.optional(),
+      all: z.boolean().optional().describe('Also list servers that are disabled in their files.'),
+    }),
+  output: () => z.object({ servers: z.array(server) }),
   permission: 'read',
   mutates: false,
   tool: { name: 'list_servers', tier: 'read' },
@@ -127,37 +135,38 @@ export const serverShow = defineOperation({
   summary: 'Show one MCP server',
   method: 'GET',
   path: '/v1/servers/{name}',
-  input: z.strictObject({ name: z.string() }),
-  output: server.extend({
-    definition: jsonMap.nullable().describe('The entry with its secrets masked.'),
-    revision: z.int().nullable().describe('Changes with the definition. Null unless the server was registered.'),
-    problems: z
-      .array(z.object({ node: z.string(), message: z.string() }))
-      .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
-    updating: z
-      .boolean()
-      .describe('A rollout is running, or a replica that is shown as ready or failed is being replaced.'),
-    replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
-    processes: z
-      .object({
-        running: z.int(),
-        memoryBytes: z.int().describe('With their children.'),
-        evictions: z.int().describe("Users' processes that were ended to free capacity, since their nodes started."),
-      })
-      .nullable()
-      .describe('Of a command, on all reachable nodes. Null for other servers, and below feature level 5.'),
-    volume: volumeSummary.nullable().describe('Null if the server has no volume that all its callers share.'),
-    userVolumes: userVolumesSummary.nullable().describe('Null if the server has no volumes of users.'),
-    package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),
-    install: installView.nullable().describe('An install that is under way, or the latest one if it has failed.'),
-    warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
-    notes: z
-      .array(z.string())
-      .describe('What follows from the definition, such as that the server cannot ask its users.'),
-    ineligible: z
-      .array(z.object({ node: z.string(), reason: z.string() }))
-      .describe('The nodes that cannot take a replica.'),
-  }),
+  input: () => z.strictObject({ name: z.string() }),
+  output: () =>
+    server.extend({
+      definition: jsonMap.nullable().describe('The entry with its secrets masked.'),
+      revision: z.int().nullable().describe('Changes with the definition. Null unless the server was registered.'),
+      problems: z
+        .array(z.object({ node: z.string(), message: z.string() }))
+        .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
+      updating: z
+        .boolean()
+        .describe('A rollout is running, or a replica that is shown as ready or failed is being replaced.'),
+      replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
+      processes: z
+        .object({
+          running: z.int(),
+          memoryBytes: z.int().describe('With their children.'),
+          evictions: z.int().describe("Users' processes that were ended to free capacity, since their nodes started."),
+        })
+        .nullable()
+        .describe('Of a command, on all reachable nodes. Null for other servers, and below feature level 5.'),
+      volume: volumeSummary.nullable().describe('Null if the server has no volume that all its callers share.'),
+      userVolumes: userVolumesSummary.nullable().describe('Null if the server has no volumes of users.'),
+      package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),
+      install: installView.nullable().describe('An install that is under way, or the latest one if it has failed.'),
+      warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
+      notes: z
+        .array(z.string())
+        .describe('What follows from the definition, such as that the server cannot ask its users.'),
+      ineligible: z
+        .array(z.object({ node: z.string(), reason: z.string() }))
+        .describe('The nodes that cannot take a replica.'),
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -192,29 +201,31 @@ export const serverAdd = defineOperation({
   description: 'Takes a name and the keys of an `mcpServers` entry, with either `url`, `endpoints` or `command`.',
   method: 'POST',
   path: '/v1/servers',
-  input: z.looseObject({
-    name: z.string().min(1).max(200),
-    url: entryKey('string', 'The URL of an HTTP server.'),
-    headers: entryKey('object', 'Headers to send to the URL.'),
-    api: z.unknown().meta({ description: 'true if the URL is a plain HTTP API, or {"openapi": URL}.' }).optional(),
-    command: entryKey('string', 'The program of a stdio server. Needs registry.allowCommands.'),
-    args: entryKey('array', 'Arguments of the command.').meta({ items: { type: 'string' } }),
-    env: entryKey('object', 'Environment variables of the command.'),
-    sandbox: z.unknown().meta({ description: 'true, or a map with read, write, allowHosts and memory.' }).optional(),
-    package: z.unknown().meta({ description: 'true installs what npx or uvx names once, for all nodes.' }).optional(),
-    placement: entryKey('object', 'For example {"replicas": 2, "where": {"pool": "gpu"}, "spread": "zone"}.'),
-    disabled,
-    state: z
-      .enum(stateAnswers)
-      .optional()
-      .describe(
-        'Whether a command remembers anything between calls. With it, the node adds the defaults of a new server to the entry. A tool call always gets them.',
-      ),
-  }),
-  output: changedServer.extend({
-    defaults: z.array(z.string()).describe('What the node has chosen for the entry, and how to choose otherwise.'),
-    hostNotes: z.array(z.string()).describe('Those of `defaults` that say which hosts of the entry it may reach.'),
-  }),
+  input: () =>
+    z.looseObject({
+      name: z.string().min(1).max(200),
+      url: entryKey('string', 'The URL of an HTTP server.'),
+      headers: entryKey('object', 'Headers to send to the URL.'),
+      api: z.unknown().meta({ description: 'true if the URL is a plain HTTP API, or {"openapi": URL}.' }).optional(),
+      command: entryKey('string', 'The program of a stdio server. Needs registry.allowCommands.'),
+      args: entryKey('array', 'Arguments of the command.').meta({ items: { type: 'string' } }),
+      env: entryKey('object', 'Environment variables of the command.'),
+      sandbox: z.unknown().meta({ description: 'true, or a map with read, write, allowHosts and memory.' }).optional(),
+      package: z.unknown().meta({ description: 'true installs what npx or uvx names once, for all nodes.' }).optional(),
+      placement: entryKey('object', 'For example {"replicas": 2, "where": {"pool": "gpu"}, "spread": "zone"}.'),
+      disabled,
+      state: z
+        .enum(stateAnswers)
+        .optional()
+        .describe(
+          'Whether a command remembers anything between calls. With it, the node adds the defaults of a new server to the entry. A tool call always gets them.',
+        ),
+    }),
+  output: () =>
+    changedServer.extend({
+      defaults: z.array(z.string()).describe('What the node has chosen for the entry, and how to choose otherwise.'),
+      hostNotes: z.array(z.string()).describe('Those of `defaults` that say which hosts of the entry it may reach.'),
+    }),
   status: 201,
   permission: 'operate',
   mutates: true,
@@ -234,18 +245,19 @@ export const serverUpdate = defineOperation({
   path: '/v1/servers/{name}',
   query: ['dryRun', 'force', 'ifRevision', 'allowNamedHosts'],
   audit: marksDryRun,
-  input: z.looseObject({
-    name: z.string(),
-    disabled,
-    dryRun,
-    ifRevision,
-    force: z.boolean().optional().describe('Replace all replicas at once, with no health gate and no rollback.'),
-    allowNamedHosts: z
-      .boolean()
-      .optional()
-      .describe('Add the hosts that `args` and `env` newly name to `sandbox.allowHosts`.'),
-  }),
-  output: changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional(), liftedRules }),
+  input: () =>
+    z.looseObject({
+      name: z.string(),
+      disabled,
+      dryRun,
+      ifRevision,
+      force: z.boolean().optional().describe('Replace all replicas at once, with no health gate and no rollback.'),
+      allowNamedHosts: z
+        .boolean()
+        .optional()
+        .describe('Add the hosts that `args` and `env` newly name to `sandbox.allowHosts`.'),
+    }),
+  output: () => changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional(), liftedRules }),
   permission: 'operate',
   mutates: true,
   proposes(input) {
@@ -263,26 +275,31 @@ export const serverApply = defineOperation({
   path: '/v1/servers/{name}',
   query: ['dryRun', 'ifRevision', 'owner'],
   audit: { ...marksDryRun, hidesArguments: true },
-  input: z.strictObject({
-    name: z.string().min(1).max(200),
-    entry: jsonMap.describe('An `mcpServers` entry.'),
-    state: z.enum(['stateless', 'stateful']).optional().describe('Whether a command remembers anything between calls.'),
-    dryRun,
-    ifRevision: z.int().min(0).optional().describe('Applies only at this revision; 0 if the server must not exist.'),
-    owner: managingOwner,
-  }),
-  output: z.object({
-    action: z.enum(['add', 'change', 'none']),
-    revision: z
-      .int()
-      .nullable()
-      .describe("Before this request, for `ifRevision`. Null if a node's file has the server."),
-    rolloutId,
-    plan: updatePlan.nullable().describe('For `change`.'),
-    defaults: z.array(z.string()).describe('What the node has chosen for a new server.'),
-    warnings: z.array(z.string()),
-    liftedRules,
-  }),
+  input: () =>
+    z.strictObject({
+      name: z.string().min(1).max(200),
+      entry: jsonMap.describe('An `mcpServers` entry.'),
+      state: z
+        .enum(['stateless', 'stateful'])
+        .optional()
+        .describe('Whether a command remembers anything between calls.'),
+      dryRun,
+      ifRevision: z.int().min(0).optional().describe('Applies only at this revision; 0 if the server must not exist.'),
+      owner: managingOwner,
+    }),
+  output: () =>
+    z.object({
+      action: z.enum(['add', 'change', 'none']),
+      revision: z
+        .int()
+        .nullable()
+        .describe("Before this request, for `ifRevision`. Null if a node's file has the server."),
+      rolloutId,
+      plan: updatePlan.nullable().describe('For `change`.'),
+      defaults: z.array(z.string()).describe('What the node has chosen for a new server.'),
+      warnings: z.array(z.string()),
+      liftedRules,
+    }),
   permission: 'operate',
   mutates: true,
   workMs: ({ entry }) => documentWorkMs(entry),
@@ -295,7 +312,7 @@ export const serverExport = defineOperation({
   method: 'GET',
   path: '/v1/servers/{name}/entry',
   input: named,
-  output: z.object({ name: z.string(), entry: jsonMap }),
+  output: () => z.object({ name: z.string(), entry: jsonMap }),
   permission: 'read',
   mutates: false,
 })
@@ -309,13 +326,14 @@ export const serverAllow = defineOperation({
   description: 'It is an update, with the same rules. The response does not wait for the rollout.',
   method: 'POST',
   path: '/v1/servers/{name}/allow',
-  input: named.extend({
-    hosts: allowed('Added to `sandbox.allowHosts`.'),
-    denyHosts: allowed('Added to `sandbox.denyHosts`, so that they are refused without a report.'),
-    read: allowed('Added to `sandbox.read`.'),
-    write: allowed('Added to `sandbox.write`.'),
-  }),
-  output: changedServer.extend({ rolloutId }),
+  input: () =>
+    named.extend({
+      hosts: allowed('Added to `sandbox.allowHosts`.'),
+      denyHosts: allowed('Added to `sandbox.denyHosts`, so that they are refused without a report.'),
+      read: allowed('Added to `sandbox.read`.'),
+      write: allowed('Added to `sandbox.write`.'),
+    }),
+  output: () => changedServer.extend({ rolloutId }),
   permission: 'operate',
   mutates: true,
 })
@@ -327,17 +345,19 @@ export const serverRollback = defineOperation({
   path: '/v1/servers/{name}/rollback',
   query: ['dryRun', 'ifRevision'],
   audit: marksDryRun,
-  input: named.extend({
-    version: integerBetween(1, 1_000_000_000).optional().describe('By default, the last healthy earlier version.'),
-    dryRun,
-    ifRevision,
-  }),
-  output: changedServer.extend({
-    rolloutId,
-    restored: z.int().describe('The version whose definition is used.'),
-    plan: updatePlan.optional(),
-    liftedRules,
-  }),
+  input: () =>
+    named.extend({
+      version: integerBetween(1, 1_000_000_000).optional().describe('By default, the last healthy earlier version.'),
+      dryRun,
+      ifRevision,
+    }),
+  output: () =>
+    changedServer.extend({
+      rolloutId,
+      restored: z.int().describe('The version whose definition is used.'),
+      plan: updatePlan.optional(),
+      liftedRules,
+    }),
   permission: 'operate',
   mutates: true,
   proposes: ({ name, version }) => ({ servers: { [name]: { version } } }),
@@ -349,7 +369,7 @@ export const serverRemove = defineOperation({
   method: 'DELETE',
   path: '/v1/servers/{name}',
   input: named,
-  output: z.object({ name: z.string(), removed: z.boolean(), warnings: z.array(z.string()).optional() }),
+  output: () => z.object({ name: z.string(), removed: z.boolean(), warnings: z.array(z.string()).optional() }),
   permission: 'operate',
   mutates: true,
   idempotencyKey: true,
@@ -362,16 +382,18 @@ export const serverRestart = defineOperation({
   summary: 'Restart every replica of a server',
   method: 'POST',
   path: '/v1/servers/{name}/restart',
-  input: named.extend({
-    rolling: z.boolean().optional().describe('Replace one replica at a time. Resumes a paused rollout.'),
-  }),
-  output: z.object({
-    name: z.string(),
-    restarting: z.boolean(),
-    rolloutId: rolloutId.optional(),
-    resolving: z.boolean().optional().describe('For a package: a node installs it, or looks for a newer one.'),
-    warnings: z.array(z.string()).readonly().optional(),
-  }),
+  input: () =>
+    named.extend({
+      rolling: z.boolean().optional().describe('Replace one replica at a time. Resumes a paused rollout.'),
+    }),
+  output: () =>
+    z.object({
+      name: z.string(),
+      restarting: z.boolean(),
+      rolloutId: rolloutId.optional(),
+      resolving: z.boolean().optional().describe('For a package: a node installs it, or looks for a newer one.'),
+      warnings: z.array(z.string()).readonly().optional(),
+    }),
   permission: 'operate',
   mutates: true,
   idempotencyKey: true,
@@ -385,11 +407,12 @@ export const serverLogs = defineOperation({
   summary: "Read a server's recent stderr from all nodes that run it",
   method: 'GET',
   path: '/v1/servers/{name}/logs',
-  input: named.extend({ node: nodeId.optional(), limit: integerBetween(0, 1000).default(100) }),
-  output: z.object({
-    lines: z.array(logLine),
-    unreachable: z.array(z.string()).describe('Nodes that did not answer.'),
-  }),
+  input: () => named.extend({ node: nodeId.optional(), limit: integerBetween(0, 1000).default(100) }),
+  output: () =>
+    z.object({
+      lines: z.array(logLine),
+      unreachable: z.array(z.string()).describe('Nodes that did not answer.'),
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -400,7 +423,7 @@ export const serverFollow = defineOperation({
   method: 'GET',
   path: '/v1/servers/{name}/logs',
   selectedBy: 'follow',
-  input: serverLogs.input.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
+  input: () => serverLogs.input.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
   output: eventStream,
   permission: 'read',
   mutates: false,
@@ -411,16 +434,17 @@ export const serverMatrix = defineOperation({
   summary: 'Show which servers offer which tools, and which tools require others',
   method: 'GET',
   path: '/v1/capabilities',
-  input: z.strictObject({}),
-  output: z.object({
-    servers: z.array(
-      server
-        .pick({ name: true, health: true, domains: true, capabilities: true })
-        .extend({ tools: z.array(z.string()) }),
-    ),
-    tools: z.array(z.object({ name: z.string(), servers: z.array(z.string()) })),
-    requires: z.array(z.object({ tool: z.string(), requires: z.string(), available: z.boolean() })),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      servers: z.array(
+        server
+          .pick({ name: true, health: true, domains: true, capabilities: true })
+          .extend({ tools: z.array(z.string()) }),
+      ),
+      tools: z.array(z.object({ name: z.string(), servers: z.array(z.string()) })),
+      requires: z.array(z.object({ tool: z.string(), requires: z.string(), available: z.boolean() })),
+    }),
   permission: 'read',
   mutates: false,
 })

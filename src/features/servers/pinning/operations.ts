@@ -5,12 +5,14 @@ import { defineOperation } from '../../../operations/operation.ts'
 const named = z.strictObject({ name: z.string() })
 const jsonText = z.string().nullable().describe('The value as JSON text, or null if it is absent.')
 
-const change = z.object({
-  id: z.string().describe('Identifies this exact definition.'),
-  tool: z.string(),
-  kind: z.enum(['added', 'changed', 'removed']),
-  differences: z.array(z.object({ path: z.string(), before: jsonText, after: jsonText })),
-})
+const change = z.lazy(() =>
+  z.object({
+    id: z.string().describe('Identifies this exact definition.'),
+    tool: z.string(),
+    kind: z.enum(['added', 'changed', 'removed']),
+    differences: z.array(z.object({ path: z.string(), before: jsonText, after: jsonText })),
+  }),
+)
 
 export const serverDiff = defineOperation({
   name: 'server.diff',
@@ -18,13 +20,14 @@ export const serverDiff = defineOperation({
   method: 'GET',
   path: '/v1/servers/{name}/pins',
   input: named,
-  output: z.object({
-    name: z.string(),
-    pinning: z.enum(['report', 'withhold']),
-    pinned: z.int().describe('The number of approved definitions.'),
-    changes: z.array(change),
-    unreachable: z.array(z.string()).describe('Nodes whose replica could not be compared.'),
-  }),
+  output: () =>
+    z.object({
+      name: z.string(),
+      pinning: z.enum(['report', 'withhold']),
+      pinned: z.int().describe('The number of approved definitions.'),
+      changes: z.array(change),
+      unreachable: z.array(z.string()).describe('Nodes whose replica could not be compared.'),
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -35,8 +38,8 @@ export const serverApprove = defineOperation({
   description: 'Returns 409 and approves nothing if one of the changes is no longer pending.',
   method: 'POST',
   path: '/v1/servers/{name}/pins',
-  input: named.extend({ ids: z.array(z.string().max(200)).min(1).max(5000) }),
-  output: z.object({ name: z.string(), approved: z.array(change) }),
+  input: () => named.extend({ ids: z.array(z.string().max(200)).min(1).max(5000) }),
+  output: () => z.object({ name: z.string(), approved: z.array(change) }),
   permission: 'operate',
   mutates: true,
 })
@@ -47,7 +50,7 @@ export const serverUnpin = defineOperation({
   method: 'DELETE',
   path: '/v1/servers/{name}/pins',
   input: named,
-  output: z.object({ name: z.string(), removed: z.boolean() }),
+  output: () => z.object({ name: z.string(), removed: z.boolean() }),
   permission: 'operate',
   mutates: true,
 })

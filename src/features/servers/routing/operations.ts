@@ -26,30 +26,31 @@ export const routingShow = defineOperation({
   description: 'Replicas are shown as the answering node sees them, and endpoints as the node of their replica does.',
   method: 'GET',
   path: '/v1/routing/servers/{name}',
-  input: z.strictObject({ name: z.string() }),
-  output: z.object({
-    server: z.string(),
-    measuredBy: z.string().optional().describe('The answering node. The figures of replicas cover only its calls.'),
-    strategy: z.string(),
-    prefers: z
-      .enum(['local', 'near', 'none'])
-      .optional()
-      .describe("Which replicas get calls first: the answering node's own, the nearest ones, or all alike."),
-    affinity: z
-      .enum(['auto', 'principal', 'none'])
-      .optional()
-      .describe('The affinity in force, which outranks the strategy.'),
-    isolation: z.string().optional().describe('A caller with a connection of its own stays with that connection.'),
-    replicas: z.array(
-      z.object({
-        node: z.string(),
-        isServing: z.boolean(),
-        ...observed,
-        distanceMs: z.number().optional().describe('The round trip from the answering node. Absent until measured.'),
-        endpoints: z.array(endpoint),
-      }),
-    ),
-  }),
+  input: () => z.strictObject({ name: z.string() }),
+  output: () =>
+    z.object({
+      server: z.string(),
+      measuredBy: z.string().optional().describe('The answering node. The figures of replicas cover only its calls.'),
+      strategy: z.string(),
+      prefers: z
+        .enum(['local', 'near', 'none'])
+        .optional()
+        .describe("Which replicas get calls first: the answering node's own, the nearest ones, or all alike."),
+      affinity: z
+        .enum(['auto', 'principal', 'none'])
+        .optional()
+        .describe('The affinity in force, which outranks the strategy.'),
+      isolation: z.string().optional().describe('A caller with a connection of its own stays with that connection.'),
+      replicas: z.array(
+        z.object({
+          node: z.string(),
+          isServing: z.boolean(),
+          ...observed,
+          distanceMs: z.number().optional().describe('The round trip from the answering node. Absent until measured.'),
+          endpoints: z.array(endpoint),
+        }),
+      ),
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -59,20 +60,21 @@ export const routingUsage = defineOperation({
   summary: 'Show the calls and resources in use on each node',
   method: 'GET',
   path: '/v1/routing/usage',
-  input: z.strictObject({}),
-  output: z.object({
-    nodes: z.array(
-      z.object({
-        node: z.string(),
-        capacity: amounts,
-        inUse: amounts,
-        active: z.number(),
-        queued: z.number(),
-        refused: z.number(),
-      }),
-    ),
-    unreachable: z.array(z.string()).describe('Nodes that did not answer.'),
-  }),
+  input: () => z.strictObject({}),
+  output: () =>
+    z.object({
+      nodes: z.array(
+        z.object({
+          node: z.string(),
+          capacity: amounts,
+          inUse: amounts,
+          active: z.number(),
+          queued: z.number(),
+          refused: z.number(),
+        }),
+      ),
+      unreachable: z.array(z.string()).describe('Nodes that did not answer.'),
+    }),
   permission: 'read',
   mutates: false,
 })

@@ -37,15 +37,16 @@ export const volumeList = defineOperation({
   summary: 'List the volumes, including those of removed servers',
   method: 'GET',
   path: '/v1/volumes',
-  input: z.strictObject(pageInput),
-  output: z.object({
-    volumes: z.array(namedVolume),
-    userVolumes: z
-      .array(userVolumesSummary.extend({ name: z.string() }))
-      .optional()
-      .describe('On the first page, the sums of each server that has volumes of users.'),
-    ...pageOutput,
-  }),
+  input: () => z.strictObject(pageInput),
+  output: () =>
+    z.object({
+      volumes: z.array(namedVolume),
+      userVolumes: z
+        .array(userVolumesSummary.extend({ name: z.string() }))
+        .optional()
+        .describe('On the first page, the sums of each server that has volumes of users.'),
+      ...pageOutput,
+    }),
   permission: 'read',
   mutates: false,
 })
@@ -69,7 +70,7 @@ export const volumeImport = defineOperation({
   description: 'The archive may be compressed with gzip. A running server is restarted on the new content.',
   method: 'PUT',
   path,
-  input: named.extend({ archive: byteUpload }),
+  input: () => named.extend({ archive: byteUpload }),
   body: { field: 'archive', format: 'bytes' },
   output: namedVolume,
   permission: 'admin',
@@ -82,7 +83,7 @@ export const volumeDelete = defineOperation({
   method: 'DELETE',
   path,
   input: named,
-  output: z.object({ name: z.string(), deleted: z.boolean() }),
+  output: () => z.object({ name: z.string(), deleted: z.boolean() }),
   permission: 'admin',
   mutates: true,
 })

@@ -26,18 +26,19 @@ export const workflowApply = defineOperation({
   summary: 'Create or replace a workflow',
   method: 'PUT',
   path: '/v1/workflows/{name}',
-  input: z.strictObject({
-    name,
-    definition,
-    ifDigest: z
-      .string()
-      .min(1)
-      .max(256)
-      .optional()
-      .describe('Apply only if the stored workflow has this `digest`; `none` means that it must not exist.'),
-    owner: managingOwner,
-  }),
-  output: workflowSummary.extend({ warnings: z.array(z.string()) }),
+  input: () =>
+    z.strictObject({
+      name,
+      definition,
+      ifDigest: z
+        .string()
+        .min(1)
+        .max(256)
+        .optional()
+        .describe('Apply only if the stored workflow has this `digest`; `none` means that it must not exist.'),
+      owner: managingOwner,
+    }),
+  output: () => workflowSummary.extend({ warnings: z.array(z.string()) }),
   permission: 'operate',
   mutates: true,
   body: { field: 'definition', format: 'text' },
@@ -48,7 +49,7 @@ export const workflowValidate = defineOperation({
   summary: "Check a definition against the cluster's tools and workflows, and store nothing",
   method: 'POST',
   path: '/v1/workflows/{name}/validate',
-  input: z.strictObject({ name, definition }),
+  input: () => z.strictObject({ name, definition }),
   output: validation,
   permission: 'operate',
   mutates: false,
@@ -60,8 +61,8 @@ export const workflowList = defineOperation({
   summary: 'List workflows',
   method: 'GET',
   path: '/v1/workflows',
-  input: z.strictObject({ ...pageInput, consistency }),
-  output: z.object({ workflows: z.array(workflowSummary), ...pageOutput }),
+  input: () => z.strictObject({ ...pageInput, consistency }),
+  output: () => z.object({ workflows: z.array(workflowSummary), ...pageOutput }),
   permission: 'read',
   mutates: false,
   description: 'These are the stored ones. plan_workflow shows the inputs of one, and run_workflow starts it.',
@@ -73,14 +74,16 @@ export const workflowStartable = defineOperation({
   summary: 'List the workflows that the caller may start',
   method: 'GET',
   path: '/v1/startable-workflows',
-  input: z.strictObject({
-    name: name.optional().describe('Only this one, with the schema of its `inputs`.'),
-    ...pageInput,
-  }),
-  output: z.object({
-    workflows: z.array(z.object({ name: z.string(), description: z.string(), inputs: z.unknown().optional() })),
-    ...pageOutput,
-  }),
+  input: () =>
+    z.strictObject({
+      name: name.optional().describe('Only this one, with the schema of its `inputs`.'),
+      ...pageInput,
+    }),
+  output: () =>
+    z.object({
+      workflows: z.array(z.object({ name: z.string(), description: z.string(), inputs: z.unknown().optional() })),
+      ...pageOutput,
+    }),
   permission: 'use',
   mutates: false,
 })
@@ -90,12 +93,13 @@ export const workflowShow = defineOperation({
   summary: 'Show a workflow and its definition',
   method: 'GET',
   path: '/v1/workflows/{name}',
-  input: z.strictObject({
-    name,
-    yaml: z.boolean().optional().describe('Also return the definition as YAML.'),
-    consistency,
-  }),
-  output: workflowSummary.extend({ definition: z.record(z.string(), z.unknown()), yaml: z.string().optional() }),
+  input: () =>
+    z.strictObject({
+      name,
+      yaml: z.boolean().optional().describe('Also return the definition as YAML.'),
+      consistency,
+    }),
+  output: () => workflowSummary.extend({ definition: z.record(z.string(), z.unknown()), yaml: z.string().optional() }),
   permission: 'read',
   mutates: false,
 })
@@ -105,8 +109,8 @@ export const workflowDelete = defineOperation({
   summary: 'Delete a workflow with its schedule and webhook; its runs continue',
   method: 'DELETE',
   path: '/v1/workflows/{name}',
-  input: z.strictObject({ name }),
-  output: z.object({ deleted: z.boolean(), warnings: z.array(z.string()).optional() }),
+  input: () => z.strictObject({ name }),
+  output: () => z.object({ deleted: z.boolean(), warnings: z.array(z.string()).optional() }),
   permission: 'operate',
   mutates: true,
   proposes: (input) => ({ workflows: { [input.name]: null } }),
@@ -117,7 +121,7 @@ export const workflowPlan = defineOperation({
   summary: 'Show the stages, critical path and estimated duration',
   method: 'GET',
   path: '/v1/workflows/{name}/plan',
-  input: z.strictObject({ name, consistency }),
+  input: () => z.strictObject({ name, consistency }),
   output: plan,
   permission: 'read',
   mutates: false,
@@ -128,8 +132,8 @@ export const workflowSchema = defineOperation({
   summary: 'Get the JSON Schema of workflow definitions',
   method: 'GET',
   path: '/v1/schemas/workflow.json',
-  input: z.strictObject({}),
-  output: z.record(z.string(), z.unknown()),
+  input: () => z.strictObject({}),
+  output: () => z.record(z.string(), z.unknown()),
   permission: 'discover',
   mutates: false,
 })
@@ -139,7 +143,7 @@ export const workflowPause = defineOperation({
   summary: 'Pause the schedule and the webhook of a workflow',
   method: 'POST',
   path: '/v1/workflows/{name}/pause',
-  input: z.strictObject({ name, trigger }),
+  input: () => z.strictObject({ name, trigger }),
   output: workflowSummary,
   permission: 'operate',
   mutates: true,
@@ -150,7 +154,7 @@ export const workflowResume = defineOperation({
   summary: 'Resume the schedule and the webhook of a workflow',
   method: 'POST',
   path: '/v1/workflows/{name}/resume',
-  input: z.strictObject({ name, trigger }),
+  input: () => z.strictObject({ name, trigger }),
   output: workflowSummary,
   permission: 'operate',
   mutates: true,
@@ -161,17 +165,18 @@ export const workflowRun = defineOperation({
   summary: 'Start a run of a workflow',
   method: 'POST',
   path: '/v1/workflows/{name}/runs',
-  input: z.strictObject({
-    name,
-    inputs: z.unknown().optional().describe('The inputs of the run, usually an object.'),
-    wait: z
-      .boolean()
-      .default(false)
-      .describe(
-        'Wait until the run ends, pauses or reaches an approval step. A call that a policy holds is waited for.',
-      ),
-  }),
-  output: run.partial({ steps: true }),
+  input: () =>
+    z.strictObject({
+      name,
+      inputs: z.unknown().optional().describe('The inputs of the run, usually an object.'),
+      wait: z
+        .boolean()
+        .default(false)
+        .describe(
+          'Wait until the run ends, pauses or reaches an approval step. A call that a policy holds is waited for.',
+        ),
+    }),
+  output: () => run.partial({ steps: true }),
   permission: 'use',
   mutates: true,
   audit: { fields: (_, run) => ({ run: (run as { id: string } | undefined)?.id }) },
@@ -196,22 +201,23 @@ export const runList = defineOperation({
   summary: 'List runs, newest first',
   method: 'GET',
   path: '/v1/runs',
-  input: z.strictObject({
-    workflow: name.optional(),
-    status: runStatus.optional(),
-    attention: z
-      .enum(['approval', 'failure'])
-      .optional()
-      .describe('Only runs that are held up by an approval, or that failed in the last 24 hours.'),
-    key: z.string().min(1).max(256).optional().describe('The Idempotency-Key of the start.'),
-    since: timeInput
-      .optional()
-      .describe('Only runs created from then on: an age such as 6h, an ISO 8601 or a Unix time.'),
-    until: timeInput.optional().describe('Only runs created up to then.'),
-    ...pageInput,
-    consistency,
-  }),
-  output: z.object({ runs: z.array(runSummary), ...pageOutput }),
+  input: () =>
+    z.strictObject({
+      workflow: name.optional(),
+      status: runStatus.optional(),
+      attention: z
+        .enum(['approval', 'failure'])
+        .optional()
+        .describe('Only runs that are held up by an approval, or that failed in the last 24 hours.'),
+      key: z.string().min(1).max(256).optional().describe('The Idempotency-Key of the start.'),
+      since: timeInput
+        .optional()
+        .describe('Only runs created from then on: an age such as 6h, an ISO 8601 or a Unix time.'),
+      until: timeInput.optional().describe('Only runs created up to then.'),
+      ...pageInput,
+      consistency,
+    }),
+  output: () => z.object({ runs: z.array(runSummary), ...pageOutput }),
   description: 'Without the `read` permission, a principal sees only its own runs.',
   permission: 'discover',
   mutates: false,
@@ -223,7 +229,8 @@ export const runShow = defineOperation({
   summary: 'Show a run with the status, input and output of each step',
   method: 'GET',
   path: '/v1/runs/{id}',
-  input: z.strictObject({ id, values: z.boolean().default(true).describe('Include inputs and outputs.'), consistency }),
+  input: () =>
+    z.strictObject({ id, values: z.boolean().default(true).describe('Include inputs and outputs.'), consistency }),
   output: run,
   permission: 'discover',
   mutates: false,
@@ -237,7 +244,7 @@ export const runStep = defineOperation({
   summary: 'Show one step of a run with its whole result',
   method: 'GET',
   path: '/v1/runs/{id}/steps/{step}',
-  input: z.strictObject({ id, step: z.string(), consistency }),
+  input: () => z.strictObject({ id, step: z.string(), consistency }),
   output: taskDetail,
   permission: 'discover',
   mutates: false,
@@ -249,7 +256,7 @@ export const runReport = defineOperation({
   summary: 'Report the calls, time and efficiency of a run',
   method: 'GET',
   path: '/v1/runs/{id}/report',
-  input: z.strictObject({ id, consistency }),
+  input: () => z.strictObject({ id, consistency }),
   output: report,
   permission: 'discover',
   mutates: false,
@@ -261,8 +268,8 @@ export const runDelete = defineOperation({
   summary: 'Delete a finished run and its data',
   method: 'DELETE',
   path: '/v1/runs/{id}',
-  input: z.strictObject({ id }),
-  output: z.object({ deleted: z.boolean() }),
+  input: () => z.strictObject({ id }),
+  output: () => z.object({ deleted: z.boolean() }),
   permission: 'operate',
   mutates: true,
   ...onRun,
@@ -298,21 +305,23 @@ const retryInput = z.strictObject({
 
 export const runRetry = defineOperation({
   ...control('retry', 'Retry a run from its failed step or failed compensation', retryInput),
-  output: run.extend({
-    rerun: z.array(z.string()).describe('The steps or compensations that run again.'),
-    repeats: z.array(repeat).optional().describe('The writes that were not undone, and can be made a second time.'),
-    warnings: z
-      .array(z.string())
-      .optional()
-      .describe('The entries of `repeats` as sentences, and then any other warnings.'),
-  }),
+  output: () =>
+    run.extend({
+      rerun: z.array(z.string()).describe('The steps or compensations that run again.'),
+      repeats: z.array(repeat).optional().describe('The writes that were not undone, and can be made a second time.'),
+      warnings: z
+        .array(z.string())
+        .optional()
+        .describe('The entries of `repeats` as sentences, and then any other warnings.'),
+    }),
 })
 
 export const runApprove = defineOperation({
   ...control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data })),
-  output: run.extend({
-    warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
-  }),
+  output: () =>
+    run.extend({
+      warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
+    }),
 })
 
 export const runReject = control(
@@ -333,12 +342,12 @@ export const runResolve = defineOperation({
       all: z.boolean().optional().describe('Resolve every item of the step that has an unknown outcome.'),
     }),
   ),
-  output: run.extend({ warnings: z.array(z.string()).optional().describe('The items that `all` has resolved.') }),
+  output: () => run.extend({ warnings: z.array(z.string()).optional().describe('The items that `all` has resolved.') }),
 })
 
 export const runCancel = defineOperation({
   ...control('cancel', 'Cancel a run and roll back its finished steps', byId),
-  output: run.extend({ notice: z.string().optional().describe('Why the run does not end at once.') }),
+  output: () => run.extend({ notice: z.string().optional().describe('Why the run does not end at once.') }),
   description: 'Without the `operate` permission, a principal may cancel only its own runs.',
   permission: 'use',
   tool: { name: 'cancel_run', tier: 'all' },
@@ -357,13 +366,14 @@ export const signalReceive = defineOperation({
   description: 'The body is the data. The token in the path replaces a key.',
   method: 'POST',
   path: '/v1/signals/{id}/{step}/{token}',
-  input: z.strictObject({
-    id,
-    step: z.string().max(256),
-    token: z.string().max(256),
-    body: z.string().describe('JSON, or empty.'),
-  }),
-  output: z.object({ accepted: z.literal(true), repeated: z.boolean() }),
+  input: () =>
+    z.strictObject({
+      id,
+      step: z.string().max(256),
+      token: z.string().max(256),
+      body: z.string().describe('JSON, or empty.'),
+    }),
+  output: () => z.object({ accepted: z.literal(true), repeated: z.boolean() }),
   permission: 'public',
   mutates: true,
   audit: { fields: ({ id }) => ({ run: id }) },

@@ -74,12 +74,14 @@ export const plan = z.object({
   warnings: z.array(z.string()),
 })
 
-export const validation = z.object({
-  valid: z.boolean(),
-  problems: z.array(z.object({ line: z.int(), path: z.string(), message: z.string() })).describe('The first 20.'),
-  warnings: z.array(z.string()).describe('Probable mistakes in a valid definition. Each starts with its line.'),
-  steps: plan.shape.steps.describe('Empty unless the definition is valid.'),
-})
+export const validation = z.lazy(() =>
+  z.object({
+    valid: z.boolean(),
+    problems: z.array(z.object({ line: z.int(), path: z.string(), message: z.string() })).describe('The first 20.'),
+    warnings: z.array(z.string()).describe('Probable mistakes in a valid definition. Each starts with its line.'),
+    steps: plan.shape.steps.describe('Empty unless the definition is valid.'),
+  }),
+)
 
 const task = z.object({
   key: z.string().describe('Names it in approve, reject and resolve, for example `upload[2]:compensate`.'),
@@ -155,12 +157,14 @@ export const runSummary = z.object({
   deleted: z.boolean().optional().describe('A repeated start found its run, but retention has deleted its values.'),
 })
 
-const undone = z.object({
-  step: z.string(),
-  reason: z.enum(['not-compensated', 'outcome-unknown', 'not-run']),
-  tool: z.string().optional().describe("Set for a model's call from before a retry, which the step no longer shows."),
-  childRun: z.string().optional(),
-})
+const undone = z.lazy(() =>
+  z.object({
+    step: z.string(),
+    reason: z.enum(['not-compensated', 'outcome-unknown', 'not-run']),
+    tool: z.string().optional().describe("Set for a model's call from before a retry, which the step no longer shows."),
+    childRun: z.string().optional(),
+  }),
+)
 
 export const run = runSummary.extend({
   inputs: z.unknown().optional(),
@@ -187,14 +191,16 @@ export const run = runSummary.extend({
     ),
 })
 
-export const repeat = z.object({
-  step: z.string(),
-  tool: z.string(),
-  effect: z.enum(['certain', 'possible']).describe('Whether the earlier calls took effect.'),
-  calls: z.int(),
-  tasks: z.array(z.string()).describe('The first ten. `order/notify` is a step of the child run of `order`.'),
-  canKeep: z.boolean().describe('Naming the step in `keep` prevents the repetition.'),
-})
+export const repeat = z.lazy(() =>
+  z.object({
+    step: z.string(),
+    tool: z.string(),
+    effect: z.enum(['certain', 'possible']).describe('Whether the earlier calls took effect.'),
+    calls: z.int(),
+    tasks: z.array(z.string()).describe('The first ten. `order/notify` is a step of the child run of `order`.'),
+    canKeep: z.boolean().describe('Naming the step in `keep` prevents the repetition.'),
+  }),
+)
 
 const usage = z.object({
   calls: z.int(),

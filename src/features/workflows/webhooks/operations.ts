@@ -8,16 +8,18 @@ import { webhookSummary } from '../api/schemas.ts'
 
 const name = z.string().max(256).describe('The name of the workflow.')
 
-const delivery = z.object({
-  at: timestamp,
-  node: z.string(),
-  address: z.string(),
-  outcome: z.enum(['started', 'repeated', 'ignored', 'refused', 'unknown', 'unverified']),
-  status: z.int().describe('The HTTP status of the answer.'),
-  id: z.string().optional().describe("The sender's id of a verified delivery."),
-  run: z.string().optional(),
-  reason: z.string().optional(),
-})
+const delivery = z.lazy(() =>
+  z.object({
+    at: timestamp,
+    node: z.string(),
+    address: z.string(),
+    outcome: z.enum(['started', 'repeated', 'ignored', 'refused', 'unknown', 'unverified']),
+    status: z.int().describe('The HTTP status of the answer.'),
+    id: z.string().optional().describe("The sender's id of a verified delivery."),
+    run: z.string().optional(),
+    reason: z.string().optional(),
+  }),
+)
 export type DeliveryView = View<typeof delivery>
 
 /** `accepted`: 202, or 204 without a run. `ok`: 200. `empty`: 200 without a body, unless there is a challenge. */
@@ -47,7 +49,7 @@ export const webhookReceive = defineOperation({
     "The body is JSON or a form, and the webhook's secret replaces a key. It answers 202 with the run's id, also to a repeat, and 204 if `when` is false. Schemes other than `github`, `standard` and `token` get 200 instead. A wrong signature and an unknown name both get 401.",
   method: 'POST',
   path: '/v1/hooks/{name}',
-  input: z.strictObject({ name: z.string(), request: rawRequest }),
+  input: () => z.strictObject({ name: z.string(), request: rawRequest }),
   output: answer,
   permission: 'public',
   mutates: true,
@@ -67,11 +69,12 @@ export const webhookShow = defineOperation({
   summary: "Show the URL and the recent deliveries of a workflow's webhook",
   method: 'GET',
   path: '/v1/workflows/{name}/webhook',
-  input: z.strictObject({ name }),
-  output: webhookSummary.extend({
-    deliveries: z.array(delivery).describe('Newest first. A node forgets its deliveries when it restarts.'),
-    unreachable: z.array(z.string()).describe('The nodes whose deliveries are missing.'),
-  }),
+  input: () => z.strictObject({ name }),
+  output: () =>
+    webhookSummary.extend({
+      deliveries: z.array(delivery).describe('Newest first. A node forgets its deliveries when it restarts.'),
+      unreachable: z.array(z.string()).describe('The nodes whose deliveries are missing.'),
+    }),
   permission: 'operate',
   mutates: false,
 })
@@ -82,8 +85,8 @@ export const webhookRotate = defineOperation({
   description: 'Only the principal that applied the workflow, or an admin, may. The previous secret ends at once.',
   method: 'POST',
   path: '/v1/workflows/{name}/webhook-secret',
-  input: z.strictObject({ name, secret: z.string().optional().describe('Default: a random one.') }),
-  output: webhookSummary.extend({ secret: z.string() }),
+  input: () => z.strictObject({ name, secret: z.string().optional().describe('Default: a random one.') }),
+  output: () => webhookSummary.extend({ secret: z.string() }),
   permission: 'operate',
   mutates: true,
 })

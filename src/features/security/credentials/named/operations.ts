@@ -23,28 +23,29 @@ export const credentialSet = defineOperation({
   summary: 'Store a credential, and roll the servers that use it',
   method: 'PUT',
   path: '/v1/credentials/{name}',
-  input: z.strictObject({
-    name,
-    value: z
-      .string()
-      .refine(
-        (text) => text !== '' && text.length <= credentialLengthMax && !/[\0\p{Cs}]/u.test(text),
-        `expected text of 1 to ${credentialLengthMax} characters, without NUL`,
-      ),
-    ifSetAt: z
-      .int()
-      .min(0)
-      .optional()
-      .describe('Apply only if it still has this `setAt`; 0 means that it must not be set.'),
-    servers: z
-      .array(z.string().max(48))
-      .max(100)
-      .optional()
-      .describe(
-        'Registered servers that may receive the value under their present definition, besides those that already do.',
-      ),
-  }),
-  output: credential.extend({ changed: z.boolean().describe('False if it already had this value.') }),
+  input: () =>
+    z.strictObject({
+      name,
+      value: z
+        .string()
+        .refine(
+          (text) => text !== '' && text.length <= credentialLengthMax && !/[\0\p{Cs}]/u.test(text),
+          `expected text of 1 to ${credentialLengthMax} characters, without NUL`,
+        ),
+      ifSetAt: z
+        .int()
+        .min(0)
+        .optional()
+        .describe('Apply only if it still has this `setAt`; 0 means that it must not be set.'),
+      servers: z
+        .array(z.string().max(48))
+        .max(100)
+        .optional()
+        .describe(
+          'Registered servers that may receive the value under their present definition, besides those that already do.',
+        ),
+    }),
+  output: () => credential.extend({ changed: z.boolean().describe('False if it already had this value.') }),
   permission: 'operate',
   mutates: true,
   audit: { hidesArguments: true },
@@ -55,8 +56,8 @@ export const credentialDelete = defineOperation({
   summary: 'Delete a credential, and stop the servers that use it',
   method: 'DELETE',
   path: '/v1/credentials/{name}',
-  input: z.strictObject({ name }),
-  output: z.object({ name: z.string(), deleted: z.literal(true), servers: z.array(z.string()) }),
+  input: () => z.strictObject({ name }),
+  output: () => z.object({ name: z.string(), deleted: z.literal(true), servers: z.array(z.string()) }),
   permission: 'operate',
   mutates: true,
 })
@@ -67,8 +68,8 @@ export const credentialList = defineOperation({
   description: "Shared credentials need the `read` permission, and other principals' personal ones need `admin`.",
   method: 'GET',
   path: '/v1/credentials',
-  input: z.strictObject(pageInput),
-  output: z.object({ credentials: z.array(credential), ...pageOutput }),
+  input: () => z.strictObject(pageInput),
+  output: () => z.object({ credentials: z.array(credential), ...pageOutput }),
   permission: 'discover',
   mutates: false,
 })

@@ -12,33 +12,35 @@ export const serverUpload = defineOperation({
   method: 'POST',
   path: '/v1/packages',
   query: ['program', 'install'],
-  input: z.strictObject({
-    archive: byteUpload,
-    program: z
-      .array(z.string().max(1024))
-      .max(programsMax)
-      .optional()
-      .describe('Files that the command will run. The response warns of each one that is missing.'),
-    install: z
-      .boolean()
-      .optional()
-      .describe('The entry will have `package.install`, so the response does not warn of missing dependencies.'),
-  }),
+  input: () =>
+    z.strictObject({
+      archive: byteUpload,
+      program: z
+        .array(z.string().max(1024))
+        .max(programsMax)
+        .optional()
+        .describe('Files that the command will run. The response warns of each one that is missing.'),
+      install: z
+        .boolean()
+        .optional()
+        .describe('The entry will have `package.install`, so the response does not warn of missing dependencies.'),
+    }),
   body: { field: 'archive', format: 'bytes' },
-  output: z.object({
-    digest: z.string().describe('The same for the same content, whatever the format of the archive.'),
-    bytes: z.int().describe('The size of the stored archive.'),
-    files: z.int(),
-    warnings: z.array(z.string()).describe('What is likely to keep the server from working, or to expose a secret.'),
-    manifest: z
-      .string()
-      .optional()
-      .describe('The text of `manifest.json`, if the archive is a zip file with one at its top.'),
-    hasEnvironment: z
-      .boolean()
-      .optional()
-      .describe('True if the upload has a `.venv` with its own Python, which `package.install` would not use.'),
-  }),
+  output: () =>
+    z.object({
+      digest: z.string().describe('The same for the same content, whatever the format of the archive.'),
+      bytes: z.int().describe('The size of the stored archive.'),
+      files: z.int(),
+      warnings: z.array(z.string()).describe('What is likely to keep the server from working, or to expose a secret.'),
+      manifest: z
+        .string()
+        .optional()
+        .describe('The text of `manifest.json`, if the archive is a zip file with one at its top.'),
+      hasEnvironment: z
+        .boolean()
+        .optional()
+        .describe('True if the upload has a `.venv` with its own Python, which `package.install` would not use.'),
+    }),
   status: 201,
   permission: 'operate',
   mutates: true,

@@ -34,12 +34,13 @@ export const runExecute = defineOperation({
   description: `The run survives the loss of a node, and its steps have the caller's rights. Read it later with get_run.\n${format}`,
   method: 'POST',
   path: '/v1/runs',
-  input: z.strictObject({
-    definition,
-    inputs: z.unknown().optional().describe('The inputs of the run, usually an object.'),
-    wait: z.boolean().default(false).describe('Wait until the run ends, pauses or needs an approval.'),
-  }),
-  output: run.partial({ steps: true }).extend({ warnings: z.array(z.string()) }),
+  input: () =>
+    z.strictObject({
+      definition,
+      inputs: z.unknown().optional().describe('The inputs of the run, usually an object.'),
+      wait: z.boolean().default(false).describe('Wait until the run ends, pauses or needs an approval.'),
+    }),
+  output: () => run.partial({ steps: true }).extend({ warnings: z.array(z.string()) }),
   permission: 'use',
   mutates: true,
   readsCatalog: { namedIn: 'definition' },
@@ -59,11 +60,12 @@ export const workflowPreview = defineOperation({
     'Nothing runs. Give "definition" (see execute_workflow for the format) or "name". An invalid definition is an error that lists its problems; "warnings" lists probable mistakes, such as an unknown tool or argument.',
   method: 'POST',
   path: '/v1/workflow-plans',
-  input: z.strictObject({
-    definition: definition.optional(),
-    name: z.string().max(256).optional().describe('The name of a stored workflow. It needs the `read` permission.'),
-  }),
-  output: plan.extend({ inputs: z.unknown().optional().describe('The JSON Schema of its inputs.') }),
+  input: () =>
+    z.strictObject({
+      definition: definition.optional(),
+      name: z.string().max(256).optional().describe('The name of a stored workflow. It needs the `read` permission.'),
+    }),
+  output: () => plan.extend({ inputs: z.unknown().optional().describe('The JSON Schema of its inputs.') }),
   permission: 'discover',
   mutates: false,
   readsCatalog: true,
@@ -79,8 +81,9 @@ export const workflowDraft = defineOperation({
     'Outputs are wired to arguments of the same name and type, and the other arguments become "inputs". Nothing runs or is stored. Read "warnings", then pass "definition" to plan_workflow or execute_workflow.',
   method: 'POST',
   path: '/v1/workflow-drafts',
-  input: z.strictObject({ goal: z.string().min(1).max(256).describe('The name of the last tool, as SERVER__TOOL.') }),
-  output: z.object({ definition: z.record(z.string(), z.unknown()), warnings: z.array(z.string()) }),
+  input: () =>
+    z.strictObject({ goal: z.string().min(1).max(256).describe('The name of the last tool, as SERVER__TOOL.') }),
+  output: () => z.object({ definition: z.record(z.string(), z.unknown()), warnings: z.array(z.string()) }),
   permission: 'discover',
   mutates: false,
   readsCatalog: true,
