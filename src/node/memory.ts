@@ -2,18 +2,20 @@
  * Fits the memory of a node that owns its process to its load. A busy node trades memory for speed, a quiet one collects
  * garbage early, and an idle one gives back what its start or a burst of work has left unused.
  */
-import { setFlagsFromString } from 'node:v8'
 import type { Timer } from '../std/clock.ts'
-import { AllocationMeter } from '../std/heap/allocation-meter.ts'
+import { AllocationMeter, youngGeneration } from '../std/heap/allocation-meter.ts'
 import { HeapGrowth, type HeapAllowance } from '../std/heap/heap-growth.ts'
 import { IdleRelease } from '../std/heap/idle-release.ts'
 import { onLargeMessage } from '../std/heap/large-messages.ts'
 import { releaseMemory } from '../std/heap/release-memory.ts'
+import { isFlagGiven, setFlagUnlessGiven } from '../std/heap/v8-flags.ts'
 import { mayPause, msUntilSlot, type VoterView } from './consensus-pause.ts'
 import type { NodeBase } from './parts.ts'
 
 /** Both threads pause briefly. With a shorter election timeout than this, a pause could look like a failure. */
 const electionTimeoutMsMin = 1000
+/** Half of this costs a busy node about a tenth more CPU. */
+const youngBytesMax = 8 * 1024 * 1024
 
 export function releaseMemoryWhenIdle({ config, consensus, traffic, stops, clock, load }: NodeBase): void {
   if (config.consensus.electionTimeoutMs < electionTimeoutMsMin) return
@@ -49,12 +51,14 @@ export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops
   if (stops.isRunning) return
   // By default, V8 lets a small heap grow by half at most. It then marks a saturated consensus thread's heap twice a
   // second, with a pause of about 10 ms each time.
-  setFlagsFromString('--heap-growing-percent=300')
-  const meter = new AllocationMeter()
+  setFlagUnlessGiven('heap-growing-percent', 200)
+  const meter = new AllocationMeter(() => growth.checkYoungGeneration())
   const growth = new HeapGrowth({
     clock,
     cpuMs: () => load.cpuMs(),
     takeAllocatedBytes: () => meter.take(),
+    youngBytes: () => youngGeneration().capacityBytes,
+    youngBytesMax: isFlagGiven('max-semi-space-size') ? Infinity : youngBytesMax,
     setAllowance,
   })
   const unwatch = onLargeMessage(() => growth.expectLoad())
@@ -68,7 +72,7 @@ export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops
 function setAllowance({ isOldGenerous, isYoungGrowing }: HeapAllowance): void {
   // The percentage of a heap's headroom at which a full collection starts; 0 means all of it. V8 fixes the
   // headroom at each full collection, but reads this flag whenever the heap grows, so a change takes effect at once.
-  setFlagsFromString(`--incremental-marking-soft-trigger=${isOldGenerous ? 0 : 8}`)
-  // With V8's default of 2, even light work doubles the young generation until it takes 32 MiB.
-  setFlagsFromString(`--semi-space-growth-factor=${isYoungGrowing ? 2 : 1}`)
+  setFlagUnlessGiven('incremental-marking-soft-trigger', isOldGenerous ? 0 : 12)
+  // With V8's default of 2, even light work doubles the young generation until it takes 32 MiB, or 128 on Node 24.
+  setFlagUnlessGiven('semi-space-growth-factor', isYoungGrowing ? 2 : 1)
 }

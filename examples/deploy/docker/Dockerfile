@@ -29,6 +29,8 @@ COPY --from=build /opt/quorate/dist /opt/quorate/dist
 RUN ln -s /opt/quorate/dist/cli/main.js /usr/local/bin/quorate && install -d -m 1777 -o node -g node /var/lib/quorate
 # The node's user cannot store compiled code beside the program, so root does that here.
 RUN quorate precompile
+# The C library would keep freed memory for each thread. Servers do not inherit this.
+ENV MALLOC_ARENA_MAX=1
 USER 1000:1000
 WORKDIR /var/lib/quorate
 EXPOSE 6270 6271 6272

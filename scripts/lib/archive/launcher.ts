@@ -36,6 +36,8 @@ q_root=\${q_self%/*/*}
 # Servers find node and npx here, unless the machine has its own.
 PATH=\${PATH:+$PATH:}$q_root/${path.dirname(archivePaths.node)}
 export PATH
+# The C library would keep freed memory for each thread. Servers do not inherit this.
+export MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-1}"
 exec "$q_root/${archivePaths.node}" "$q_root/${archivePaths.entry}" "$@"
 `
 }

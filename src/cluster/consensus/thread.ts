@@ -20,6 +20,8 @@ export function startConsensusThread(options: ConsensusOptions, events: Consensu
   const worker = new Worker(new URL('../consensus/worker.js', import.meta.url), {
     name: 'consensus',
     workerData: options,
+    // V8 divides this by three, which gives the same 8 MiB as node/memory.ts allows the main thread.
+    resourceLimits: { maxYoungGenerationSizeMb: 24 },
     // A worker inherits the flags of the process, and cannot load a file under --input-type.
     ...(process.execArgv.some((flag) => flag.startsWith('--input-type')) && { execArgv: [] }),
   })

@@ -181,13 +181,15 @@ type Database = Level<Uint8Array, Uint8Array> & { compactRange(from: Uint8Array,
 const rowsPerRead = 1000
 const readAheadBytes = 1024 * 1024
 const batchBytes = 4 * 1024 * 1024
+/** LevelDB's defaults are 4 and 8 MiB. Recent entries are in memory anyway, and the others are read in order, once. */
+const memory = { writeBufferSize: 1024 * 1024, cacheSize: 256 * 1024 }
 
 async function openDatabase(
   folder: string,
   how: { createIfMissing?: boolean; errorIfExists?: boolean } = {},
 ): Promise<Database> {
   const encodings = { keyEncoding: 'view', valueEncoding: 'view', compression: false }
-  const db = new Level<Uint8Array, Uint8Array>(folder, { ...encodings, ...how }) as Database
+  const db = new Level<Uint8Array, Uint8Array>(folder, { ...encodings, ...memory, ...how }) as Database
   await db.open()
   return db
 }

@@ -7,11 +7,16 @@ import { getHeapSpaceStatistics } from 'node:v8'
  * native memory if it is restarted often.
  */
 export class AllocationMeter {
-  readonly #observer = new PerformanceObserver((list) => this.#count(list.getEntries()))
+  readonly #observer: PerformanceObserver
   #collections = 0
   #usedBytes = youngGeneration().usedBytes
 
-  constructor() {
+  /** `onCollected` is called soon after each garbage collection. */
+  constructor(onCollected: () => void = () => undefined) {
+    this.#observer = new PerformanceObserver((list) => {
+      this.#count(list.getEntries())
+      onCollected()
+    })
     this.#observer.observe({ type: 'gc' })
   }
 
@@ -39,7 +44,7 @@ export class AllocationMeter {
 
 type GcEntry = PerformanceEntry & { readonly detail: { readonly kind: number } }
 
-function youngGeneration(): { readonly usedBytes: number; readonly capacityBytes: number } {
+export function youngGeneration(): { readonly usedBytes: number; readonly capacityBytes: number } {
   const space = getHeapSpaceStatistics().find(({ space_name: name }) => name === 'new_space')
   const usedBytes = space?.space_used_size ?? 0
   return { usedBytes, capacityBytes: usedBytes + (space?.space_available_size ?? 0) }

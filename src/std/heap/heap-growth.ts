@@ -6,7 +6,8 @@ import type { Clock, Timer } from '../clock.ts'
  *
  * The old generation gets its headroom at the first sign of load, and keeps it until 10 s after the load ends. A wrong
  * guess costs little, because the headroom is taken back. The young generation shrinks only when the process is almost
- * idle, so it may grow only while the load lasts.
+ * idle, so it may grow only while the load lasts, and only up to `youngBytesMax`. V8's own maximum is up to eight times
+ * as large, and can be set only on the command line, where it would also lower the heap's limit.
  *
  * One large message counts as load too. It is over before a sample could show it, and in a small heap it causes one
  * full collection after another.
@@ -35,13 +36,24 @@ export class HeapGrowth {
     this.#change({ ...this.#allowance, isOldGenerous: true })
   }
 
+  /** Call after each collection of the young generation, which can double several times between two samples. */
+  checkYoungGeneration(): void {
+    if (this.#allowance.isYoungGrowing && this.#isYoungAtMax)
+      this.#change({ ...this.#allowance, isYoungGrowing: false })
+  }
+
+  get #isYoungAtMax(): boolean {
+    // V8 reports a little less than the size, because of the headers of its pages.
+    return this.#options.youngBytes() > this.#options.youngBytesMax * 0.9
+  }
+
   #sample(): void {
     const { clock } = this.#options
     this.#timer = clock.after(sampleMs, () => this.#sample())
     const isBusy = this.#measureLoad()
     const nowMs = this.#last.atMs
     if (isBusy) this.#generousUntilMs = nowMs + pauseMsMax
-    this.#change({ isOldGenerous: nowMs < this.#generousUntilMs, isYoungGrowing: isBusy })
+    this.#change({ isOldGenerous: nowMs < this.#generousUntilMs, isYoungGrowing: isBusy && !this.#isYoungAtMax })
   }
 
   #change(allowance: HeapAllowance): void {
@@ -76,11 +88,14 @@ export type HeapGrowthOptions = {
   readonly cpuMs: () => number
   /** The bytes that the main thread has allocated since the last call. */
   readonly takeAllocatedBytes: () => number
+  /** The capacity of the main thread's young generation. It takes twice that in memory. */
+  readonly youngBytes: () => number
+  readonly youngBytesMax: number
   readonly setAllowance: (allowance: HeapAllowance) => void
 }
 
 const sampleMs = 1000
 /** Light work takes about a third of each of these. */
 const busyCoreShare = 0.3
-const busyBytesPerMs = 3000
+const busyBytesPerMs = 20_000
 const pauseMsMax = 10_000

@@ -7,17 +7,20 @@ import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 const small = { isOldGenerous: false, isYoungGrowing: false }
 const growing = { isOldGenerous: true, isYoungGrowing: true }
 const paused = { isOldGenerous: true, isYoungGrowing: false }
-const light = { cores: 0.1, megabytes: 1.5 }
+const light = { cores: 0.1, megabytes: 10 }
 
 function watched() {
   const clock = new ManualClock()
   const rooms = []
   let cpuMs = 5000
   let allocatedBytes = 0
+  const young = { bytes: 1 }
   const growth = new HeapGrowth({
     clock,
     cpuMs: () => cpuMs,
     takeAllocatedBytes: () => allocatedBytes,
+    youngBytes: () => young.bytes,
+    youngBytesMax: 8,
     setAllowance: (room) => void rooms.push(room),
   })
   const work = (seconds: number, { cores, megabytes }) => {
@@ -27,7 +30,7 @@ function watched() {
       clock.advance(1000)
     }
   }
-  return { growth, rooms, work }
+  return { growth, rooms, work, young }
 }
 
 it('keeps heaps small during light work', () => {
@@ -38,7 +41,7 @@ it('keeps heaps small during light work', () => {
 
 it.each([
   ['another thread is busy', { cores: 0.6, megabytes: 0.5 }],
-  ['a saturated machine leaves the process little CPU time', { cores: 0.15, megabytes: 6 }],
+  ['a saturated machine leaves the process little CPU time', { cores: 0.15, megabytes: 30 }],
 ])('lets heaps grow after one second in which %s', (_, load) => {
   const { rooms, work } = watched()
   work(1, load)
@@ -58,6 +61,21 @@ it('keeps the headroom of the old generation across pauses, until the load ends'
   growth.stop()
   work(60, heavy)
   expect(rooms).toEqual([])
+})
+
+it('stops the growth of the young generation as soon as it has its largest size, until it has shrunk', () => {
+  const { growth, rooms, work, young } = watched()
+  const heavy = { cores: 1, megabytes: 50 }
+  work(1, heavy)
+  for (young.bytes of [2, 4]) growth.checkYoungGeneration()
+  expect(rooms).toEqual([small, growing])
+  young.bytes = 7.9
+  growth.checkYoungGeneration()
+  expect(rooms).toEqual([small, growing, paused])
+  work(5, heavy)
+  young.bytes = 1
+  work(1, heavy)
+  expect(rooms).toEqual([small, growing, paused, growing])
 })
 
 it('gives the old generation its headroom at once for a large message, and takes it back a second later', () => {

@@ -10,6 +10,7 @@ import { packageRoot } from '../../../std/package-root.ts'
 import { isLauncherVariable } from '../../../config/dev-files.ts'
 import type { DevNode } from '../../../config/dev.ts'
 import { realClock } from '../../../std/clock.ts'
+import { mallocVariables } from '../../../std/heap/malloc.ts'
 import { rotateIfFull } from './log.ts'
 import { recordProcess } from './running.ts'
 
@@ -41,7 +42,10 @@ export function startDevNode(node: DevNode, env: Readonly<Record<string, string 
   const child = spawn(process.execPath, [main, 'start', '--config', node.configFile, '--stop-with-stdin'], {
     stdio: ['pipe', log, log],
     detached: true,
-    env: Object.fromEntries(Object.entries(env).filter(([name]) => !isLauncherVariable(name))),
+    env: {
+      ...mallocVariables,
+      ...Object.fromEntries(Object.entries(env).filter(([name]) => !isLauncherVariable(name))),
+    },
   })
   closeSync(log)
   const removeRecord = recordProcess(node.dataDir, child.pid)
