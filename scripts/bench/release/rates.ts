@@ -84,7 +84,7 @@ async function rateOf(clients: readonly Client[], ms: number): Promise<number> {
 }
 
 /** Clients that write 256 bytes to each of 1,000 keys in turn. */
-function writers(node: LocalNode, count: number, { defer }: Settings): Promise<Client[]> {
+export function writers(node: LocalNode, count: number, { defer }: Pick<Settings, 'defer'>): Promise<Client[]> {
   const { host, hostname, port } = new URL(node.url)
   const requests = encodeRequests({ protocol: 'http', operation: 'put', authority: host, keys: 1000, bytes: 256 })
   let sent = Number(port)
