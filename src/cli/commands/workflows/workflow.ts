@@ -153,7 +153,9 @@ async function apply(
   const applied = await client.call(operations.workflowApply, input)
   for (const warning of applied.warnings) warn(terminal, warningPrefix + warning)
   const upcoming = applied.schedule?.upcoming ?? []
-  if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
+  if (applied.schedule?.paused === true)
+    say(terminal, `the schedule stays paused; to resume it: ${terminal.self} workflow resume ${name}`)
+  else if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
   if (applied.schedule || applied.webhook) warnOfMachineTriggers(terminal, [name])
   if (applied.webhook?.hasSecret === false)
     say(terminal, `the webhook needs a secret; ${rotateAdvice(applied.name, applied.webhook.verify)}`)
