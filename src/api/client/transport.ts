@@ -166,8 +166,9 @@ export class Transport {
         )
       if (!isSent && cause instanceof Error) {
         const ofProxy = proxyAdvice(url, this.#env, cause)
+        const trustHint = access?.login?.trustHint ?? (this.#env['SUDO_UID'] === undefined ? undefined : sudoTrustHint)
         const hint =
-          tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint: access?.login?.trustHint }) ??
+          tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint }) ??
           localNetworkHint((cause as NodeJS.ErrnoException).code) ??
           (ofProxy === '' ? connectHint : undefined)
         return new OperatingError('timeout', `cannot connect to ${url}${hint ? `; ${hint}` : ''}${ofProxy}`, { cause })
@@ -194,6 +195,9 @@ export class Transport {
     }
   }
 }
+
+const sudoTrustHint =
+  'to trust a private CA, name its certificate after sudo, which drops your variables: sudo env QUORATE_CA_FILE=FILE COMMAND'
 
 function isTlsFailure(failure: unknown): boolean {
   return failure instanceof Error && failure.cause instanceof Error && tlsHint(failure.cause) !== undefined

@@ -1,4 +1,4 @@
-/** When `install` stops or goes back, its message is enough to get a working cluster. The tests build on each other. */
+/** When a command for the service fails, its message is enough to get a working cluster. The tests build on each other. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -7,7 +7,7 @@ import { archiveName, archivePaths } from '../../../src/cli/commands/install/lay
 import { supportedFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { bootHost } from './host.ts'
 import { shared } from './places.ts'
-import { hosts, on, untilHealthy } from './service-machines.ts'
+import { hosts, keptOn, newMachine, on, untilHealthy } from './service-machines.ts'
 
 const [first, second] = ['91.0.0', '91.0.1']
 const install = (version: string): string =>
@@ -37,7 +37,7 @@ beforeAll(async () => {
     echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada`)
   await on(1, 'sudo quorate create --service')
 })
-afterAll(() => hosts[1]?.stop())
+afterAll(() => Promise.all(hosts.map((host) => host.stop())))
 
 it('stops before it leaves data below node_modules behind, and its steps keep that data', async () => {
   await hosts[1].sh('mkdir /home/ada/memory; cd /home/ada/memory; npm install @modelcontextprotocol/server-memory')
@@ -87,4 +87,39 @@ it('asks before a downgrade on a terminal, and only warns a script', async () =>
   expect(said).toMatch(/Downgrade\? .*this machine keeps 91\.0\.1/s)
   expect(await pid()).toBe(before)
   expect(await on(1, `${install(first)} --yes`)).toMatch(/it downgrades 91\.0\.1 to 91\.0\.0.*downgraded n1/s)
+})
+
+it('says how to name a private CA through sudo, and upgrades with it', async () => {
+  // The chain lacks its root, as that of an operator's own certificate may.
+  await hosts[1].sh(`cd /etc/quorate
+    pem=/var/lib/quorate/tls/node.pem
+    { openssl x509 -in $pem; openssl pkey -in $pem; } >own.pem
+    chown quorate own.pem
+    awk '/BEGIN/ { block += 1 } block == 2' $pem >/home/ada/ca.pem
+    sed -i "s|$pem|/etc/quorate/own.pem|" cluster.yaml
+    systemctl restart quorate`)
+  const said = await failureOf(`QUORATE_CA_FILE=ca.pem ${install(second)} --yes`)
+  const [advised] = /sudo env QUORATE_CA_FILE=FILE /.exec(said)
+  const command = install(second).replace('sudo ', advised.replace('=FILE', '=ca.pem'))
+  expect(await on(1, `${command} --yes`)).toContain(`upgraded n1 from ${first} to ${second}`)
+})
+
+it('lets root replace a CA that is not valid yet, and no other user of the machine', async () => {
+  await newMachine(2)
+  await on(2, 'sudo quorate create --service; quorate kv put kept 1')
+  // The node makes a CA while its clock is ahead. OpenSSL has its own clock, so that command must not verify it.
+  await hosts[2].sh(`echo 'const { now } = Date; Date.now = () => now() + 30 * 86400000' >/etc/ahead.cjs
+    echo NODE_OPTIONS=--require=/etc/ahead.cjs >/etc/quorate/environment
+    systemctl restart quorate
+    useradd --create-home eve`)
+  await on(2, 'NODE_TLS_REJECT_UNAUTHORIZED=0 quorate secret rotate ahead --new-ca')
+  await hosts[2].sh('rm /etc/quorate/environment; systemctl restart quorate')
+
+  const said = await on(2, 'quorate status || true')
+  const [, advised] = /run "(quorate secret [^"]+)", with sudo for a service/.exec(said)
+  const asEve = `sudo runuser --login eve -c 'QUORATE_CA_FILE=/tmp/ca.pem ${advised} --url https://127.0.0.1:6270'`
+  expect(await on(2, `cat ~/.config/quorate/ca-*.pem >/tmp/ca.pem; ${asEve} || echo exit $?`)).toMatch(/exit 6$/)
+  console.log(await on(2, `sudo ${advised}`))
+  expect(await keptOn(2)).toBe(1)
+  await untilHealthy(2)
 })

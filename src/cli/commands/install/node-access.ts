@@ -1,5 +1,6 @@
 /** How `install` reaches the node of this machine and its cluster: by the node's file, and with the machine's key. */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
+import path from 'node:path'
 import type { ApiClient } from '../../../api/client/client.ts'
 import { readServerCertificate } from '../../../config/certificates.ts'
 import { checkStart } from '../../../config/check.ts'
@@ -41,6 +42,9 @@ export async function checkNodeFile(terminal: Terminal, pid: string): Promise<No
     (new RegExp(`^${field}:(.*)$`, 'm').exec(status)?.[1]?.match(/\d+/g) ?? []).map(Number)
   const [[uid = 0], [gid = 0]] = [ids('Uid'), ids('Gid')]
 
+  // The operator means a file in the directory in which the command was typed.
+  const { QUORATE_CA_FILE: caFile = '' } = terminal.env
+  const ownEnv = existsSync(caFile) ? { ...terminal.env, QUORATE_CA_FILE: path.resolve(caFile) } : terminal.env
   // The file's paths are relative to the unit's working directory.
   process.chdir(servicePlace.dir)
   try {
@@ -57,7 +61,7 @@ export async function checkNodeFile(terminal: Terminal, pid: string): Promise<No
       const chain = readServerCertificate(config.tls)?.cert
       const ca = (chain === undefined ? null : rootOf(chain)) ?? null
       return { url: urlsOfService(config)[0] ?? '', ca }
-    }).then(({ url, ca }) => ({ url, ca: ca ?? trustedCa(terminal.env) ?? null }))
+    }).then(({ url, ca }) => ({ url, ca: ca ?? trustedCa(ownEnv) ?? null }))
   } catch (error) {
     throw new OperatingError(
       'bad-config',
