@@ -126,7 +126,7 @@ export async function dataWarning(
   const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable${policy.volume?.home ? '' : ', or set volume.home if it writes to its home'}`
   // The operator has chosen that folder, so its files are not meant for a volume.
   if (seen.areInWriteFolders === true)
-    return `it writes to a folder in its sandbox.write, whose files stay on ${node} when it moves (${seen.files.join(', ')}); unless its nodes share that folder, keep the server on ${node} with its placement`
+    return `it writes to a folder in its sandbox.write, whose files stay on ${node} when it moves (${seen.files.join(', ')}); unless its nodes share that folder, keep the server there: quorate server update ${server} --where node=${node}`
   if (seen.files.length > 0) {
     const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
     return `${where}; ${policy.volume ? remedy : (caveat ?? `give it a volume and ${remedy}`)}`

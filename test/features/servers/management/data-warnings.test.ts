@@ -25,7 +25,7 @@ it.each([
 
 it('advises no volume for files in a folder of sandbox.write', async () => {
   const warning = await warningFor({}, { files: ['/srv/out/a'], defaults: null, areInWriteFolders: true })
-  expect(warning).toMatch(/stay on n1 when it moves \(\/srv\/out\/a\).*keep the server on n1/)
+  expect(warning).toMatch(/stay on n1 when it moves \(\/srv\/out\/a\).*server update s --where node=n1$/)
   expect(warning).not.toContain('volume')
 })
 
