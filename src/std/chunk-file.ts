@@ -2,8 +2,9 @@
  * Loads parts of the program on first use, because V8 keeps a script's whole source in memory. The build splits the
  * program into chunks. Those that every node runs are in the script, and the others are in one file beside it.
  *
- * That file is opened at the start and stays open. So a running node can load its own code after an upgrade has
- * replaced or deleted the file, and when it has no file descriptor left.
+ * That file is opened at the start and stays open. So a running node can load its chunks after an upgrade has
+ * replaced or deleted the file, and when it has no file descriptor left. This does not hold for `dist/vendor/`, which
+ * has the HTTP client, or for the programs of worker threads: those are still read by path.
  */
 import { openSync, readSync } from 'node:fs'
 import Module from 'node:module'
