@@ -262,7 +262,7 @@ describe('turning user volumes on', () => {
       host.kill()
       await cluster.time.sleep(30_000)
       await update({ volume: ofUsers })
-      expect(await notice()).toEqual(['new', expect.stringMatching(`started empty\\. .* still on node ${host.id}\\.$`)])
+      expect(await notice()).toEqual(['new', expect.stringMatching(`started empty\\. .* left on node ${host.id}\\.$`)])
       await cluster.admin('DELETE /servers/s/volume?user=ada')
       await cluster.time.sleep(3000)
       expect(await notice()).toEqual(['new', expect.stringMatching(/Your volume started empty\.$/)])
@@ -309,7 +309,7 @@ describe('turning user volumes on', () => {
       host.kill()
       await cluster.time.sleep(8000)
       const { result } = await ada.send('read')
-      expect(result.content.at(-1).text).toContain(`still on node ${host.id}; with --user-volumes`)
+      expect(result.content.at(-1).text).toContain(`left on node ${host.id}; with --user-volumes`)
     }))
 
   it('is refused without authentication', () =>

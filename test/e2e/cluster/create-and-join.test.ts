@@ -241,6 +241,18 @@ it('join --replace ignores an outdated secret in the file that it keeps', async 
   expect((await cluster.join('d', link, '--replace')).stderr).toContain('node n4 is ready')
 })
 
+it('join --replace says so if it gives up the address that the machine had', async () => {
+  await cluster.stop('d')
+  writeFileSync(
+    cluster.at('d', 'cluster.yaml'),
+    cluster.read('d', 'cluster.yaml').replaceAll('127.0.0.1:', '127.0.0.2:'),
+  )
+  const link = await until('its death', () => newLink('--replace', 'n4').catch(() => null))
+  const { stderr } = await cluster.join('d', link, '--replace')
+  expect(stderr).toContain('instead of 127.0.0.2; to keep the earlier one, "join" needs --host 127.0.0.2')
+  expect(stderr).toContain('node n4 is ready')
+})
+
 it('join does not count a voter that is down when it says what the cluster survives', async () => {
   await cluster.stop('c')
   await until('its death', async () =>

@@ -68,6 +68,11 @@ export async function joinCluster(context: CommandContext, request: JoinRequest)
   const address = await reachCluster(link)
   const before = earlier.file?.address
   const host = request.host ?? (before && isIP(before.host) === 0 ? before.host : address)
+  if (request.host === null && before && before.host !== host)
+    say(
+      terminal,
+      `this machine reaches the cluster from ${host}, and uses that address instead of ${before.host}; to keep the earlier one, "join" needs --host ${before.host}`,
+    )
   const port = request.port ?? (before?.port || usualPort)
   if (place.isService) checkServicePort(port)
   const isIpv6 = await hasOnlyIpv6(host)

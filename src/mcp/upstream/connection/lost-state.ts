@@ -165,11 +165,11 @@ export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, 
       return "The server's definition has changed, so it may not find your earlier files. They are still in your volume; ask an admin."
     if (connection.volumeContent !== 'empty') return 'Your files were kept.'
     const earlier =
-      node === undefined ? '' : ` Any files that it saved for you without a volume are still on node ${node}.`
+      node === undefined ? '' : ` Any files that it saved for you without a volume were left on node ${node}.`
     return `Your volume started empty.${earlier}`
   }
   if (node === undefined) return ''
-  return `Any files that it saved for you are still on node ${node}; with --user-volumes, an admin can make files follow their user.`
+  return `Any files that it saved for you were left on node ${node}; with --user-volumes, an admin can make files follow their user.`
 }
 
 /** The lost-state notification. It is `unknown` because no client or node retries that kind by itself. */
