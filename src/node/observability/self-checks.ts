@@ -1,5 +1,6 @@
 /** Starts the checks that a node makes of itself, with those of its disk, its secrets and its program. */
 import { SelfChecks } from '../../features/observability/status/self-checks.ts'
+import { describeOtherHistory } from '../../features/observability/status/core/copies.ts'
 import { diskFinding, logFinding, secretsFinding } from '../../features/observability/status/core/findings.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { NodeOptions } from '../node.ts'
@@ -14,6 +15,12 @@ export function startSelfChecks(
   stops.add('self-checks', () => checks.stop())
   checks.add('disk', () => (consensus.status().isDiskFull ? diskFinding(node) : null))
   checks.add('log', () => (consensus.status().quarantine?.isOver === false ? logFinding(node) : null))
+  // A third node may agree with both histories, and would see only a broken link. A leader ends this by itself.
+  checks.add('history', () => {
+    const { raft, otherHistories } = consensus.status()
+    const other = raft?.leader === null ? otherHistories.find(({ hasDiverged }) => !hasDiverged) : undefined
+    return other === undefined ? null : describeOtherHistory(other.node, other, node)
+  })
   consensus.onStatus(() => checks.run('disk'))
   consensus.onStatus(() => checks.run('log'))
   // Until it has caught up, a node with the right secret may not have replayed the rotation to it.

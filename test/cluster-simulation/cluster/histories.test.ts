@@ -323,6 +323,21 @@ describe('a node with writes that a restored majority lacks', () => {
       await n2.start()
       expect(await exitOf(cluster, n3)).toMatchObject({ code: 'history-diverged' })
     }))
+
+  it('is named by a third node that agrees with both histories, and cannot vote', () =>
+    play(async (cluster, n1, n2, n3) => {
+      const restore = imageOf(n2)
+      await loseWrites(cluster)
+      n2.cutPower()
+      restore(n2)
+      const end = supervise(cluster, n2)
+      await cluster.time.sleep(15_000)
+      await n3.start()
+      await verdictWhen(cluster, n2, ({ problems }) =>
+        problems.some(({ message }) => message.startsWith('n3 has writes that n1 lacks')),
+      )
+      await end()
+    }))
 })
 
 it('two restored images that leave no majority make the verdict name the node to recover', () =>

@@ -196,3 +196,9 @@ it.each([
   [47 * 3_600_000, '47 hours'],
   [50 * 3_600_000, '2 days'],
 ])('writes %i ms as %s', (ms, text) => expect(durationInWords(ms)).toBe(text))
+
+it('names the node with the lost writes in the summary, also if another node is down', () => {
+  const otherHistory = { firstIndex: 7, lastIndex: 9, hasDiverged: true }
+  const { summary } = verdictOf({ n4: down(9), n5: { ...down(2), otherHistory } }, fiveVoters)
+  expect(summary).toContain('n4 and n5 are down. n5 has stopped, because it has writes that the other nodes lack')
+})

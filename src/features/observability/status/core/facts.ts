@@ -9,6 +9,7 @@ import type { Problem } from '../operations.ts'
 export const checkKinds = [
   'disk',
   'log',
+  'history',
   'stored-data',
   'audit',
   'secrets',

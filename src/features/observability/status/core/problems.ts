@@ -105,8 +105,10 @@ export function outageEffects({ members, leader, featureLevel: { current, suppor
   })
 }
 
-export function checkProblems({ failedChecks }: HealthFacts): Problem[] {
-  return failedChecks.map(({ node, severity, message, advice, since }) => ({
+export function checkProblems({ failedChecks, self }: HealthFacts): Problem[] {
+  // Another history that this node has met itself is a problem of that member.
+  const shown = failedChecks.filter(({ kind, node }) => kind !== 'history' || node !== self)
+  return shown.map(({ node, severity, message, advice, since }) => ({
     kind: 'node',
     subject: node,
     severity,

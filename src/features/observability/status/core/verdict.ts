@@ -127,7 +127,9 @@ function describeDegraded(facts: HealthFacts, tolerance: number, critical: reado
   const down = facts.members.filter(({ downSince }) => downSince !== null).map(({ id }) => id)
   const servers = facts.isCaughtUp ? facts.servers.filter(({ isDown }) => isDown).map(({ name }) => name) : []
   const [first] = critical
-  const lead = down.length > 1 ? `${namesInWords(down, namesShownMax)} are down.` : first?.message
+  const diverged = facts.members.find(({ contact, otherHistory }) => contact !== 'up' && otherHistory)
+  const lostWrites = critical.find(({ kind, subject }) => kind === 'node' && subject === diverged?.id)?.message ?? ''
+  const lead = down.length > 1 ? `${namesInWords(down, namesShownMax)} are down. ${lostWrites}`.trim() : first?.message
   const serversDown =
     servers.length === 1
       ? `Server ${servers.join()} is down.`
