@@ -6,7 +6,6 @@
  */
 import { execFileSync } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { mallocVariables } from '../../src/std/heap/malloc.ts'
 import { forkServer } from '../lib/child-script.ts'
 import { commandLine, positiveNumber } from '../lib/command-line.ts'
 import { freePorts } from '../lib/free-ports.ts'
@@ -33,14 +32,13 @@ type Row = [workload: string, mib: string, cpu: string]
 const cli = flags.release === undefined ? builtCli : (await releasedBuild({ commit: flags.release })).cli
 // With this variable, Node.js loads its root certificates at the start, which takes about 3 MiB.
 delete process.env['NODE_EXTRA_CA_CERTS']
-const env = flags.release === undefined ? mallocVariables : {}
 
 const largestMiB = ({ nodes }: LocalCluster): number =>
   Math.max(...nodes.map(({ pid }) => (residentBytes(pid) ?? Number.NaN) / 2 ** 20))
 const cpuUs = ({ nodes }: LocalCluster): number => cpuUsOf(nodes.map(({ pid }) => pid))
 
 async function withCluster(options: LocalClusterOptions, work: (cluster: LocalCluster) => Promise<Row[]>) {
-  const cluster = await startLocalCluster({ ...options, cli, env })
+  const cluster = await startLocalCluster({ ...options, cli })
   try {
     return await work(cluster)
   } finally {

@@ -2,6 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import path from 'node:path'
+import { mallocVariables } from '../../src/std/heap/malloc.ts'
 import type { NodePlan } from './cluster-plan.ts'
 import { waitFor } from '../../test/wait.ts'
 
@@ -38,7 +39,8 @@ export function spawnNode(plan: NodePlan, options: SpawnOptions): ChildProcess {
       [...args, ...options.nodeArgs, options.cli, 'start', '--config', plan.configFile, ...attached],
       {
         cwd: path.dirname(plan.configFile),
-        env: { ...process.env, ...options.env },
+        // As the archive, the unit and the image start it. Their versions in the releases set no such variable.
+        env: { ...(options.cli === builtCli && mallocVariables), ...process.env, ...options.env },
         stdio: [options.detached ? 'ignore' : 'pipe', log, log],
         detached: options.detached,
       },
