@@ -31,5 +31,6 @@ it.each([
     () => 'answered',
     (error) => error.message,
   )
-  expect([requests, outcome]).toEqual(isSent ? [1, 'answered'] : [0, expect.stringContaining('cannot connect')])
+  expect(requests).toBe(isSent ? 1 : 0)
+  expect(outcome).toContain(isSent ? 'answered' : 'cannot connect')
 })

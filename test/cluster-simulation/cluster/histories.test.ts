@@ -333,9 +333,10 @@ describe('a node with writes that a restored majority lacks', () => {
       const end = supervise(cluster, n2)
       await cluster.time.sleep(15_000)
       await n3.start()
-      await verdictWhen(cluster, n2, ({ problems }) =>
+      const { state } = await verdictWhen(cluster, n2, ({ problems }) =>
         problems.some(({ message }) => message.startsWith('n3 has writes that n1 lacks')),
       )
+      expect(state).toBe('unavailable')
       await end()
     }))
 })

@@ -217,15 +217,16 @@ async function expectOneHistory(site, isMild: boolean): Promise<void> {
     const isServing = (await keysOn(cluster, machine)) !== null
     // A duplicate that only a peer listener refuses is started again and again, and fails with that error each time.
     if (!isMild && site.wasJustRefused(machine)) continue
-    if (!isServing) expect(verdict.state === 'unavailable' && namesCopies(verdict), text).toBe(true)
+    expect(isServing || (verdict.state === 'unavailable' && namesCopies(verdict)), text).toBe(true)
     const runs = (id) => running.some(({ config }) => config.node.id === id)
     for (const stopped of site.diverged.keys()) {
       const { id } = stopped.config.node
       if (runs(id)) continue
       expect(verdict.state, text).not.toBe('healthy')
-      if (isServing && site.remembered.has(stopped)) expect(text).toContain(`${id} has stopped, because it has writes`)
+      if (!isServing || !site.remembered.has(stopped)) continue
+      expect(text).toContain(`${id} has stopped, because it has writes`)
     }
-    if (isMild) expect(verdict.state, text).toBe('healthy')
+    expect(!isMild || verdict.state === 'healthy', text).toBe(true)
   }
 
   if (!isMild) return
