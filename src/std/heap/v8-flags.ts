@@ -7,6 +7,6 @@ export function isFlagGiven(name: string): boolean {
   return given.replaceAll('_', '-').includes(`--${name}`)
 }
 
-export function setFlagUnlessGiven(name: string, value: number): void {
-  if (!isFlagGiven(name)) setFlagsFromString(`--${name}=${value}`)
+export function setFlagUnlessGiven(name: string, value: number | false): void {
+  if (!isFlagGiven(name)) setFlagsFromString(value === false ? `--no-${name}` : `--${name}=${value}`)
 }
