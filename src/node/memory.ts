@@ -53,7 +53,7 @@ export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops
   // second, with a pause of about 10 ms each time.
   setFlagUnlessGiven('heap-growing-percent', 200)
   // V8 allocates in the old generation at a place in the code whose objects have once survived. A burst of calls makes
-  // that decision wrong: dead objects there keep their young parts alive, and each call costs up to a quarter more CPU.
+  // that decision wrong: dead objects there keep their young parts alive, and each call costs up to a third more CPU.
   setFlagUnlessGiven('allocation-site-pretenuring', false)
   const meter = new AllocationMeter(() => growth.checkYoungGeneration())
   const growth = new HeapGrowth({
