@@ -88,6 +88,8 @@ export function evidenceOf(outcome: Outcome): 'success' | 'failure' | 'none' {
       return wasEndedByNode || isCausedByCaller(outcome) ? 'none' : 'failure'
     }
     case 'not-sent':
+      // The server counts as ready while any of its processes runs, although the one for this call may not start.
+      return outcome.error.code === 'server-unavailable' ? 'failure' : 'none'
     case 'cancelled':
     case 'left':
       return 'none'
@@ -102,5 +104,13 @@ const mistakeCodes: ReadonlySet<unknown> = new Set([
 
 const isMistake = (error: JsonText): boolean => mistakeCodes.has(errorCodeOf(error))
 
-/** The TypeScript SDK turns those errors into a result with `isError`. */
-const wrappedMistake = /"text"\s*:\s*"MCP error -3260[0-2]:/
+/** The SDKs answer invalid arguments with a result that has `isError`. These are the first words of its text. */
+const mistakeTexts = [
+  // TypeScript
+  'MCP error -3260[0-2]:',
+  // Python: the low-level server, the high-level server, and FastMCP
+  'Input validation error:',
+  String.raw`Error executing tool [^":]+: \d+ validation errors? for \w+Arguments`,
+  String.raw`\d+ validation errors? for call\[`,
+]
+const wrappedMistake = new RegExp(String.raw`"text"\s*:\s*"(?:${mistakeTexts.join('|')})`)

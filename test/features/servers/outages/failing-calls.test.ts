@@ -17,6 +17,16 @@ it.each([
   ['a result that quotes an error', result('"isError": true'), 'success'],
   ['a result with isError', result('connection refused', true), 'failure'],
   ["the SDK's result for invalid arguments", result('MCP error -32602: Input validation error', true), 'none'],
+  ...[
+    'Error executing tool forecast: 1 validation error for forecastArguments\ncity\n  Field required',
+    '2 validation errors for call[add]\na\n  Missing required argument',
+    "Input validation error: 'city' is a required property",
+  ].map((text) => [`Python's result ${text.slice(0, 30)}`, result(text, true), 'none']),
+  [
+    "Python's result for invalid data of the server's own",
+    result('Error executing tool forecast: 1 validation error for Weather\ncity', true),
+    'failure',
+  ],
   ["the SDK's result for an internal error", result('MCP error -32603: down', true), 'failure'],
   ['error -32603', { kind: 'error', error: rpcError(-32_603) }, 'failure'],
   ["a server's own error code", { kind: 'error', error: rpcError(1) }, 'failure'],
@@ -30,7 +40,8 @@ it.each([
   ['a notification of lost state', failure('unknown', 'outcome-unknown', { details: { wasSent: false } }), 'none'],
   ['a call that an update ended', failure('unknown', 'outcome-unknown', { details: { wasStopped: true } }), 'none'],
   ['a result that is too large', failure('unknown', 'too-large', { details: { limit: 'messageBytesMax' } }), 'none'],
-  ['a call that was not sent', failure('not-sent', 'server-unavailable'), 'none'],
+  ['a call whose process did not start', failure('not-sent', 'server-unavailable'), 'failure'],
+  ['a call that the node had no capacity for', failure('not-sent', 'overloaded'), 'none'],
   ['a cancelled call', { kind: 'cancelled' }, 'none'],
 ])('counts %s', (_, outcome, evidence) => {
   expect(evidenceOf(outcome)).toBe(evidence)
