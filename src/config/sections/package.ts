@@ -8,7 +8,7 @@ import {
   refersToPackage,
   type PackageSettings,
 } from '../../model/server/package.ts'
-import { installObstacleOf, readProjectCommand } from '../../model/server/project-command.ts'
+import { installObstacleOf, isBuildSetting, readProjectCommand } from '../../model/server/project-command.ts'
 import { sha256Hex } from '../../std/hash.ts'
 import { flag, optionalText, structure, textList, wholeNumber } from '../keys.ts'
 import type { ServerConfig } from '../server-schema.ts'
@@ -74,7 +74,9 @@ export function packageSettingsOf(server: ServerConfig): PackageSettings | null 
   const { package: given, env } = server
   const asked = given === null ? null : given.upload === undefined ? launcherRecipe(server) : uploadRecipe(server)
   if (given === null || asked === null) return given
-  const sources = Object.entries(env).filter(([name]) => isInstallSetting(name))
+  const sources = Object.entries(env).filter(
+    ([name]) => isInstallSetting(name) || (given.install && isBuildSetting(name)),
+  )
   const text = JSON.stringify([...asked, sources.sort(([a], [b]) => (a < b ? -1 : 1))])
   return { ...given, recipe: sha256Hex(text.replaceAll(/\/\/[^/"]*@/g, '//')) }
 }

@@ -2,6 +2,7 @@
  * Reads the command of an upload whose dependencies the cluster installs (`package.install`). The command says which
  * tool installs them, and what runs afterwards. This file is part of the dashboard.
  */
+import { isSecretName } from '../secrets.ts'
 import { roles, splitRequirements, type LauncherCommand } from './launcher-command.ts'
 import { packageReference } from './package.ts'
 
@@ -147,7 +148,8 @@ function readUvRun(given: readonly string[], cwd: string): ProjectCommand | stri
   const isModule = has('--module')
   const isScript = !isModule && (has('--script') || /\.py$/i.test(program))
   const script = isScript ? pathInUpload(directory, program) : null
-  const project = pathInUpload(directory, valuesOf('--project').at(-1) ?? '.')
+  // From version 0.12, uv looks for a script's project from the script's folder.
+  const project = pathInUpload(directory, valuesOf('--project').at(-1) ?? (isScript ? `${program}/..` : '.'))
   const files = valuesOf('--with-requirements').map((file) => pathInUpload(directory, file))
   if (project === null || files.includes(null) || (isScript && script === null) || program.includes('://'))
     return outside
@@ -202,5 +204,25 @@ export function installDefaultOf(entry: Readonly<Record<string, unknown>>): bool
   const { command, args, cwd, env } = entry
   if (typeof command !== 'string' || !Array.isArray(args)) return false
   const line = { command, args: args.map(String), cwd: typeof cwd === 'string' ? cwd : null, env: env ?? {} }
-  return isUvRun(command, line.args) && (installObstacleOf(line) ?? true)
+  return isUvRun(command, line.args) && (installObstacleOf(line) ?? riskOfInstall(line) ?? true)
 }
+
+/** Why an install may be possible, but give the server less than `uv run` does. Null if there is no such sign. */
+function riskOfInstall(entry: CommandLine & { readonly env: object }): string | null {
+  const read = readProjectCommand(entry)
+  if (typeof read === 'string') return read
+  if (/\.sh$|(?:^|\/)(?:ba)?sh$/.test(read.program ?? ''))
+    return 'is not the default for a shell, which may run uv itself'
+  const env = new Map<string, unknown>(Object.entries(entry.env))
+  const python = read.runtimeOption ?? env.get('UV_PYTHON')
+  const namesEnvironment = env.has('VIRTUAL_ENV') || (typeof python === 'string' && python.includes('/'))
+  return namesEnvironment ? 'is not the default if the entry names a Python that may have its own packages' : null
+}
+
+/** Whether the build of an uploaded project gets this variable of the entry: a compiler's settings, or a version. */
+export function isBuildSetting(name: string): boolean {
+  return buildSettings.test(name) && !isSecretName(name)
+}
+
+const buildSettings =
+  /^(?:CC|CXX|(?:C|CXX|CPP|LD|RUST)FLAGS|PKG_CONFIG_PATH|(?:CMAKE|SKBUILD|SETUPTOOLS_SCM|PDM_BUILD|POETRY_DYNAMIC_VERSIONING)_\w+)$/

@@ -183,9 +183,9 @@ describe.runIf(hasUv)('an uploaded Python project', () => {
   })
 
   it('keeps what a build has written into the project, and builds again after any change', async () => {
-    const backend = `import pathlib, zipfile
+    const backend = `import os, pathlib, zipfile
 def build_editable(folder, *args, **more):
-    pathlib.Path('built.py').write_text('text = %r' % pathlib.Path('source.txt').read_text())
+    pathlib.Path('built.py').write_text('text = %r' % (pathlib.Path('source.txt').read_text() + os.environ.get('CFLAGS', '') + os.environ.get('OTHER', '')))
     with zipfile.ZipFile(folder + '/app-1-py3-none-any.whl', 'w') as wheel:
         wheel.writestr('app-1.dist-info/METADATA', 'Metadata-Version: 2.1\\nName: app\\nVersion: 1\\n')
         wheel.writestr('app-1.dist-info/WHEEL', 'Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n')
@@ -203,12 +203,48 @@ def build_editable(folder, *args, **more):
     write('built', { 'source.txt': 'two' })
     await succeeds(update('built'))
     expect(await run('built', '__import__("built").text')).toBe('two')
+    await succeeds(quorate('server', 'update', 'built', '-e', 'CFLAGS=-O3', '-e', 'OTHER=private'))
+    expect(await run('built', '__import__("built").text')).toBe('two-O3')
   })
 
   it('adds the packages of --with', async () => {
     write('added', { 'server.py': serve(1) })
     await succeeds(add('added', '--', 'uv', 'run', '--with', 'part<1.1', 'python', 'server.py'))
     expect(await answer('added')).toEqual([1, '1.0'])
+  })
+
+  it("installs the project in the script's folder, as uv does", async () => {
+    for (const version of ['1.0', '1.1']) publishWheel('part', version)
+    write('nested', {
+      'pyproject.toml': manifest('"part==1.1"'),
+      'srv/pyproject.toml': manifest('"part==1.0"'),
+      'srv/server.py': serve(1),
+    })
+    await succeeds(add('nested', '--', 'uv', 'run', 'srv/server.py'))
+    expect(await answer('nested')).toEqual([1, '1.0'])
+  })
+
+  it('runs uv on each node after an update to a command that would not get the default', async () => {
+    publishWheel('part', '1.0')
+    write('changed', { 'pyproject.toml': manifest('"part==1.0"'), 'server.py': serve(1), settings: 'A=1' })
+    await succeeds(add('changed', '--set', 'sandbox=false', '--', 'uv', 'run', 'server.py'))
+    const { code, stderr } = await quorate(
+      'server',
+      'update',
+      'changed',
+      '--',
+      'uv',
+      'run',
+      '--env-file=settings',
+      'server.py',
+    )
+    expect([code, stderr], stderr).toEqual([
+      0,
+      expect.stringContaining('no longer has its dependencies installed once'),
+    ])
+    expect(await run('changed', 'os.environ["A"]')).toBe('1')
+    const again = await quorate('server', 'update', 'changed', '--install', '--', 'uv', 'run', 'server.py')
+    expect([again.code, again.stderr], again.stderr).toEqual([0, expect.stringContaining('no longer uses its .venv')])
   })
 
   it('keeps the node_modules of the upload, which uv does not install', async () => {

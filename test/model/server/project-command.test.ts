@@ -22,8 +22,12 @@ describe('the command of an upload', () => {
     ['uv run --script tool', { script: 'tool' }],
     [
       'uv --directory ${QUORATE_PACKAGE}/app run src/a.py',
-      { directory: 'app', project: 'app', script: 'app/src/a.py' },
+      { directory: 'app', project: 'app/src', script: 'app/src/a.py' },
     ],
+    ['uv run srv/a.py', { directory: '', project: 'srv' }],
+    ['uv run --script srv/tool', { project: 'srv' }],
+    ['uv run --project . srv/a.py', { project: '' }],
+    ['uv run python srv/a.py', { project: '' }],
     ['uv run --project=app --frozen app/a.py', { directory: '', project: 'app', staleLock: 'use' }],
     ['uv run --with mcp[cli],six -p 3.12 mcp run a.py', { specs: ['mcp[cli]', 'six'], runtimeOption: '3.12' }],
     [
@@ -74,6 +78,11 @@ describe('package.install', () => {
     [entryOf('uv run --offline a.py'), '--offline'],
     [entryOf('uv run a.py', { env: { UV_PROJECT_ENVIRONMENT: 'env' } }), 'UV_PROJECT_ENVIRONMENT'],
     [entryOf('uv run a.py', { env: { UV_INDEX_ACME_PASSWORD: '${personal:key}' } }), 'UV_INDEX_ACME_PASSWORD'],
+    [entryOf('uv run --python /opt/env/bin/python a.py'), 'its own packages'],
+    [entryOf('uv run a.py', { env: { UV_PYTHON: '/opt/env' } }), 'its own packages'],
+    [entryOf('uv run a.py', { env: { VIRTUAL_ENV: '/opt/env' } }), 'its own packages'],
+    [entryOf('uv run ./start.sh'), 'a shell'],
+    [entryOf('uv run bash start'), 'a shell'],
   ])('leaves a uv run that it does not understand as it is, and says why: %#', (entry, cause) => {
     const { keys, notes } = defaults(entry)
     expect(keys).not.toHaveProperty('package')

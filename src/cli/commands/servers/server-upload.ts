@@ -76,7 +76,37 @@ export async function withUpload<Given extends Entry>(
   return { ...given, package: { ...keys, upload: digest, ...(keepsEnvironment && { install: false }) } }
 }
 
-const packageOf = ({ package: given }: Entry): Entry => (isObject(given) ? given : {})
+/** `server add` writes `install` for most forms of `uv run`. An update to a command without that default removes it. */
+export async function installWithCommand({ client, terminal, name }: ServerInvocation, patch: Entry): Promise<Entry> {
+  const changesCommand = ['command', 'args', 'cwd', 'env'].some((key) => patch[key] !== undefined)
+  const removesPackage = patch['package'] === null || patch['package'] === false
+  if (!changesCommand || removesPackage || packageOf(patch)['install'] !== undefined) return {}
+  const stored = (await client.call(serverShow, { name })).definition ?? {}
+  if (packageOf(stored)['install'] !== true || installDefaultOf(stored) !== true) return {}
+  const variables = Object.entries({ ...mapAt(stored, 'env'), ...mapAt(patch, 'env') })
+  const env = Object.fromEntries(variables.filter(([, value]) => value !== null))
+  const installing = installDefaultOf({ ...stored, ...patch, env })
+  if (installing === true) return {}
+  const reason = installing === false ? 'is the default only for uv run' : installing
+  say(terminal, `server ${name} no longer has its dependencies installed once, because --install ${reason}`)
+  return { package: { ...packageOf(patch), install: false } }
+}
+
+/** An install replaces the environment that `uv run` has made beside the code, which a volume may hold. */
+export async function noteReplacedEnvironment(
+  { client, terminal, name }: ServerInvocation,
+  patch: Entry,
+): Promise<void> {
+  if (packageOf(patch)['install'] !== true) return
+  const stored = (await client.call(serverShow, { name })).definition ?? {}
+  const hasRunUv = uploadKeysOf(stored) !== null && installDefaultOf(stored) !== false && !packageOf(stored)['install']
+  if (hasRunUv)
+    say(terminal, `note: server ${name} no longer uses its .venv, nor any data that a dependency has saved there`)
+}
+
+const mapAt = (entry: Entry, key: string): Entry => (isObject(entry[key]) ? entry[key] : {})
+
+const packageOf = (entry: Entry): Entry => mapAt(entry, 'package')
 
 const canInstall = async ({ client }: ServerInvocation): Promise<boolean> =>
   (await factsOf(client)).featureLevel >= levelOf.uploadInstalls

@@ -35,6 +35,18 @@ const cases: Record<string, { command: string; files: Files; same: (string | Fil
     same: ['server.py', 'README.md', 'tools/__init__.py', 'tests/fixture/pyproject.toml'],
     other: ['uv.lock', '.python-version', 'uv.toml', 'pyproject.toml', { 'server.py': script('six') }],
   },
+  'a project in the folder of its script': {
+    command: 'uv run srv/server.py',
+    files: { 'pyproject.toml': project(), 'srv/pyproject.toml': project() },
+    same: ['srv/server.py'],
+    other: ['srv/uv.lock', 'srv/pyproject.toml'],
+  },
+  'a workspace with a template of a pyproject.toml': {
+    command: 'uv run server.py',
+    files: { 'pyproject.toml': project('[tool.uv.workspace]'), 'template/pyproject.toml': '{% if name %}' },
+    same: ['server.py'],
+    other: ['template/pyproject.toml'],
+  },
   'a packaged project': {
     command: 'uv run app',
     files: { 'pyproject.toml': hatch(), 'src/app/__init__.py': '' },

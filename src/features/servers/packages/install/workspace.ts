@@ -22,7 +22,7 @@ import type { SiteSettings } from '../../../../process/site/settings.ts'
 import { toolOf } from '../../../../process/site/tools.ts'
 import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { isInstallSetting, sourceHostsOf, type LauncherCommand } from '../../../../model/server/launcher-command.ts'
-import type { ProjectCommand } from '../../../../model/server/project-command.ts'
+import { isBuildSetting, type ProjectCommand } from '../../../../model/server/project-command.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { isWithin } from '../../../../model/server/sandbox.ts'
 import { deferred } from '../../../../std/deferred.ts'
@@ -90,8 +90,9 @@ export class Workspace {
     this.code = path.join(this.#root, 'package')
     this.installer = installerProgramOf(subject.link.command, subject.command)
     for (const directory of [this.project, this.cache]) mkdirSync(directory, { recursive: true, mode: 0o700 })
+    const isUpload = 'form' in subject.command
     const isShared = ([name, value]: [string, string]): boolean =>
-      isInstallSetting(name) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
+      (isInstallSetting(name) || (isUpload && isBuildSetting(name))) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
     this.settings = Object.fromEntries(Object.entries(subject.link.env).filter(isShared))
   }
 

@@ -126,7 +126,7 @@ class PythonInputs {
     this.#addFileUrls([dependencies, extras, manifest['dependency-groups']])
     if ('workspace' in uv)
       for (const member of below.filter((each) => each.endsWith('/pyproject.toml')))
-        this.addProject(prefix + parentOf(member))
+        this.#addPossibleMember(prefix + member)
     const hasSetupFile = below.some((each) => /^(?:setup\.(?:py|cfg)|pdm_build\.py|hatch\.toml)$/.test(each))
     if (hasSetupFile || textsIn(dynamic, '').length > 0 || !hasSimpleBuild(manifest)) this.paths.add(wholeUpload)
     else if ('build-system' in manifest || uv['package'] === true) this.facts.push(layoutOf(manifest, below))
@@ -171,6 +171,12 @@ class PythonInputs {
     // A local project may depend on further ones.
     if (this.#files.kindOf(path.posix.join(file, 'pyproject.toml')) !== null) this.addProject(file)
     else if (this.#files.kindOf(path.posix.join(file, 'setup.py')) !== null) this.paths.add(wholeUpload)
+  }
+
+  /** A file that is not TOML may be a template. If it does belong to a member, uv reports that. */
+  #addPossibleMember(manifest: string): void {
+    this.paths.add(manifest)
+    if (isToml(this.#files.read(manifest))) this.addProject(parentOf(manifest))
   }
 
   #addEditable(word: string, base: string): void {
@@ -248,6 +254,15 @@ function tableOf(file: string, text: string | null): UvTable {
     const { line } = error as { line?: number }
     const place = file.endsWith('.toml') ? quotedPath(file) : `the metadata in ${quotedPath(file)}`
     throw failure(`${place} is not valid TOML; see its line ${line}`)
+  }
+}
+
+function isToml(text: string | null): boolean {
+  try {
+    parseToml(text ?? '', { integersAsBigInt: false })
+    return true
+  } catch {
+    return false
   }
 }
 
