@@ -10,6 +10,7 @@ import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import { isCausedByCaller, isLostStateRefusal } from '../../../mcp/calls/verdict.ts'
 import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
+import { awaitsRetry } from '../../../mcp/protocol/modern.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
 import { errorCodeOf } from '../../../mcp/protocol/server-messages.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
@@ -74,22 +75,21 @@ export function recordToolOutcomes(
 export function evidenceOf(outcome: Outcome): 'success' | 'failure' | 'none' {
   switch (outcome.kind) {
     case 'result':
-      if (!isToolError(outcome)) return 'success'
+      if (!isToolError(outcome)) return awaitsRetry(resultOutline(outcome)) ? 'none' : 'success'
       return wrappedMistake.test(resultOutline(outcome)) ? 'none' : 'failure'
     case 'error':
       return isMistake(outcome.error) ? 'none' : 'failure'
-    case 'rejected': {
-      // Only this code means that the server has refused, with an HTTP status.
+    case 'rejected':
+    case 'not-sent': {
+      // The server has refused with an HTTP status, or this call's process has not started. Other codes are the node's.
       const { code, said } = outcome.error
-      return code === 'server-failed' && (said === undefined || !isMistake(said)) ? 'failure' : 'none'
+      const isOfServer = code === 'server-failed' || code === 'server-unavailable'
+      return isOfServer && (said === undefined || !isMistake(said)) ? 'failure' : 'none'
     }
     case 'unknown': {
       const wasEndedByNode = isLostStateRefusal(outcome) || outcome.error.details?.['wasStopped'] === true
       return wasEndedByNode || isCausedByCaller(outcome) ? 'none' : 'failure'
     }
-    case 'not-sent':
-      // The server counts as ready while any of its processes runs, although the one for this call may not start.
-      return outcome.error.code === 'server-unavailable' ? 'failure' : 'none'
     case 'cancelled':
     case 'left':
       return 'none'
@@ -108,6 +108,8 @@ const isMistake = (error: JsonText): boolean => mistakeCodes.has(errorCodeOf(err
 const mistakeTexts = [
   // TypeScript
   'MCP error -3260[0-2]:',
+  // Quorate's own library
+  String.raw`invalid arguments for \\"`,
   // Python: the low-level server, the high-level server, and FastMCP
   'Input validation error:',
   String.raw`Error executing tool [^":]+: \d+ validation errors? for \w+Arguments`,

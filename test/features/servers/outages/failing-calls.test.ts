@@ -27,6 +27,7 @@ it.each([
     result('Error executing tool forecast: 1 validation error for Weather\ncity', true),
     'failure',
   ],
+  ["our library's result for invalid arguments", result('invalid arguments for "greet": name', true), 'none'],
   ["the SDK's result for an internal error", result('MCP error -32603: down', true), 'failure'],
   ['error -32603', { kind: 'error', error: rpcError(-32_603) }, 'failure'],
   ["a server's own error code", { kind: 'error', error: rpcError(1) }, 'failure'],
@@ -41,6 +42,9 @@ it.each([
   ['a call that an update ended', failure('unknown', 'outcome-unknown', { details: { wasStopped: true } }), 'none'],
   ['a result that is too large', failure('unknown', 'too-large', { details: { limit: 'messageBytesMax' } }), 'none'],
   ['a call whose process did not start', failure('not-sent', 'server-unavailable'), 'failure'],
+  ["a call whose user's own process did not start", failure('rejected', 'server-unavailable'), 'failure'],
+  ['a question to the user', { kind: 'result', result: '{"resultType":"input_required"}' }, 'none'],
+  ['a result that quotes a question', result('"resultType":"input_required"'), 'success'],
   ['a call that the node had no capacity for', failure('not-sent', 'overloaded'), 'none'],
   ['a cancelled call', { kind: 'cancelled' }, 'none'],
 ])('counts %s', (_, outcome, evidence) => {
