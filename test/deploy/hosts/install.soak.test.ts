@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { packArchive, stageArchive } from '../../../scripts/lib/archive.ts'
 import { launcherText } from '../../../scripts/lib/archive/launcher.ts'
-import { lastRelease } from '../../../scripts/lib/released-build.ts'
+import { lastRelease, releases } from '../../../scripts/lib/released-build.ts'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { archiveName, archivePaths } from '../../../src/cli/commands/install/layout.ts'
 import { toolCall } from '../../../src/features/clients/tools/operations.ts'
@@ -373,20 +373,26 @@ describe('on machines without Node.js', () => {
   })
 })
 
-describe('on machines that npm has given the last release', () => {
-  beforeAll(() => bootHosts('npm install -g /srv/released/quorate-*.tgz'))
+/** Up to 0.10.0, a machine had no admin key, so `install` must make one. */
+const withoutKeys = releases.find(({ version }) => version === '0.10.0')
+
+describe.each([
+  { ...lastRelease, folder: 'released', hasKeys: true },
+  { ...withoutKeys, folder: '0.10.0', hasKeys: false },
+])('on machines that npm has given $version', ({ version, featureLevel, folder, hasKeys }) => {
+  beforeAll(() => bootHosts(`npm install -g /srv/${folder}/quorate-*.tgz`))
   afterAll(stopHosts)
 
   it('forms a cluster of that release', async () => {
     await formCluster()
-    expect(await versions()).toEqual(all.map(() => lastRelease.version))
+    expect(await versions()).toEqual(all.map(() => version))
   })
 
   const file = '/etc/quorate/cluster.yaml'
   const setRole = (tool: string): string =>
     `sed -i -e '/^  roles: /d' -e 's/^auth:$/&\\n  roles: { analyst: { tools: [${tool}] } }/' ${file}`
 
-  it('makes no key while that would put another setting in force', async () => {
+  it.runIf(!hasKeys)('makes no key while that would put another setting in force', async () => {
     await hosts[1].sh(setRole('sql__read'))
     expect(await failureOf(ada(1)(`sudo ${install(first)}`))).toContain(`${file} was edited at`)
     await hosts[1].sh('systemctl reload quorate')
@@ -407,22 +413,22 @@ describe('on machines that npm has given the last release', () => {
       await failureOf(ada(2)(`sudo ${install(exitsLater)}`)),
     ])
     console.log([...others, last].join('\n\n'))
-    expect(last).toMatch(/the node exited.*n3 runs 0\.10\.0 again/s)
-    expect([await versions(), await level()]).toEqual([[first, first, lastRelease.version], lastRelease.featureLevel])
+    expect(last).toMatch(new RegExp(`the node exited.*n3 runs ${version} again`, 's'))
+    expect([await versions(), await level()]).toEqual([[first, first, version], featureLevel])
     await ada(2)(/sudo \S+ kv delete \S+/.exec(last)[0])
     expect(await installKeys()).toEqual([])
   })
 
   it('upgrades all three at once from that release, and then raises the level', async () => {
-    // The level is still that of the last release, so the first two machines can return to it.
+    // The level is still that of the old release, so the first two machines can return to it.
     for (const index of [0, 1]) {
       await hosts[index].sh(`systemctl stop quorate
-        rm -r /opt/quorate /etc/quorate-admin
+        rm -r /opt/quorate ${hasKeys ? '' : '/etc/quorate-admin'}
         ln -sf ../lib/node_modules/quorate/dist/cli/main.js /usr/local/bin/quorate
         quorate start --service`)
       await expectHealthy()
     }
-    expect(await versions()).toEqual(all.map(() => lastRelease.version))
+    expect(await versions()).toEqual(all.map(() => version))
     const said = await underLoad(() => Promise.all(all.map((index) => ada(index)(`sudo ${install(first)}`))))
     console.log(said.join('\n\n'))
     expect(await versions()).toEqual([first, first, first])
@@ -451,7 +457,7 @@ describe('on a single machine with the last release', () => {
 
   it('holds the feature level on its only node, which can then go back', async () => {
     const said = await failureOf(ada(0)(`sudo ${install(exitsLater)} --yes`))
-    expect(said).toMatch(/the node exited.*n1 runs 0\.10\.0 again/s)
+    expect(said).toMatch(new RegExp(`the node exited.*n1 runs ${lastRelease.version} again`, 's'))
     expect(await level()).toBe(lastRelease.featureLevel)
   })
 
