@@ -4,6 +4,7 @@
  * them.
  */
 import { isObject } from '../../std/is-object.ts'
+import { losesInstallDefault } from './project-command.ts'
 import {
   dependsOnAnswer,
   hasUserVolumesKey,
@@ -65,8 +66,10 @@ export function asksForOneProcess(given: Entry, stored: Entry): boolean {
 /** `offered` is the `package` that a new server with this entry would get, and `declined` that of the stored entry. */
 function packageOf({ entry, stored }: Omit<Replacement, 'state'>, offered: unknown, declined: unknown): Entry {
   const [given, before] = [uploadKeysOf(entry), uploadKeysOf(stored)]
-  if (given !== null && before !== null)
-    return before['install'] === true && given['install'] === undefined ? { package: { ...given, install: true } } : {}
+  if (given !== null && before !== null) {
+    const isKept = before['install'] === true && given['install'] === undefined && !losesInstallDefault(stored, entry)
+    return isKept ? { package: { ...given, install: true } } : {}
+  }
   const wasDeclined = declined === true && offered === true
   return offered === undefined || wasDeclined ? {} : { package: offered }
 }

@@ -25,6 +25,8 @@ export type ProjectCommand = LauncherCommand & {
   readonly requirementFiles: readonly string[]
 }
 
+type Entry = Readonly<Record<string, unknown>>
+
 export type CommandLine = { readonly command: string; readonly args: readonly string[]; readonly cwd: string | null }
 
 /** Returns the end of a sentence if the cluster cannot install for this command. It quotes no value. */
@@ -200,11 +202,16 @@ export function installObstacleOf(entry: CommandLine & { readonly env: object })
 }
 
 /** Whether a new upload gets `install: true`. For a `uv run` that does not, the result says why. */
-export function installDefaultOf(entry: Readonly<Record<string, unknown>>): boolean | string {
+export function installDefaultOf(entry: Entry): boolean | string {
   const { command, args, cwd, env } = entry
   if (typeof command !== 'string' || !Array.isArray(args)) return false
   const line = { command, args: args.map(String), cwd: typeof cwd === 'string' ? cwd : null, env: env ?? {} }
   return isUvRun(command, line.args) && (installObstacleOf(line) ?? riskOfInstall(line) ?? true)
+}
+
+/** Whether `install: true` was the default for the stored command, and is not for the one that replaces it. */
+export function losesInstallDefault(stored: Entry, next: Entry): boolean {
+  return installDefaultOf(stored) === true && installDefaultOf(next) !== true
 }
 
 /** Why an install may be possible, but give the server less than `uv run` does. Null if there is no such sign. */
@@ -214,6 +221,7 @@ function riskOfInstall(entry: CommandLine & { readonly env: object }): string | 
   if (/\.sh$|(?:^|\/)(?:ba)?sh$/.test(read.program ?? ''))
     return 'is not the default for a shell, which may run uv itself'
   const env = new Map<string, unknown>(Object.entries(entry.env))
+  if (env.has('NETRC')) return 'is not the default with NETRC, because the install does not get that file'
   const python = read.runtimeOption ?? env.get('UV_PYTHON')
   const namesEnvironment = env.has('VIRTUAL_ENV') || (typeof python === 'string' && python.includes('/'))
   return namesEnvironment ? 'is not the default if the entry names a Python that may have its own packages' : null

@@ -3,7 +3,7 @@ import { execFile, spawnSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
 import { api, hostsOf, serverWhen } from '../server-api.ts'
@@ -85,13 +85,15 @@ async function failOver(name: string): Promise<void> {
 const isReadyEverywhere = (name: string) => serverWhen(running(), name, (server) => server.package.nodes.length === 3)
 
 describe.runIf(hasUv)('an uploaded Python project', () => {
+  beforeEach(() => {
+    registry.token = null
+  })
   afterEach(async () => {
     await registry.resume()
     for (const { name } of (await api(running(), 'GET /servers')).body.servers) await quorate('server', 'remove', name)
   })
 
   it('is installed from its lock file, and changes, rolls back and fails over without the index', async () => {
-    registry.token = null
     for (const name of ['part', 'linter']) publishWheel(name, '1.0')
     const other = await LocalRegistry.start()
     for (const name of ['part', 'linter']) publishWheel(name, '1.0', other)
@@ -304,6 +306,17 @@ def build_editable(folder, *args, **more):
     const variable = `UV_DEFAULT_INDEX=${own.indexUrl.replace('//', `//ci:${token}@`)}`
     expect(await add('named', ...unconfined, '-e', variable, '--', 'uv', 'run', 'server.py')).toMatchObject({ code: 0 })
     expect(await answer('named')).toEqual([1, '0.9'])
+
+    const wheel = `${own.url}files/part-0.9-py3-none-any.whl`
+    const withToken = (url: string) => url.replace('//', '//ci:${ACCESS}@')
+    const lists = { direct: `part @ ${withToken(wheel)}`, indexed: `--index-url ${withToken(own.indexUrl)}\npart` }
+    for (const [name, text] of Object.entries(lists)) {
+      write(name, { 'requirements.txt': text, 'server.py': serve(1) })
+      const command = ['uv', 'run', '--with-requirements', 'requirements.txt', 'server.py']
+      const { code, stderr } = await add(name, ...unconfined, '-e', `ACCESS=${token}`, '--', ...command)
+      expect(code, stderr).toBe(0)
+      expect(await answer(name)).toEqual([1, '0.9'])
+    }
 
     own.token = null
     write('listed', { 'requirements.txt': `--index-url ${own.indexUrl}\npart\n`, 'server.py': serve(1) })

@@ -81,6 +81,7 @@ describe('package.install', () => {
     [entryOf('uv run --python /opt/env/bin/python a.py'), 'its own packages'],
     [entryOf('uv run a.py', { env: { UV_PYTHON: '/opt/env' } }), 'its own packages'],
     [entryOf('uv run a.py', { env: { VIRTUAL_ENV: '/opt/env' } }), 'its own packages'],
+    [entryOf('uv run a.py', { env: { NETRC: '/etc/netrc' } }), 'NETRC'],
     [entryOf('uv run ./start.sh'), 'a shell'],
     [entryOf('uv run bash start'), 'a shell'],
   ])('leaves a uv run that it does not understand as it is, and says why: %#', (entry, cause) => {
@@ -98,6 +99,18 @@ describe('package.install', () => {
     const entry = entryOf('uv run a.py', { package: { upload: 'b'.repeat(64), ...given } })
     const replacement = { entry, stored: entryOf('uv run a.py', { package: stored }), state: undefined }
     expect(withKeptDefaults(replacement, facts).package).toEqual({ upload: 'b'.repeat(64), install })
+  })
+
+  it.each([
+    ['uv run a.py', 'uv run --env-file=settings a.py', undefined],
+    ['uv run a.py', 'python a.py', undefined],
+    ['uv run a.py', 'uv run b.py', true],
+    ['python a.py', 'python b.py', true],
+    ['uv run ./a.sh', 'uv run ./b.sh', true],
+  ])('after "%s", a replacement with "%s" has install: %s', (before, after, install) => {
+    const stored = entryOf(before, { package: { upload, install: true } })
+    const replacement = { entry: entryOf(after), stored, state: undefined }
+    expect(withKeptDefaults(replacement, facts).package).toEqual({ upload, install })
   })
 
   it('needs feature level 12, and changes nothing in an entry without it', () => {

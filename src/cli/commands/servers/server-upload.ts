@@ -8,7 +8,7 @@ import { serverUpload } from '../../../features/servers/packages/upload/operatio
 import { serverShow } from '../../../features/servers/management/operations.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { installDefaultOf } from '../../../model/server/project-command.ts'
+import { installDefaultOf, losesInstallDefault } from '../../../model/server/project-command.ts'
 import { isCommand, uploadKeysOf, withoutDeclinedInstall } from '../../../model/server/server-defaults.ts'
 import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -82,11 +82,12 @@ export async function installWithCommand({ client, terminal, name }: ServerInvoc
   const removesPackage = patch['package'] === null || patch['package'] === false
   if (!changesCommand || removesPackage || packageOf(patch)['install'] !== undefined) return {}
   const stored = (await client.call(serverShow, { name })).definition ?? {}
-  if (packageOf(stored)['install'] !== true || installDefaultOf(stored) !== true) return {}
+  if (packageOf(stored)['install'] !== true) return {}
   const variables = Object.entries({ ...mapAt(stored, 'env'), ...mapAt(patch, 'env') })
   const env = Object.fromEntries(variables.filter(([, value]) => value !== null))
-  const installing = installDefaultOf({ ...stored, ...patch, env })
-  if (installing === true) return {}
+  const next = { ...stored, ...patch, env }
+  if (!losesInstallDefault(stored, next)) return {}
+  const installing = installDefaultOf(next)
   const reason = installing === false ? 'is the default only for uv run' : installing
   say(terminal, `server ${name} no longer has its dependencies installed once, because --install ${reason}`)
   return { package: { ...packageOf(patch), install: false } }

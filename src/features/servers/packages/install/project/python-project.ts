@@ -23,7 +23,12 @@ export type PythonProject = Inputs & {
   readonly indexNames: readonly string[]
   /** The `--index-url` of its requirement files, unless that is PyPI. */
   readonly indexUrls: readonly string[]
+  /** The variables that its requirement files use in the credentials of a URL. */
+  readonly urlVariables: readonly UrlVariable[]
 }
+
+/** The last variable before the `@` is the token, and an earlier one is the user's name. */
+type UrlVariable = { readonly name: string; readonly isToken: boolean }
 
 /** `settings` are the entry's variables that the install gets. */
 export function pythonProjectOf(
@@ -67,6 +72,7 @@ export function pythonProjectOf(
     pin: versionFile !== undefined && version !== undefined ? { file: versionFile, version } : null,
     indexNames: inputs.indexNames,
     indexUrls: inputs.indexUrls,
+    urlVariables: inputs.urlVariables,
     paths: [...inputs.paths, ...lockFiles, ...versionFiles],
     facts: [JSON.stringify([declaredIn, requirementFiles]), ...inputs.facts],
   }
@@ -76,6 +82,12 @@ function requirementsOf(files: UploadFiles, directory: string): string {
   const [file] = files.upward(directory, 'requirements.txt')
   if (file !== undefined) return file
   throw failure('the upload has no requirements.txt; add one, or run a project with a pyproject.toml by "uv run"')
+}
+
+function urlVariablesIn(line: string): UrlVariable[] {
+  const [, credentials = ''] = /:\/\/([^/\s@]*)@/.exec(line) ?? []
+  const names = Array.from(credentials.matchAll(/\$\{(\w+)\}/g), ([, name = '']) => name)
+  return names.map((name) => ({ name, isToken: name === names.at(-1) }))
 }
 
 /** The TOML in a script's inline metadata (PEP 723). */
@@ -96,6 +108,7 @@ class PythonInputs {
   readonly facts: string[] = []
   readonly indexNames: string[] = []
   readonly indexUrls: string[] = []
+  readonly urlVariables: UrlVariable[] = []
   readonly #files: UploadFiles
   readonly #projects = new Set<string>()
   readonly #requirementFiles = new Set<string>()
@@ -147,6 +160,7 @@ class PythonInputs {
     for (const line of lines.map((each) => each.replace(/(?:^|\s)#.*/, '').trim())) {
       const [, option, value = ''] = /^(--[\w-]+|-\w)[=\s]*["']?(.*?)["']?$/.exec(line) ?? []
       const nested = pathInUpload(parentOf(file), value)
+      this.urlVariables.push(...urlVariablesIn(line))
       if (option === undefined) this.addRequirement(line, cwd)
       else if (/^(?:-[rc]|--requirement|--constraint)$/.test(option) && nested !== null)
         this.addRequirements(nested, cwd)

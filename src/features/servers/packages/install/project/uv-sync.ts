@@ -18,7 +18,7 @@ import { isReal } from '../../safe-paths.ts'
 import type { InstallPorts } from '../install.ts'
 import type { Installer } from '../installer.ts'
 import { isOfThisMachine, pythonVersionIn, uvVariablesFor } from '../uv.ts'
-import { failure } from '../workspace.ts'
+import { failure, type Workspace } from '../workspace.ts'
 import { changedRequirements } from './exported-requirements.ts'
 import type { ProjectParts } from './project.ts'
 import type { PythonProject } from './python-project.ts'
@@ -38,6 +38,18 @@ export function uvProjectInstaller(parts: ProjectParts, project: PythonProject, 
     resolve: (earlier, { signal, onChosen }) => install.run(earlier, signal, onChosen),
     install: () => install.result(),
   }
+}
+
+/** The entry's variables that a requirements file uses to sign in. Also notes the tokens among them. */
+function urlCredentialsFor({ subject, tokens }: Workspace, { urlVariables }: PythonProject): Record<string, string> {
+  const variables: Record<string, string> = {}
+  for (const { name, isToken } of urlVariables) {
+    const value = Object.hasOwn(subject.link.env, name) ? subject.link.env[name] : undefined
+    if (value === undefined || value.includes('${personal:')) continue
+    variables[name] = value
+    if (isToken) tokens.add(value)
+  }
+  return variables
 }
 
 class UvInstall {
@@ -60,6 +72,7 @@ class UvInstall {
     // The environment has a .gitignore, which build backends would obey if it were in the project.
     this.#environment = path.join(workspace.home, 'environment')
     this.#variables = {
+      ...urlCredentialsFor(workspace, project),
       ...uvVariablesFor(workspace, machine.site, project.indexNames),
       UV_PROJECT_ENVIRONMENT: this.#environment,
       UV_FROZEN: '0',
