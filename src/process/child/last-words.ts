@@ -55,6 +55,7 @@ const noise = new RegExp(
   [
     /^Node\.js v\d/,
     /^Require stack:/,
+    /^Emitted 'error' event\b/,
     /^- \//,
     /^Traceback \(most recent/,
     /^[│╭]/,

@@ -48,6 +48,11 @@ describe('the last words', () => {
       'starting\nError: 404 at https://example.org/a',
       'Error: 404 at https://example.org/a',
     ],
+    [
+      'an unhandled error event of Node.js',
+      "Error: listen EADDRINUSE: address already in use :::80\n    at listen (node:net:2067:7)\nEmitted 'error' event on Server instance at:\n    at emitErrorNT (node:net:1944:8) {\n  port: 80\n}\n\nNode.js v20.20.2",
+      'Error: listen EADDRINUSE: address already in use :::80',
+    ],
     ['a plain remark', 'starting\nset NOTES_KEY first\n', 'set NOTES_KEY first'],
     ['an error and a farewell', 'ERROR: invalid key\nclosing\nbye', 'ERROR: invalid key bye'],
     ['colours and control characters', '\u001B[31mfatal:\u001B[0m no\u0007key', 'fatal: no key'],
