@@ -48,7 +48,8 @@ const effectsOf: Readonly<Record<Exclude<ReachKey, 'disabled'>, (change: AccessC
   isolation: (change) => sharesProcesses(change) ?? sharesFiles(change),
   'placement.exclusive': (change) => sharesProcesses(change) ?? stopsAsking(change),
   questions: stopsAsking,
-  protocol: (change) => mayShareSessions(change, change.before.policy.protocol !== change.after.policy.protocol),
+  protocol: (change) =>
+    mayShareSessions(change, change.before.policy.protocol !== change.after.policy.protocol) ?? stopsAsking(change),
   type: (change) => mayShareSessions(change, isSse(change.before) !== isSse(change.after)),
   pinning: ({ before, after }) =>
     before.policy.pinning === 'withhold' && after.policy.pinning !== 'withhold'
@@ -82,7 +83,9 @@ function sharesProcesses({ before, after }: AccessChange): Effect {
 }
 
 function stopsAsking({ before, after }: AccessChange): Effect {
-  return cannotAsk(after.policy) && !cannotAsk(before.policy)
+  // A modern server asks in the result of a call, which works on any connection.
+  const leavesModern = before.policy.protocol === 'modern' && after.policy.protocol !== 'modern'
+  return cannotAsk(after.policy) && (leavesModern || !cannotAsk(before.policy))
     ? 'stop it from asking its users for confirmation'
     : undefined
 }
