@@ -87,6 +87,8 @@ export function newServerDefaults(
     } else if (installing !== false)
       notes.push(`runs uv on each node, so a failover needs the package index, because --install ${installing}`)
   }
+  if (uploaded !== null && featureLevel < levelOf.uploadInstalls && installDefaultOf(entry) === true)
+    notes.push(`runs uv on each node, because --install needs feature level ${levelOf.uploadInstalls}`)
   const hosts = guards && featureLevel >= levelOf.sandbox ? withNamedHosts(entry, guards) : undefined
   if (hosts?.sandbox) keys['sandbox'] = hosts.sandbox
   const hostNotes = hosts?.notes ?? []

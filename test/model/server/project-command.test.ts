@@ -65,6 +65,7 @@ describe('package.install', () => {
   it('is the default only for uv run, and only from feature level 12', () => {
     expect(defaults(entryOf('uv run a.py')).keys.package).toEqual({ upload, install: true })
     expect(defaults(entryOf('uv run a.py'), 11).keys).not.toHaveProperty('package')
+    expect(defaults(entryOf('uv run a.py'), 11).notes.join()).toContain('--install needs feature level 12')
     for (const entry of [
       entryOf('python a.py'),
       entryOf('node a.js'),

@@ -96,14 +96,20 @@ async function ask(terminal: Terminal, name: string, featureLevel: number): Prom
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
-export async function withAnswer({ client, name, options }: Invocation, patch: Entry): Promise<Entry> {
+export async function withAnswer({ client, terminal, name, options }: Invocation, patch: Entry): Promise<Entry> {
   const answer = answerOf(options)
   if (answer === null) return patch
   const { featureLevel } = await factsOf(client)
   if (answer === 'stateful')
     return { isolation: 'principal', lostState: featureLevel >= levelOf.userProcesses ? 'fail' : null, ...patch }
   const { definition } = await client.call(serverShow, { name })
-  const mayAsk = featureLevel >= levelOf.questions && isCommand({ ...definition, ...patch })
+  const runsCommand = isCommand({ ...definition, ...patch })
+  const mayAsk = runsCommand && featureLevel >= levelOf.questions
+  if (runsCommand && !mayAsk)
+    warn(
+      terminal,
+      `server ${name} can ask its users only from feature level ${levelOf.questions}; repeat this command after all nodes are upgraded`,
+    )
   return { isolation: 'shared', lostState: null, ...(mayAsk && { questions: true }), ...patch }
 }
 
