@@ -386,6 +386,18 @@ describe('a stateless server', () => {
       expect(office.deleted).toEqual([])
     }))
 
+  it('warns if all calls fail because their process cannot start', () =>
+    scenario({ ...stateless, env: { LOCKS: '1' } }, async (office) => {
+      await (await office.connect('cy', { capabilities: {} })).call('pid')
+      const ann = await office.connect('ann')
+      for (let count = 0; count < 20; count += 1) {
+        expect(await ann.call('pid')).toMatch(/^failed: /)
+        await office.cluster.time.sleep(6000)
+      }
+      const { alerts } = await office.cluster.admin('GET /status')
+      expect(alerts.map(({ rule }) => rule)).toContain('server_calls_failing')
+    }))
+
   it("asks on the account's own process if it has a personal credential", () =>
     scenario({ ...stateless, env: { TOKEN: '${personal:token}' } }, async (office) => {
       const [ann, bob] = await office.two()

@@ -81,9 +81,10 @@ export function evidenceOf(outcome: Outcome): 'success' | 'failure' | 'none' {
       return isMistake(outcome.error) ? 'none' : 'failure'
     case 'rejected':
     case 'not-sent': {
-      // The server has refused with an HTTP status, or this call's process has not started. Other codes are the node's.
-      const { code, said } = outcome.error
-      const isOfServer = code === 'server-failed' || code === 'server-unavailable'
+      // Only this code means that the server has refused, with an HTTP status. A server that is down has another problem,
+      // but it counts as ready while any of its processes runs, although the one for this call may not start.
+      const { code, said, details } = outcome.error
+      const isOfServer = code === 'server-failed' || details?.['didNotStart'] === true
       return isOfServer && (said === undefined || !isMistake(said)) ? 'failure' : 'none'
     }
     case 'unknown': {

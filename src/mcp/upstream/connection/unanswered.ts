@@ -14,6 +14,12 @@ export function notSent(server: string, clause: string): Unanswered<'not-sent'> 
   return { kind: 'not-sent', error }
 }
 
+/** Marks the error of a call whose process did not start, for the warning of failing calls. */
+export function asFailedStart({ code, message, retry, retryAfterMs, said, details }: OperatingError): OperatingError {
+  const wait = retryAfterMs !== undefined && { retryAfterMs }
+  return new OperatingError(code, message, { retry, ...wait, said, details: { ...details, didNotStart: true } })
+}
+
 /** The server may have executed the request. */
 export function unknownOutcome(server: string, clause: string): Unanswered<'unknown'> {
   return { kind: 'unknown', error: new OperatingError('outcome-unknown', `server ${server} ${clause}`) }

@@ -29,7 +29,7 @@ import {
 } from '../connection/lost-state.ts'
 import type { LostStateTracker, ProcessRecords } from '../connection/lost-state.ts'
 import { McpConnection, type ConnectionOptions, type RequestedWait } from '../connection/mcp-connection.ts'
-import { notSent } from '../connection/unanswered.ts'
+import { asFailedStart, notSent } from '../connection/unanswered.ts'
 import { callTime, timeOf } from './call-time.ts'
 import type { Cause } from './connections.ts'
 import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
@@ -271,7 +271,7 @@ export class ConnectionLoop {
     const hold = this.#lifecycle.holdAt(clock.monotonic())
     if (hold?.kind === 'refuse') {
       const message = `server ${server.name} lost its ${title}; retry in ${Math.ceil(hold.ms)} ms${this.#advice}`
-      return { kind: 'not-sent', error: unavailable(message, withAdvice(this.#said, this.#advice)) }
+      return this.#notOpened(unavailable(message, withAdvice(this.#said, this.#advice)))
     }
     if (hold !== null) {
       const leftMs = deadline - clock.monotonic()
@@ -281,7 +281,11 @@ export class ConnectionLoop {
     const failure = await within(this.open(), { clock, ms: deadline - clock.monotonic(), cancelled })
     if (failure === 'late')
       return notSent(server.name, `timed out opening a ${title}${this.#attempt ? this.#adviceFor(this.#attempt) : ''}`)
-    return failure && { kind: 'not-sent', error: failure }
+    return failure && this.#notOpened(failure)
+  }
+
+  #notOpened(error: OperatingError): Outcome {
+    return { kind: 'not-sent', error: this.#options.server.link.kind === 'stdio' ? asFailedStart(error) : error }
   }
 
   #remainingWait(): { status: number; retryAfterMs: number } | null {
@@ -377,8 +381,10 @@ export class ConnectionLoop {
     const { server, hasSiblings } = this.#options
     const sharing = `set "isolation: shared"${server.questions === true ? ' and "questions: false"' : ''}`
     // A process with a user's own account may be refused for that account, and cannot be shared.
-    const isRefusedProcess = cause === 'refused' && server.link.kind === 'stdio' && server.account === undefined
-    if ((cause === 'conflict' || isRefusedProcess) && hasSiblings())
+    const isCommonProcess = server.link.kind === 'stdio' && server.account === undefined
+    // Users expect one process of a shared server, so there any failed start gets the advice.
+    const isSuspect = cause === 'refused' || (!isReady && server.isolation === 'shared' && server.questions === true)
+    if ((cause === 'conflict' || (isCommonProcess && isSuspect)) && hasSiblings())
       return `; if it allows only one process at a time, ${sharing}`
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
     if (isReady || !hadSiblings || hasOtherCause || (server.isolation === 'shared' && server.questions !== true))

@@ -230,7 +230,11 @@ export class PersonalConnections implements Connections {
       const reason = own.failure?.reason ?? `server ${server.name} did not start in time`
       const message = `cannot connect as ${own.account.principal?.id ?? 'this caller'}: ${reason}`
       const wait = own.failure?.wait && withErrorStatus(own.failure.wait)
-      const details = { isOfAccount: true, ...wait?.details }
+      const details = {
+        isOfAccount: true,
+        ...(server.link.kind === 'stdio' && { didNotStart: true }),
+        ...wait?.details,
+      }
       return {
         kind: 'rejected',
         error: new OperatingError('server-unavailable', message, { retry: 'elsewhere', ...wait, details }),

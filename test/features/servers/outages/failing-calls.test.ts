@@ -11,6 +11,7 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 const result = (text, isError) => ({ kind: 'result', result: JSON.stringify({ content: [{ text }], isError }) })
 const rpcError = (code) => JSON.stringify({ code, message: 'no' })
 const failure = (kind, code, options?) => ({ kind, error: new OperatingError(code, 'no', options) })
+const didNotStart = { details: { didNotStart: true } }
 
 it.each([
   ['a result', result('rows', false), 'success'],
@@ -41,8 +42,9 @@ it.each([
   ['a notification of lost state', failure('unknown', 'outcome-unknown', { details: { wasSent: false } }), 'none'],
   ['a call that an update ended', failure('unknown', 'outcome-unknown', { details: { wasStopped: true } }), 'none'],
   ['a result that is too large', failure('unknown', 'too-large', { details: { limit: 'messageBytesMax' } }), 'none'],
-  ['a call whose process did not start', failure('not-sent', 'server-unavailable'), 'failure'],
-  ["a call whose user's own process did not start", failure('rejected', 'server-unavailable'), 'failure'],
+  ['a call whose process did not start', failure('not-sent', 'server-unavailable', didNotStart), 'failure'],
+  ['a call that found its server restarting', failure('not-sent', 'server-unavailable'), 'none'],
+  ["a call whose user's own process did not start", failure('rejected', 'server-unavailable', didNotStart), 'failure'],
   ['a question to the user', { kind: 'result', result: '{"resultType":"input_required"}' }, 'none'],
   ['a result that quotes a question', result('"resultType":"input_required"'), 'success'],
   ['a call that the node had no capacity for', failure('not-sent', 'overloaded'), 'none'],
