@@ -7,6 +7,18 @@ import { onFourNodes } from './four-nodes.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
+it('exports that a server has declined the install, so that apply gives the same server', () =>
+  onFourNodes(1, async ({ cluster }) => {
+    const headers = { 'content-type': 'application/octet-stream' }
+    const { digest } = await cluster.admin('POST /packages', archiveOf({ release: '1' }), { headers })
+    const definition = { command: 'uv', args: ['run', 'app'], disabled: true, package: { upload: digest } }
+    await cluster.admin('POST /servers', { name: 's', ...definition })
+    const { entry } = await cluster.admin('GET /servers/s/entry')
+    expect(await cluster.admin('PUT /servers/s', { entry })).toMatchObject({ action: 'none' })
+    await cluster.admin('PUT /servers/copy', { entry })
+    expect((await cluster.admin('GET /servers/copy')).definition.package).toEqual({ upload: digest })
+  }))
+
 it.each(seedsOf(bySuite(2, 60)))('runs each version with its own dependencies on every node: seed %i', (seed) =>
   onFourNodes(seed, async (world) => {
     const { cluster, entry } = world

@@ -187,7 +187,7 @@ describe.runIf(hasUv)('an uploaded Python project', () => {
   it('keeps what a build has written into the project, and builds again after any change', async () => {
     const backend = `import os, pathlib, zipfile
 def build_editable(folder, *args, **more):
-    pathlib.Path('built.py').write_text('text = %r' % (pathlib.Path('source.txt').read_text() + os.environ.get('CFLAGS', '') + os.environ.get('OTHER', '')))
+    pathlib.Path('built.py').write_text('text = %r' % (pathlib.Path('source.txt').read_text() + os.environ.get('CFLAGS', '') + os.environ.get('OTHER', '') + os.environ.get('CMAKE_ARGS', '')))
     with zipfile.ZipFile(folder + '/app-1-py3-none-any.whl', 'w') as wheel:
         wheel.writestr('app-1.dist-info/METADATA', 'Metadata-Version: 2.1\\nName: app\\nVersion: 1\\n')
         wheel.writestr('app-1.dist-info/WHEEL', 'Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n')
@@ -205,7 +205,10 @@ def build_editable(folder, *args, **more):
     write('built', { 'source.txt': 'two' })
     await succeeds(update('built'))
     expect(await run('built', '__import__("built").text')).toBe('two')
-    await succeeds(quorate('server', 'update', 'built', '-e', 'CFLAGS=-O3', '-e', 'OTHER=private'))
+    await api(running(), 'PUT /credentials/licence', { value: 'a-stored-licence' })
+    const variables = ['CFLAGS=-O3', 'OTHER=private', 'CMAKE_ARGS=-DKEY=${credential:licence}']
+    const updated = await quorate('server', 'update', 'built', ...variables.flatMap((each) => ['-e', each]))
+    expect(updated).toMatchObject({ code: 0 })
     expect(await run('built', '__import__("built").text')).toBe('two-O3')
   })
 
@@ -338,6 +341,11 @@ def build_editable(folder, *args, **more):
       /\.python-version asks for Python 3\.99, which this node lacks \(n1 has 3\.\d+.*; n3 has 3\./,
     )
     expect(stderr).not.toContain('--install-host')
+  })
+
+  it('names --no-install if the server does not start', async () => {
+    write('own', { 'pyproject.toml': manifest(''), 'server.py': 'raise SystemExit("uv: not found")' })
+    expect((await add('own', '--', 'uv', 'run', 'server.py')).stderr).toMatch(/^error: .*--no-install/m)
   })
 
   it('names the dependency that has no such version', async () => {

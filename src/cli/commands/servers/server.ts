@@ -42,7 +42,13 @@ import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { withUserVolumes } from './server-user-volumes.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
-import { installWithCommand, noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
+import {
+  adviceOnInstall,
+  installWithCommand,
+  noteReplacedEnvironment,
+  takesUpload,
+  withUpload,
+} from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../../printers/rollout-printers.ts'
@@ -321,7 +327,8 @@ export async function awaitStart(
   if (serves(server)) return
   if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
-  if (server.status === 'failed') throw new OperatingError('server-failed', message)
+  if (server.status === 'failed')
+    throw new OperatingError('server-failed', message + adviceOnInstall(server.definition ?? {}))
   const isBlocked = server.replicas.length === 0 && server.pending?.blocked === true
   warn(terminal, isBlocked ? `server ${name} is ${state}, but runs nowhere: ${server.pending?.reason}` : message)
 }

@@ -4,7 +4,7 @@ import { commandOf, parseServerEntry } from '../../../config/server-entry.ts'
 import { withKeptDefaults } from '../../../model/server/kept-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { isCommand, newServerDefaults, type ClusterFacts } from '../../../model/server/server-defaults.ts'
+import { isCommand, newServerDefaults, uploadKeysOf, type ClusterFacts } from '../../../model/server/server-defaults.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
@@ -55,11 +55,20 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
     return {
       name,
       entry: {
-        ...withPlaceholders(name, withoutDownloadedDigest(storedEntry(registry, name))),
+        ...withDeclinedInstall(
+          withPlaceholders(name, withoutDownloadedDigest(storedEntry(registry, name))),
+          parts.facts(),
+        ),
         ...(disabled && { disabled }),
       },
     }
   })
+}
+
+/** The stored entry only lacks the key. As the entry of a new server, it would get the default. */
+function withDeclinedInstall(entry: Entry, facts: ClusterFacts): Entry {
+  const offered = uploadKeysOf(newServerDefaults({ ...entry, ...commandOf(entry) }, 'unknown', facts).keys)
+  return offered === null ? entry : { ...entry, package: { ...offered, install: false } }
 }
 
 async function add({ changes, facts }: WholeEntryParts, given: Given, context: OperationContext): Promise<Applied> {

@@ -91,8 +91,11 @@ export class Workspace {
     this.installer = installerProgramOf(subject.link.command, subject.command)
     for (const directory of [this.project, this.cache]) mkdirSync(directory, { recursive: true, mode: 0o700 })
     const isUpload = 'form' in subject.command
+    const secrets = Object.values(subject.server.secrets ?? {})
+    const isForBuild = (name: string, value: string): boolean =>
+      isUpload && isBuildSetting(name) && !secrets.some((secret) => value.includes(secret))
     const isShared = ([name, value]: [string, string]): boolean =>
-      (isInstallSetting(name) || (isUpload && isBuildSetting(name))) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
+      (isInstallSetting(name) || isForBuild(name, value)) && !/\$\{(?:personal:|QUORATE_VOLUME)/.test(value)
     this.settings = Object.fromEntries(Object.entries(subject.link.env).filter(isShared))
   }
 
