@@ -280,7 +280,10 @@ export class ConnectionLoop {
     }
     const failure = await within(this.open(), { clock, ms: deadline - clock.monotonic(), cancelled })
     if (failure === 'late')
-      return notSent(server.name, `timed out opening a ${title}${this.#attempt ? this.#adviceFor(this.#attempt) : ''}`)
+      return this.#notOpened(
+        notSent(server.name, `timed out opening a ${title}${this.#attempt ? this.#adviceFor(this.#attempt) : ''}`)
+          .error,
+      )
     return failure && this.#notOpened(failure)
   }
 
@@ -382,10 +385,15 @@ export class ConnectionLoop {
     const sharing = `set "isolation: shared"${server.questions === true ? ' and "questions: false"' : ''}`
     // A process with a user's own account may be refused for that account, and cannot be shared.
     const isCommonProcess = server.link.kind === 'stdio' && server.account === undefined
-    // Users expect one process of a shared server, so there any failed start gets the advice.
-    const isSuspect = cause === 'refused' || (!isReady && server.isolation === 'shared' && server.questions === true)
+    // Users expect one process of a shared server, so there a failed start gets the advice unless it has a known cause.
+    const hasFailedStart = !isReady && Boolean(reason) && !otherCauses.test(reason ?? '')
+    const isSuspect =
+      cause === 'refused' || (hasFailedStart && server.isolation === 'shared' && server.questions === true)
+    // Without `--force`, the update would start its new process beside the old one.
+    const effect =
+      server.questions === true ? ', in an update with --force; it may then act without asking its users' : ''
     if ((cause === 'conflict' || (isCommonProcess && isSuspect)) && hasSiblings())
-      return `; if it allows only one process at a time, ${sharing}`
+      return `; if it allows only one process at a time, ${sharing}${effect}`
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
     if (isReady || !hadSiblings || hasOtherCause || (server.isolation === 'shared' && server.questions !== true))
       return ''
