@@ -17,6 +17,10 @@ it('exports that a server has declined the install, so that apply gives the same
     expect(await cluster.admin('PUT /servers/s', { entry })).toMatchObject({ action: 'none' })
     await cluster.admin('PUT /servers/copy', { entry })
     expect((await cluster.admin('GET /servers/copy')).definition.package).toEqual({ upload: digest })
+
+    await cluster.admin('PUT /servers/new', { entry: definition })
+    const changed = await cluster.admin('PUT /servers/new', { entry: { ...definition, args: ['run', './app.sh'] } })
+    expect(changed.defaults.join()).toContain('no longer has its dependencies installed once')
   }))
 
 it.each(seedsOf(bySuite(2, 60)))('runs each version with its own dependencies on every node: seed %i', (seed) =>

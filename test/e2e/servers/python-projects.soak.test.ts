@@ -227,6 +227,9 @@ def build_editable(folder, *args, **more):
     })
     await succeeds(add('nested', '--', 'uv', 'run', 'srv/server.py'))
     expect(await answer('nested')).toEqual([1, '1.0'])
+    write('beside', { 'app/pyproject.toml': manifest('"part==1.0"'), 'scripts/server.py': serve(1) })
+    await succeeds(add('beside', '--', 'uv', 'run', '--directory', 'app', '../scripts/server.py'))
+    expect(await answer('beside')).toEqual([1, '1.0'])
   })
 
   it('runs uv on each node after an update to a command that would not get the default', async () => {
@@ -317,6 +320,19 @@ def build_editable(folder, *args, **more):
       write(name, { 'requirements.txt': text, 'server.py': serve(1) })
       const command = ['uv', 'run', '--with-requirements', 'requirements.txt', 'server.py']
       const { code, stderr } = await add(name, ...unconfined, '-e', `ACCESS=${token}`, '--', ...command)
+      expect(code, stderr).toBe(0)
+      expect(await answer(name)).toEqual([1, '0.9'])
+    }
+
+    write('variable', { 'requirements.txt': '--index-url ${INDEX}\npart', 'server.py': serve(1) })
+    const url = `INDEX=${own.indexUrl.replace('//', `//ci:${token}@`)}`
+    await add('variable', ...unconfined, '--install', '-e', url, '--', 'python', 'server.py')
+    expect(await answer('variable')).toEqual([1, '0.9'])
+    const dependency = JSON.stringify(lists.direct)
+    write('declared', { 'pyproject.toml': manifest(dependency), 'server.py': serve(1) })
+    write('inline', { 'server.py': `# /// script\n# dependencies = [${dependency}]\n# ///${serve(1)}` })
+    for (const name of ['declared', 'inline']) {
+      const { code, stderr } = await add(name, ...unconfined, '-e', `ACCESS=${token}`, '--', 'uv', 'run', 'server.py')
       expect(code, stderr).toBe(0)
       expect(await answer(name)).toEqual([1, '0.9'])
     }

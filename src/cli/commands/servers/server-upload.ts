@@ -45,7 +45,8 @@ export async function withUpload<Given extends Entry>(
   verb: 'add' | 'update',
 ): Promise<Given> {
   const { client, name } = invocation
-  const given = await withInstall(invocation, input, verb)
+  const flagged = await withInstall(invocation, input, verb)
+  const given = { ...flagged, ...(verb === 'update' && (await installWithCommand(invocation, flagged))) }
   const { upload, include = [] } = invocation.options as UploadOptions
   if (upload === undefined) {
     if (include.length > 0) throw mistake('--include needs --upload with a directory')
@@ -77,7 +78,7 @@ export async function withUpload<Given extends Entry>(
 }
 
 /** `server add` writes `install` for most forms of `uv run`. An update to a command without that default removes it. */
-export async function installWithCommand({ client, terminal, name }: ServerInvocation, patch: Entry): Promise<Entry> {
+async function installWithCommand({ client, terminal, name }: ServerInvocation, patch: Entry): Promise<Entry> {
   const changesCommand = ['command', 'args', 'cwd', 'env'].some((key) => patch[key] !== undefined)
   const removesPackage = patch['package'] === null || patch['package'] === false
   if (!changesCommand || removesPackage || packageOf(patch)['install'] !== undefined) return {}

@@ -42,13 +42,7 @@ import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { withUserVolumes } from './server-user-volumes.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
-import {
-  adviceOnInstall,
-  installWithCommand,
-  noteReplacedEnvironment,
-  takesUpload,
-  withUpload,
-} from './server-upload.ts'
+import { adviceOnInstall, noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../../printers/rollout-printers.ts'
@@ -189,10 +183,9 @@ async function update(invocation: ServerInvocation): Promise<void> {
   )
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
-  const uninstalled = await installWithCommand(invocation, input)
   await noteReplacedEnvironment(invocation, input)
   const flags = { dryRun, force, ...(await namedHostsFlag(invocation, input)) }
-  const change = { ...input, ...isolation, ...unpackaged, ...uninstalled, name, ...flags }
+  const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
   if ('api' in input) await confirmLiftedRules(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
   const changed = await client.call(serverUpdate, change)
   // An older node's answer has no `rolloutId`.

@@ -65,6 +65,8 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
   })
 }
 
+const installOf = (entry: Entry): unknown => uploadKeysOf(entry)?.['install']
+
 /** The stored entry only lacks the key. As the entry of a new server, it would get the default. */
 function withDeclinedInstall(entry: Entry, facts: ClusterFacts): Entry {
   const offered = uploadKeysOf(newServerDefaults({ ...entry, ...commandOf(entry) }, 'unknown', facts).keys)
@@ -103,7 +105,16 @@ async function replace(parts: WholeEntryParts, given: Given, context: OperationC
   const notes = isSharedUnasked ? ['all principals still share its process; to say so, add "state: stateless"'] : []
   if (isSame && next.isDisabled === wasDisabled) return { ...nothing, revision, warnings: notes }
   const { plan, warnings } = await affected.forecast(next)
-  const outcome = { ...nothing, action: 'change', revision, plan } as const
+  const isInstallDropped =
+    installOf(next.stored) === true &&
+    uploadKeysOf(entry) !== null &&
+    (installOf(entry) ?? installOf(next.written)) === undefined
+  const defaults = isInstallDropped
+    ? [
+        'no longer has its dependencies installed once, because the new command does not get that default; to keep it, write "install: true"',
+      ]
+    : []
+  const outcome = { ...nothing, action: 'change', revision, plan, defaults } as const
   if (dryRun) return { ...outcome, warnings: [...next.warnings, ...warnings, ...notes] }
   const changed = await (isSame
     ? changes.update(name, { disabled: next.isDisabled, ifRevision: revision }, context)

@@ -384,6 +384,8 @@ function tokenPlaceOf(command: InstallSubject['command']): string {
   const isUpload = 'form' in command
   if (command.installer === 'npm')
     return `the entry's NPM_TOKEN${isUpload ? ", and refer to it in the upload's .npmrc: //HOST/:_authToken=${NPM_TOKEN}" : ''}`
-  const named = isUpload ? ', or for an index with a name in UV_INDEX_NAME_USERNAME and _PASSWORD' : ''
+  const named = isUpload
+    ? ", the variable that the upload's own URL refers to, or for an index with a name in UV_INDEX_NAME_USERNAME and _PASSWORD"
+    : ''
   return `the index URL in the entry's UV_DEFAULT_INDEX${named}`
 }

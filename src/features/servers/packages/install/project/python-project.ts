@@ -23,7 +23,7 @@ export type PythonProject = Inputs & {
   readonly indexNames: readonly string[]
   /** The `--index-url` of its requirement files, unless that is PyPI. */
   readonly indexUrls: readonly string[]
-  /** The variables that its requirement files use in the credentials of a URL. */
+  /** The variables that it uses in the credentials of a URL, or as the URL of an index. */
   readonly urlVariables: readonly UrlVariable[]
 }
 
@@ -37,7 +37,9 @@ export function pythonProjectOf(
   settings: Readonly<Record<string, string>>,
 ): PythonProject {
   const { directory, project, script } = command
-  const start = project ?? directory
+  // If a script belongs to no project, uv takes that of the working directory.
+  const isLoneScript = script !== null && files.upward(project ?? directory, 'pyproject.toml').length === 0
+  const start = project === null || isLoneScript ? directory : project
   const inputs = new PythonInputs(files)
   const header = script === null ? null : scriptHeaderOf(files.read(script) ?? '')
   const manifests = files.upward(start, 'pyproject.toml')
@@ -85,6 +87,8 @@ function requirementsOf(files: UploadFiles, directory: string): string {
 }
 
 function urlVariablesIn(line: string): UrlVariable[] {
+  const [, url] = /^(?:-[if]|--(?:extra-)?index-url|--find-links)[=\s]+\$\{(\w+)\}/.exec(line) ?? []
+  if (url !== undefined) return [{ name: url, isToken: false }]
   const [, credentials = ''] = /:\/\/([^/\s@]*)@/.exec(line) ?? []
   const names = Array.from(credentials.matchAll(/\$\{(\w+)\}/g), ([, name = '']) => name)
   return names.map((name) => ({ name, isToken: name === names.at(-1) }))
@@ -121,7 +125,7 @@ class PythonInputs {
     this.facts.push(header)
     const table = tableOf(file, header)
     this.#addUvTable(tableAt(table, 'tool', 'uv'), parentOf(file))
-    this.#addFileUrls(table['dependencies'])
+    this.#addDependencyUrls(table['dependencies'])
   }
 
   /** A project that is installed as editable, so that its code is read when the server runs. */
@@ -136,7 +140,7 @@ class PythonInputs {
     this.paths.add(file)
     this.#addUvTable(uv, directory)
     const { dependencies, 'optional-dependencies': extras, dynamic } = tableAt(manifest, 'project')
-    this.#addFileUrls([dependencies, extras, manifest['dependency-groups']])
+    this.#addDependencyUrls([dependencies, extras, manifest['dependency-groups']])
     if ('workspace' in uv)
       for (const member of below.filter((each) => each.endsWith('/pyproject.toml')))
         this.#addPossibleMember(prefix + member)
@@ -165,7 +169,7 @@ class PythonInputs {
       else if (/^(?:-[rc]|--requirement|--constraint)$/.test(option) && nested !== null)
         this.addRequirements(nested, cwd)
       else if (/^(?:-e|--editable)$/.test(option)) this.#addEditable(value.replace(/\[.*/, ''), cwd)
-      else if (/^(?:-i|--index-url)$/.test(option) && /^https?:\/\/(?!pypi\.(?:python\.)?org\/)/.test(value))
+      else if (/^(?:-i|--index-url)$/.test(option) && /^\$\{|^https?:\/\/(?!pypi\.(?:python\.)?org\/)/.test(value))
         this.indexUrls.push(value)
       else for (const base of [cwd, parentOf(file)]) this.addIfPath(value, base)
     }
@@ -199,7 +203,8 @@ class PythonInputs {
     else this.addProject(directory)
   }
 
-  #addFileUrls(requirements: unknown): void {
+  #addDependencyUrls(requirements: unknown): void {
+    for (const [, text] of textsIn(requirements, '')) this.urlVariables.push(...urlVariablesIn(text))
     if (textsIn(requirements, '').some(([, text]) => /@\s*(?!(?:git\+|https?:))\S/.test(text.replace(/:\/\/.*/, ':'))))
       this.paths.add(wholeUpload)
   }
@@ -217,7 +222,7 @@ class PythonInputs {
       for (const [inner, text] of textsIn(value, key)) {
         if (key === 'index' && inner === 'name') this.indexNames.push(text)
         else if (/(?:url|find-links)$/.test(inner)) this.addIfPath(text, directory)
-        else if (key.endsWith('dependencies')) this.#addFileUrls(text)
+        else if (key.endsWith('dependencies')) this.#addDependencyUrls(text)
       }
   }
 }

@@ -16,7 +16,7 @@ import { environmentFolder } from '../../environment.ts'
 import { pythonKind } from '../../runtime.ts'
 import { isReal } from '../../safe-paths.ts'
 import type { InstallPorts } from '../install.ts'
-import type { Installer } from '../installer.ts'
+import { urlCredentialsIn, type Installer } from '../installer.ts'
 import { isOfThisMachine, pythonVersionIn, uvVariablesFor } from '../uv.ts'
 import { failure, type Workspace } from '../workspace.ts'
 import { changedRequirements } from './exported-requirements.ts'
@@ -30,6 +30,9 @@ type Versions = {
   readonly pins: string | null
 }
 
+/** With `UV_NO_EDITABLE`, a copy of the project's code in the package would outlive the next upload. */
+const unwantedSwitches = ['UV_FROZEN', 'UV_LOCKED', 'UV_NO_EDITABLE']
+
 type Machine = Pick<InstallPorts, 'pythonsOfNodes'> & { readonly site: UvSite; readonly interpreter: string | null }
 
 export function uvProjectInstaller(parts: ProjectParts, project: PythonProject, machine: Machine): Installer {
@@ -40,14 +43,14 @@ export function uvProjectInstaller(parts: ProjectParts, project: PythonProject, 
   }
 }
 
-/** The entry's variables that a requirements file uses to sign in. Also notes the tokens among them. */
+/** The entry's variables that the upload uses in URLs. Also notes the tokens among them. */
 function urlCredentialsFor({ subject, tokens }: Workspace, { urlVariables }: PythonProject): Record<string, string> {
   const variables: Record<string, string> = {}
   for (const { name, isToken } of urlVariables) {
     const value = Object.hasOwn(subject.link.env, name) ? subject.link.env[name] : undefined
     if (value === undefined || value.includes('${personal:')) continue
     variables[name] = value
-    if (isToken) tokens.add(value)
+    for (const token of isToken ? [value] : urlCredentialsIn(value)) tokens.add(token)
   }
   return variables
 }
@@ -75,10 +78,8 @@ class UvInstall {
       ...urlCredentialsFor(workspace, project),
       ...uvVariablesFor(workspace, machine.site, project.indexNames),
       UV_PROJECT_ENVIRONMENT: this.#environment,
-      UV_FROZEN: '0',
-      UV_LOCKED: '0',
-      // A copy of the project's code in the package would outlive the next upload.
-      UV_NO_EDITABLE: '0',
+      // Older versions of uv take a variable that is 0 for a given flag, so only those that the node sets are overridden.
+      ...Object.fromEntries(unwantedSwitches.filter((name) => name in process.env).map((name) => [name, '0'])),
     }
     const place = declaredIn?.kind === 'project' ? parentOf(declaredIn.file) : (declaredIn?.file ?? '')
     this.#scope =
@@ -255,7 +256,12 @@ class UvInstall {
     const { link, server } = workspace.subject
     const urls = [...Object.values(workspace.settings), ...command.options].join(' ')
     const credentials = Object.values(server.secrets ?? {}).filter((value) => value.length >= 8 && urls.includes(value))
-    return withoutUrlSecrets(text, [...this.#machine.site.urlTokens, ...urlTokensIn(urls, link.env), ...credentials])
+    return withoutUrlSecrets(text, [
+      ...workspace.tokens,
+      ...this.#machine.site.urlTokens,
+      ...urlTokensIn(urls, link.env),
+      ...credentials,
+    ])
   }
 
   #uv(args: readonly string[], signal: AbortSignal, more: Readonly<Record<string, string>> = {}): Promise<string> {
