@@ -130,8 +130,8 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'tool-error-is-a-success',
     what: 'a result with isError counts as a success',
     file: 'src/features/servers/outages/failing-calls.ts',
-    search: "if (!isToolError(outcome)) return 'success'",
-    replace: "if (outcome) return 'success'",
+    search: 'if (!isToolError(outcome)) return',
+    replace: 'if (outcome) return',
     within: 'test/cluster-simulation/servers/failing-calls.test.ts#spread over',
   },
   {
