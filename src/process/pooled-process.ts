@@ -90,6 +90,7 @@ export abstract class PooledProcess {
   }
 
   expireWhenIdle(delayMs = this.keptMs(0)): void {
+    this.#timer?.cancel()
     this.#timer = this.#pool.clock.after(Math.min(delayMs, checkEveryMaxMs), () => {
       const keptMs = this.keptMs(this.idleMs ?? 0)
       if (keptMs > 0) this.expireWhenIdle(keptMs)

@@ -12,6 +12,7 @@ function files(deleted: string[]) {
   return async (process) => {
     if (process.link.env?.LOCKS && process.machine.children.size > 1)
       throw new Error('EADDRINUSE: address already in use')
+    if (process.link.env?.WAITS_FOR_LOCK) while (process.machine.children.size > 1) await process.sleep(100)
     await process.sleep(Number(process.link.env?.START_MS ?? 100))
     const confirm = async (file: string) => {
       const { result, error } = await process.ask(question, { message: `Delete ${file}?` })
@@ -202,6 +203,17 @@ describe.each(['legacy', 'modern'])('a stateless server, with %s clients', (era)
       },
       { auth: {} },
     ))
+
+  it("keeps a late log message out of the next user's call without authentication", () =>
+    scenario(
+      stateless,
+      async (office) => {
+        const [ann, bob] = await office.two({ era, logLevel: 'info' })
+        await ann.call('logLater', { text: 'of ann' })
+        expect([await bob.call('wait', { ms: 1000 }), bob.received]).toEqual(['waited', []])
+      },
+      { auth: {} },
+    ))
 })
 
 describe('stateless clients of one type, without authentication', () => {
@@ -227,7 +239,7 @@ describe('stateless clients of one type, without authentication', () => {
     scenario(
       { ...stateless, timeoutMs: 2000, timeoutMaxMs: 2000 },
       async (office) => {
-        const [ann, bob] = await office.two(modern)
+        const [ann, bob] = [await office.connect('ann', modern), await office.connect('bob', modern)]
         expect(await ann.call('remove', { file: 'a' })).toBe('kept')
         expect(await ann.call('remove', { file: 'b', afterMs: 3000 })).toMatch(/^failed/)
         expect(await bob.call('wait', { ms: 1500 })).toBe('waited')
@@ -236,11 +248,29 @@ describe('stateless clients of one type, without authentication', () => {
       { auth: {} },
     ))
 
-  it('keep one process while they call one after the other', () =>
+  it.each(['removeLater', 'logLater'])('never get what %s sends after its call has returned', (tool) =>
+    withoutAuthentication(async (office) => {
+      const options = { ...modern, logLevel: 'info' }
+      const ann = await office.connect('ann', options)
+      const bob = await office.connect('bob', { ...options, answer: () => ({ action: 'accept' }) })
+      for (const _state of ['shared', 'asking']) {
+        await ann.call(tool, { file: 'a', text: 'a' })
+        expect(await bob.call('wait', { ms: 1000 })).toBe('waited')
+        await ann.call('remove', { file: 'b' })
+      }
+      expect([bob.received, office.deleted]).toEqual([[], []])
+    }),
+  )
+
+  it('leave their processes time to finish, but do not pile them up', () =>
     withoutAuthentication(async (office) => {
       const ann = await office.connect('ann', modern)
-      const pid = await ann.call('pid')
-      expect([await ann.call('remove', { file: 'a' }), await ann.call('pid')]).toEqual(['kept', pid])
+      for (let count = 0; count < 40; count += 1) {
+        expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+        await office.cluster.time.sleep(5000)
+        expect(office.processes.some(({ clientCapabilities }) => clientCapabilities.elicitation)).toBe(true)
+        expect(office.processes.length).toBeLessThanOrEqual(4)
+      }
     }))
 
   it('call a server that never asks in parallel, on one process', () =>
@@ -384,6 +414,59 @@ describe('a stateless server', () => {
       const ann = await office.connect('ann')
       expect(await ann.call('remove', { file: 'a' })).toMatch(/^failed: .*"questions: false"/)
       expect(office.deleted).toEqual([])
+    }))
+
+  it.each([
+    ['fails', { LOCKS: '1' }],
+    ['waits', { WAITS_FOR_LOCK: '1' }],
+    ['with a personal credential fails', { LOCKS: '1', TOKEN: '${personal:token}' }],
+  ])('serves a caller that cannot answer after one that can, if a second process %s', (_how, env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const ann = await office.connect('ann')
+      const plain = await office.connect('ann', { capabilities: {} })
+      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+      const running = ann.call('wait', { ms: 3000 })
+      await office.cluster.time.sleep(500)
+      const calls = [plain.call('pid'), plain.call('pid'), running]
+      await office.cluster.time.sleep(1000)
+      const late = ann.call('remove', { file: 'a' })
+      const [pid, ...others] = await Promise.all(calls)
+      expect([pid, ...others]).toEqual([expect.stringMatching(/^n\d \d+$/), pid, 'waited'])
+      await late
+      expect([await plain.call('pid'), office.deleted]).toEqual([pid, []])
+    }),
+  )
+
+  it('ends a subscribed process too, if the main one cannot start beside it', () =>
+    scenario({ ...stateless, env: { LOCKS: '1' } }, async (office) => {
+      await (await office.connect('ann')).request('resources/subscribe', { uri: 'file:///a' })
+      const plain = await office.connect('cy', { capabilities: {} })
+      await plain.request('resources/subscribe', { uri: 'file:///b' })
+      await office.cluster.time.sleep(60_000)
+      expect(office.processes.map(({ subscribed }) => [...subscribed])).toEqual([['file:///b']])
+    }))
+
+  it('keeps tasks and subscriptions while the main process starts slowly', () =>
+    scenario({ ...stateless, env: { START_MS: '20000' } }, async (office) => {
+      const [ann, bob] = [await office.connect('ann'), await office.connect('bob', { capabilities: { sampling: {} } })]
+      await ann.request('tools/call', { name: 'begin', task: {} })
+      await bob.request('resources/subscribe', { uri: 'file:///b' })
+      const pids = [await ann.call('pid'), await bob.call('pid')]
+      expect(await (await office.connect('cy', { capabilities: {} })).call('pid')).toMatch(/^n\d \d+$/)
+      expect([await ann.call('pid'), await bob.call('pid')]).toEqual(pids)
+    }))
+
+  it('reports that clients which can answer get no process, while other calls succeed', () =>
+    scenario({ ...stateless, env: { LOCKS: '1' } }, async (office) => {
+      const plain = await office.connect('cy', { capabilities: {} })
+      const problems = async () => (await office.show()).problems.map(({ message }) => message)
+      await plain.call('pid')
+      expect(await problems()).toEqual([])
+      await (await office.connect('ann')).call('pid')
+      expect(await plain.call('pid')).toMatch(/^n\d \d+$/)
+      expect(await problems()).toEqual([expect.stringMatching(/clients that can answer .* did not start/)])
+      await office.cluster.time.sleep(310_000)
+      expect(await problems()).toEqual([])
     }))
 
   it('warns if all calls fail because their process cannot start', () =>

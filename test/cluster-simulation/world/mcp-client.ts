@@ -6,6 +6,8 @@ export type ClientOptions = {
   readonly key: string | null
   readonly capabilities?: object
   readonly era?: 'legacy' | 'modern'
+  /** The log level of a modern client's requests. */
+  readonly logLevel?: string
   readonly path?: string
   /** The node that it talks to. Without it, the running nodes take turns. */
   readonly machine?: Machine
@@ -76,6 +78,7 @@ export class McpClient {
       'io.modelcontextprotocol/protocolVersion': '2026-07-28',
       'io.modelcontextprotocol/clientCapabilities': this.#options.capabilities,
       'io.modelcontextprotocol/clientInfo': clientInfo,
+      'io.modelcontextprotocol/logLevel': this.#options.logLevel,
     }
     const name = params['name'] && { 'mcp-name': params['name'] }
     const headers = { 'mcp-protocol-version': '2026-07-28', 'mcp-method': method, ...name }

@@ -183,7 +183,6 @@ export type BridgeOptions = Pick<
   | 'log'
   | 'roots'
   | 'notifyStream'
-  | 'asking'
 > & {
   readonly links: EraLinks
   readonly isolation: () => Isolation

@@ -14,7 +14,7 @@ import { latestSessionRevision } from '../../protocol/revisions.ts'
 import { nodeIdentity } from '../connection/handshake.ts'
 import type { PooledClient } from '../connection/clients.ts'
 import { timeOf } from '../server/call-time.ts'
-import { answeringIdleMs, callerKeyOf, statelessKeyOf } from '../server/owners.ts'
+import { callerKeyOf, statelessKeyOf } from '../server/owners.ts'
 import type { BridgeOptions } from './era-bridge.ts'
 import { unpacedFlow } from './input-rounds.ts'
 import { SessionLeases, type PooledSession } from './session-leases.ts'
@@ -24,8 +24,8 @@ import { StreamSubscriptions } from './stream-subscriptions.ts'
  * A stateless client has no session. If its call to a legacy server needs one, this class runs it in a session that
  * exists only on this node. There is one for each caller and envelope (the client's name, capabilities and log level).
  * If the operator has chosen an isolation, all such calls use that session, and so reach the same state. Under `auto`,
- * a call that may be asked for input leases a session for itself; see session-leases.ts. So does a call to a
- * shared server that may ask, if there is no authentication: two users of one kind of client then look the same.
+ * a call that may be asked for input leases a session for itself; see session-leases.ts. A call to a shared server
+ * that may ask gets a new session if there is no authentication: two users of one kind of client then look the same.
  */
 export class PooledCalls {
   readonly #options: PoolOptions
@@ -82,7 +82,7 @@ export class PooledCalls {
     profile.calls += 1
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
-      if (profile.isAnonymousAnswerer) return await this.#callAsOwnUser(call, leases, listener, cancelled)
+      if (profile.isAnonymousAnswerer) return await this.#callAsOwnUser(call, client, listener, cancelled)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
       if (server.isolation === 'auto' && getsSessionMessages && isIsolated(isolation(), { asks }))
         return await this.#callLeased(call, leases, listener, cancelled)
@@ -113,25 +113,15 @@ export class PooledCalls {
     return this.#callLeased(call, leases, listener, cancelled)
   }
 
-  /** The leased session stands for the call's user (sole-user.ts), so no other running call can get its questions. */
-  async #callAsOwnUser(call: Call, leases: SessionLeases, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { server, latest, perform } = this.#options
-    const leased = await leases.lease(listener, timeOf(call, latest()), cancelled)
-    if (leased === null)
-      return cancelled.aborted
-        ? { kind: 'cancelled' }
-        : overloaded(
-            `server ${server.name} has too many running or abandoned calls of this kind of client; retry later`,
-          )
-    let mayStillAsk = true
+  /** The session stands for the call's user (sole-user.ts), so no other call can get its questions, even late ones. */
+  async #callAsOwnUser(call: Call, client: ClientEnvelope, holder: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { random, perform } = this.#options
+    const session = { id: random.uuid() as SessionId, holder }
+    this.#add(session, client, new StreamSubscriptions(), { owner: session.id, isSpare: true })
     try {
-      const outcome = await perform(inSession(call, leased), listener, cancelled)
-      mayStillAsk = outcome.kind === 'cancelled' || outcome.kind === 'unknown'
-      return outcome
+      return await perform(inSession(call, session), holder, cancelled)
     } finally {
-      // By then its process has stopped for being idle, or has several users and passes on no question.
-      if (mayStillAsk) leases.block(leased, answeringIdleMs)
-      else leases.release(leased)
+      this.#endSessions([session])
     }
   }
 
@@ -166,7 +156,7 @@ export class PooledCalls {
       if (idle === undefined) return undefined
       this.#end(idle)
     }
-    const { server, latest, clients, clock, asking } = this.#options
+    const { server, latest, clients, clock } = this.#options
     const isAnonymousAnswerer =
       !context?.principal && sharesUntilAsked(latest()) && clients.answerAbilitiesOf(client) !== null
     const subscriptions = new StreamSubscriptions()
@@ -176,17 +166,13 @@ export class PooledCalls {
       clock,
       random: this.#options.random,
       get sizeMax() {
-        return isAnonymousAnswerer ? anonymousSessionsMax : latest().isolatedMax
+        return latest().isolatedMax
       },
-      get growthMs() {
-        const sharesProcess = isAnonymousAnswerer && asking?.has(server.name) !== true
-        return server.link.kind === 'stdio' && !sharesProcess ? processGrowthMs : 0
-      },
+      growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
       created: (session) => {
-        this.#sessions.set(session.id, { session, subscriptions: unassigned })
         const isSpare = unassigned !== subscriptions
         const connection = { owner: isSpare ? `${owner}+${session.id}` : owner, isSpare }
-        clients.pooled.set(session.id, this.#record(client, unassigned, connection))
+        this.#add(session, client, unassigned, connection)
         // Only the first session subscribes.
         unassigned = new StreamSubscriptions()
       },
@@ -207,13 +193,15 @@ export class PooledCalls {
     return profile
   }
 
-  #record(
+  #add(
+    session: PooledSession,
     { capabilities, clientInfo, logLevel }: ClientEnvelope,
     subscriptions: StreamSubscriptions,
     connection: Pick<PooledClient, 'owner' | 'isSpare'>,
-  ): PooledClient {
-    const { server, node, version } = this.#options
-    return {
+  ): void {
+    const { server, node, version, clients } = this.#options
+    this.#sessions.set(session.id, { session, subscriptions })
+    clients.pooled.set(session.id, {
       ...connection,
       path: '',
       protocolVersion: latestSessionRevision,
@@ -225,7 +213,7 @@ export class PooledCalls {
       get subscriptions() {
         return subscriptions.uris.map((uri) => ({ server: server.name, uri }))
       },
-    }
+    })
   }
 
   #sweep(): void {
@@ -251,10 +239,14 @@ export class PooledCalls {
   }
 
   #end({ key, leases }: Profile): void {
-    const { clients, serverRequests, sessionsEnded } = this.#options
-    const ids = new Set(leases.sessions.map(({ id }) => id))
     this.#profiles.delete(key)
     leases.close()
+    this.#endSessions(leases.sessions)
+  }
+
+  #endSessions(sessions: readonly PooledSession[]): void {
+    const { clients, serverRequests, sessionsEnded } = this.#options
+    const ids = new Set(sessions.map(({ id }) => id))
     serverRequests.sessionsEnded(ids)
     sessionsEnded(ids)
     for (const id of ids) {
@@ -283,8 +275,6 @@ type Profile = {
 }
 
 const profilesMax = 4096
-/** They need no process until the server asks. After that, `isolatedMax` limits the processes. */
-const anonymousSessionsMax = 4096
 const idleMs = 600_000
 const sweepMs = 60_000
 const processGrowthMs = 200

@@ -23,8 +23,7 @@ export class SessionLeases {
 
   /** Null if the call was cancelled or no session became free in time. */
   lease(holder: CallListener, timeoutMs: number, cancelled: Signal): PooledSession | Promise<PooledSession | null> {
-    const nowMs = this.#options.clock.monotonic()
-    const free = this.sessions.find((session) => session.holder === null && session.blockedUntilMs <= nowMs)
+    const free = this.sessions.find((session) => session.holder === null)
     if (free !== undefined) {
       free.holder = holder
       return free
@@ -50,12 +49,6 @@ export class SessionLeases {
     session.holder = null
     const [next] = this.#waiting
     next?.(session)
-  }
-
-  /** Like `release`, but no call gets the session for this long. */
-  block(session: PooledSession, forMs: number): void {
-    session.holder = null
-    session.blockedUntilMs = this.#options.clock.monotonic() + forMs
   }
 
   /** The session's connection does not open. It is never leased again, and no further one is tried. */
@@ -86,13 +79,13 @@ export class SessionLeases {
   }
 
   #create(): PooledSession {
-    const session = { id: this.#options.random.uuid() as SessionId, holder: null, blockedUntilMs: -Infinity }
+    const session = { id: this.#options.random.uuid() as SessionId, holder: null }
     this.#options.created(session)
     return session
   }
 }
 
-export type PooledSession = { readonly id: SessionId; holder: CallListener | null; blockedUntilMs: number }
+export type PooledSession = { readonly id: SessionId; holder: CallListener | null }
 
 type LeaseOptions = {
   readonly sizeMax: number

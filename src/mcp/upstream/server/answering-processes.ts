@@ -47,7 +47,10 @@ export class AnsweringProcesses {
     const { server, version, account, asking } = this.#host.options
     // The host of an account has only one user.
     const isShared = account === undefined && asking?.has(server.name) !== true
-    return answeringOwner(isShared ? everybody : userOf(call), abilities, version)
+    const owner = answeringOwner(isShared ? everybody : userOf(call), abilities, version)
+    // Without authentication, the user of a stateless client never comes back (sole-user.ts).
+    const isForOneCall = !isShared && call.client !== undefined && !call.context?.principal
+    return isForOneCall ? { ...owner, idleMs: afterOnlyCallMs } : owner
   }
 
   /** Like `ownerOf`, for a call that is about to be sent. */
@@ -74,6 +77,21 @@ export class AnsweringProcesses {
     const owner = table.usedBy(session, this.#host)?.owner ?? answeringOwner(everybody, abilities, version)
     table.adopt(this.#host, owner, session)
     return true
+  }
+
+  /**
+   * Ends the processes after their running calls, and returns their exits. `sparesWork` keeps those with a subscription
+   * or a task.
+   */
+  end({ sparesWork }: { readonly sparesWork: boolean }): Promise<void>[] {
+    const host = this.#host
+    return [...host.members]
+      .filter((process) => !(sparesWork && (process.hasSubscribers || process.mayRunTask)))
+      .map(async (process) => {
+        const sessions = [...process.sessions]
+        await process.remove()
+        for (const session of sessions) host.adopt(session)
+      })
   }
 
   /** Gives the shared process to this user if nobody else has called it, and so spares the user a start. */
@@ -121,3 +139,6 @@ export class AnsweringProcesses {
     return caller === undefined ? null : clients.answerAbilitiesOf(caller)
   }
 }
+
+/** The process may still be finishing what the call has begun. */
+const afterOnlyCallMs = 10_000

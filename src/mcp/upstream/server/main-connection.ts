@@ -7,6 +7,9 @@
  * it, or soon after the last client's process has ended. A failure to start again counts against the server only if no
  * other process runs. If the last client's process failed to start, the main one starts at once, to show whether the
  * server or that client is at fault.
+ *
+ * A server may allow only one process at a time. The callers of a shared server's main process must not depend on who
+ * came before them, so if it does not start beside the answering processes, those end.
  */
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Isolation } from '../../../model/server/isolation.ts'
@@ -17,6 +20,7 @@ import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { loopIn, relayedTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
@@ -25,6 +29,8 @@ import type { McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
 import { allLists, type ListKind } from '../listings/listings.ts'
+import type { AnsweringProcesses } from './answering-processes.ts'
+import { timeOf } from './call-time.ts'
 import { ConnectionLoop, type Loss, type Sending } from './connection-loop.ts'
 import type { ConnectionStatus } from './connections.ts'
 import type { PendingCall } from './health-monitor.ts'
@@ -40,6 +46,7 @@ export type MainOptions = HostOptions & {
   readonly otherCalls: ReadonlySet<PendingCall>
   /** Whether a client's own connection has a process or a socket. */
   readonly hasSiblings: () => boolean
+  readonly answering: Pick<AnsweringProcesses, 'end'> | null
   /** Whether the server's `allow` and `deny` patterns let an entry pass. */
   readonly isListed: (kind: ListKind, name: string) => boolean
   /** `offer` is not filtered yet. */
@@ -59,6 +66,7 @@ export class MainConnection {
   #returning: Timer | null = null
   /** The attempt that `verify` has begun. Other processes wait for its result. */
   #verifying: Promise<void> | null = null
+  #resuming: Promise<unknown> | null = null
 
   constructor(options: MainOptions) {
     this.#options = options
@@ -139,7 +147,7 @@ export class MainConnection {
   /** Fetches the entries that earlier filters have dropped. A process on standby returns for that. */
   relist(): void {
     this.markStale(allLists)
-    if (!this.#isOnStandby) return
+    if (!this.#isOnStandby || this.#resuming !== null) return
     void this.loop
       .open()
       .then(() => this.settled())
@@ -169,7 +177,7 @@ export class MainConnection {
   /** The session has subscriptions that this connection must hold. */
   adopt(...session: Parameters<SharedSessions['adopt']>): void {
     this.sessions.adopt(...session)
-    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.loop.open()
+    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.#resume()
   }
 
   /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
@@ -206,7 +214,38 @@ export class MainConnection {
     }
     if (this.#isOnStandby && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
     this.isUsed ||= dependsOnState(call)
-    return this.loop.call(call, sending)
+    const mayHaveRivals = this.#isOnStandby && this.#options.answering !== null
+    return mayHaveRivals ? this.#sendAfterStandby(call, sending) : this.loop.call(call, sending)
+  }
+
+  async #sendAfterStandby(call: Call, sending: Sending): Promise<Outcome> {
+    const { clock, latest, server } = this.#options
+    const { cancelled } = sending
+    this.loop.callers += 1
+    const waited = await within(this.#resume(), { clock, ms: timeOf(call, latest()), cancelled })
+    this.loop.callers -= 1
+    if (cancelled.aborted) return { kind: 'cancelled' }
+    if (waited === 'late') return notSent(server.name, 'timed out opening a shared connection')
+    return this.#isOnStandby ? notSent(server.name, 'is being stopped') : this.#send(call, sending)
+  }
+
+  /** Ends the standby for a caller. */
+  #resume(): Promise<unknown> {
+    const { answering } = this.#options
+    if (answering === null) return this.loop.open()
+    return (this.#resuming ??= this.#openBefore(answering).finally(() => (this.#resuming = null)))
+  }
+
+  async #openBefore(answering: Pick<AnsweringProcesses, 'end'>): Promise<void> {
+    const { clock, limits } = this.#options
+    // It may be waiting for a lock, or only be slow.
+    const slow = clock.after(limits.mainSlowStartMs, () => answering.end({ sparesWork: true }))
+    await (this.#verifying ?? this.loop.open())
+    slow.cancel()
+    this.keep()
+    if (!this.#isOnStandby) return
+    this.verify(answering.end({ sparesWork: false }))
+    await this.#verifying
   }
 
   async #prepare(connection: McpConnection): Promise<() => void> {

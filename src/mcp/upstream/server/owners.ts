@@ -104,7 +104,7 @@ export function callerOwner({ isolation }: FixedDefinition, key: string, version
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
 
-export const answeringIdleMs = 300_000
+const answeringIdleMs = 300_000
 
 /** Stands for the user of an answering process that users share. */
 export const everybody = 'everybody'

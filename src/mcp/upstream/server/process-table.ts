@@ -72,7 +72,7 @@ export class ProcessTable {
   /** Gives a running process to another owner. */
   reassign(process: ServerProcess, owner: Owner): void {
     this.delete(process)
-    this.add(Object.assign(process, { owner, key: owner.key }))
+    this.add(Object.assign(process, { owner, key: owner.key })).expireWhenIdle()
   }
 
   /** Returns the owner's process, with capacity for it, and adds one if necessary. */

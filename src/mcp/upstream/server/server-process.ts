@@ -117,6 +117,10 @@ export class ServerProcess extends PooledProcess {
     return this.#audience.hasSubscribers
   }
 
+  get mayRunTask(): boolean {
+    return this.host.options.clock.monotonic() < this.#busyUntil
+  }
+
   /** It was started in advance, so news that its owner is on another node is no reason to end it. */
   get awaitsOwner(): boolean {
     return !this.wasCalled && this.sessions.size === 0

@@ -141,6 +141,7 @@ export class ServerUpstreams implements Connections {
       ...options,
       otherCalls: this.#otherCalls,
       hasSiblings: () => [...this.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
+      answering: this.answering,
       isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
     })
@@ -177,12 +178,14 @@ export class ServerUpstreams implements Connections {
       const reason = `server ${name} waits for its tools to be pinned, which needs a quorum and feature level 2`
       return { ...status, status: 'starting', reason, isWithheld: true }
     }
-    if (status.reason !== '' || !this.#failedStarts.areSeveral) return status
+    if (status.reason !== '' || this.answering !== null || !this.#failedStarts.areSeveral) return status
     return { ...status, reason: `server ${name} does not start with the files of several users; ${whereToLook}` }
   }
 
   get listProblems(): readonly string[] {
-    return this.main.listProblems
+    if (this.answering === null || this.#failedStarts.isEmpty) return this.main.listProblems
+    const problem = `calls from clients that can answer questions fail, because their process did not start; ${whereToLook}`
+    return [...this.main.listProblems, problem]
   }
 
   /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
@@ -403,12 +406,12 @@ export class ServerUpstreams implements Connections {
   }
 
   /**
-   * Called when an owner's process has connected, or has ended before that. The main process has no user's files, so it
-   * may start although none of theirs does. The starts of accounts are evaluated in personal-connections.ts.
+   * Called when an owner's process has connected, or has ended before that. The main process may start although none of
+   * theirs does: it has no user's files, or holds a lock. Accounts are evaluated in personal-connections.ts.
    */
   noteStart(owner: string): void {
     const { latest, account } = this.options
-    if (account !== undefined || this.isStopped || !hasUserVolumes(latest())) return
+    if (account !== undefined || this.isStopped || (this.answering === null && !hasUserVolumes(latest()))) return
     const wereSeveral = this.#failedStarts.areSeveral
     if ([...this.members].some(({ loop }) => loop.connection !== null)) this.#failedStarts.clear()
     else this.#failedStarts.add(owner)

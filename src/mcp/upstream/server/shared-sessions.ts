@@ -178,7 +178,7 @@ export class SharedSessions implements Sessions {
         break
       }
       case 'notifications/message': {
-        const call = on ?? (this.#likely ? connection.likelyCall() : connection.callOfLogMessage())
+        const call = on ?? (this.#likely ? connection.likelyCall() : this.#soleCall(connection))
         // Outside a call, a message may be about any earlier call, so only a process's sole user may see it.
         const latest = this.#own?.hasOneUser() === true ? this.#likely?.latest : undefined
         if (call !== null) {
@@ -199,10 +199,15 @@ export class SharedSessions implements Sessions {
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
+  /** An answering process gets here only if it has several users, and then any message may be about an earlier call. */
+  #soleCall(connection: McpConnection): InFlightCall | null {
+    return this.#own === undefined ? connection.callOfLogMessage() : null
+  }
+
   /** The call that a non-standard notification of a shared process belongs to, such as a piece of a tool's output. */
   #certainCall(connection: McpConnection, method: string): InFlightCall | null {
     if (standardNotification.test(method) || connection.likelyCall() === null) return null
-    const call = connection.callOfLogMessage()
+    const call = this.#soleCall(connection)
     if (call === null)
       this.problem = `${JSON.stringify(method.slice(0, 100))} was dropped, because clients share the process and the notification names no call; to deliver it, set isolation to session`
     return call

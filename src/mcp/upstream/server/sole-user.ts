@@ -26,8 +26,8 @@ export class SoleUser {
 }
 
 /**
- * The caller's credential. Without authentication, each session counts as a user. A stateless client then leases a
- * session for each call (pooled-calls.ts).
+ * The caller's credential. Without authentication, each session counts as a user. A stateless client then gets a
+ * new session for each call (pooled-calls.ts).
  */
 export function userOf({ context, origin }: Pick<Call, 'context' | 'origin'>): string {
   return callerKeys.process(context) ?? `anonymous+${origin?.session ?? ''}`
