@@ -25,7 +25,7 @@ import { serverInput } from './survey.ts'
 export type ExecutionPorts = {
   readonly client: Client
   /** Waits for the server's rollout or start, and rejects with `server-failed` if that fails. */
-  readonly follow: (server: string, rolloutId: number | null) => Promise<void>
+  readonly follow: (server: string, rolloutId: number | null, added?: Declaration) => Promise<void>
   readonly say: (text: string) => void
   readonly warn: (text: string) => void
 }
@@ -46,7 +46,7 @@ export class Execution {
   readonly #versions: Map<string, number | string>
   #settingsRevision: number
   /** New servers that have not been awaited yet. They start in parallel. */
-  readonly #starting: string[] = []
+  readonly #starting: { readonly name: string; readonly added?: Declaration }[] = []
   /** Why new servers did not start. Such a failure gives nobody access, so the run goes on until it would prune. */
   readonly #failures: string[] = []
   /** The settings and groups that are in their temporary, narrowed version now (see steps.ts). */
@@ -90,7 +90,7 @@ export class Execution {
     const { owner } = this.#plan
     const declaration = this.#declarations.get(managedKey(step))
     const version = this.#versions.get(managedKey(step))
-    if (action === 'await-start') return void this.#starting.push(name)
+    if (action === 'await-start') return void this.#starting.push({ name })
     if (action === 'await-rollout') return follow(name, null)
     if (action === 'pause' || action === 'resume') {
       // `schedule.paused` leaves a webhook alone. An older node has no webhooks, and would refuse the field.
@@ -111,7 +111,7 @@ export class Execution {
         ifRevision: Number(version),
         owner,
       })
-      if (action === 'add') this.#starting.push(name)
+      if (action === 'add') this.#starting.push({ name, added: declaration })
       else await follow(name, rolloutId)
     }
     say(`${pastTense[action]} ${kind} ${name}`)
@@ -185,8 +185,8 @@ export class Execution {
   }
 
   async #awaitStarts(): Promise<void> {
-    for (const name of this.#starting.splice(0))
-      await this.#ports.follow(name, null).catch((error: unknown) => {
+    for (const { name, added } of this.#starting.splice(0))
+      await this.#ports.follow(name, null, added).catch((error: unknown) => {
         if (!(error instanceof OperatingError) || error.code !== 'server-failed') throw error
         this.#failures.push(error.message)
       })

@@ -127,6 +127,8 @@ export type ConfiguredServer = {
           readonly shownAt?: string | undefined
           /** What the install has to say in the server's log. */
           readonly notice?: string | undefined
+          /** The `uv run` that the command stands for. The server gets uv's settings too, because it may run uv itself. */
+          readonly replaced?: { readonly command: string; readonly args: readonly string[] } | undefined
           /** What to do if the process ends because it lacks a module. */
           readonly missingModuleAdvice?: string | undefined
           /** The node's settings that did not apply to the install. */

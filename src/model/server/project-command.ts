@@ -13,6 +13,8 @@ export type ProjectCommand = LauncherCommand & {
   readonly directory: string
   /** Where the search for the project's files begins. It goes upward. Null after `uv run --no-project`. */
   readonly project: string | null
+  /** Whether `project` is the folder of the script. Before version 0.12, uv searches from the working directory. */
+  readonly followsScript: boolean
   /** The script that `uv run` runs. It may declare its own dependencies. */
   readonly script: string | null
   /** Whether `program` is the name of a Python module. */
@@ -52,6 +54,7 @@ const nothingChosen = {
   specs: [],
   options: [],
   runtimeOption: null,
+  followsScript: false,
   script: null,
   isModule: false,
   selection: [],
@@ -150,7 +153,6 @@ function readUvRun(given: readonly string[], cwd: string): ProjectCommand | stri
   const isModule = has('--module')
   const isScript = !isModule && (has('--script') || /\.py$/i.test(program))
   const script = isScript ? pathInUpload(directory, program) : null
-  // From version 0.12, uv looks for a script's project from the script's folder.
   const project = pathInUpload(directory, valuesOf('--project').at(-1) ?? (isScript ? `${program}/..` : '.'))
   const files = valuesOf('--with-requirements').map((file) => pathInUpload(directory, file))
   if (project === null || files.includes(null) || (isScript && script === null) || program.includes('://'))
@@ -169,6 +171,7 @@ function readUvRun(given: readonly string[], cwd: string): ProjectCommand | stri
     runtimeOption: valuesOf('--python').at(-1) ?? null,
     directory,
     project: has('--no-project') ? null : project,
+    followsScript: isScript && !has('--project'),
     script,
     isModule,
     selection: wordsOf('selection'),

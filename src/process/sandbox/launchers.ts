@@ -91,6 +91,16 @@ export function launcherNeeds(
   }
 }
 
+/** For a command that has replaced a launcher. It may never use the settings, so one that cannot apply is no fault. */
+export function optionalNeeds(...request: Parameters<typeof launcherNeeds>): LauncherNeeds {
+  try {
+    return { ...launcherNeeds(...request), needed: [], warnings: [] }
+  } catch (error) {
+    if (error instanceof SandboxRefusal) return nothing
+    throw error
+  }
+}
+
 /** Names each of the node's settings that does not apply in a sandbox with these mounts. */
 export function settingWarnings(
   { needed, warnings }: LauncherNeeds,

@@ -36,7 +36,7 @@ import { homeLinksOf } from './home-links.ts'
 import { homeOf } from './homes.ts'
 import { SandboxRefusal, type SandboxHost } from './host.ts'
 import { withLayer } from './layer.ts'
-import { launcherNeeds, settingWarnings, type LauncherNeeds } from './launchers.ts'
+import { launcherNeeds, optionalNeeds, settingWarnings, type LauncherNeeds } from './launchers.ts'
 import { mountAround, planMounts, withMoved, type Mount } from './mount-plan.ts'
 import { forwardedMax, nameServerAddress, planNetwork, proxyAddress } from './network-plan.ts'
 import { SandboxNetwork } from './network.ts'
@@ -178,7 +178,9 @@ export class Sandbox implements Confinement {
     const searchPath = link.env['PATH'] ?? process.env['PATH'] ?? ''
     const program = findOnPath(link.command, searchPath, cwd)
     if (program === null) throw Object.assign(new Error('command not found'), { code: 'ENOENT' })
-    const launcher = launcherNeeds(link, this.#options.site, process.env, this.#settings)
+    const replaced = link.package?.replaced
+    const needsOf = replaced === undefined ? launcherNeeds : optionalNeeds
+    const launcher = needsOf({ ...link, ...replaced }, this.#options.site, process.env, this.#settings)
     const managers = versionManagerNeeds(program, searchPath, cwd, process.env)
     const home = homeOf(this.#host.dataDir, server)
     this.#home = link.env['HOME'] ?? home

@@ -201,12 +201,22 @@ export function warnOfSettings(
   }
 }
 
-/** Prepares the start of a launcher that is not a package. */
+/**
+ * Prepares the start of a launcher that is not a package. A command that has `replaced` one may never use its settings,
+ * so it gets those that apply, and no warning or refusal for the others.
+ */
 export async function withSiteSettings<Options extends ChildOptions>(tool: Tool, options: Options): Promise<Options> {
-  const site = await siteSettingsOf(tool, options, process.env)
-  if (options.server.sandbox) return { ...options, site }
-  const { env, warnings } = unconfinedNeeds(site, options, process.env)
-  warnOfSettings(warnings, options)
-  // The launcher reads the node's files itself, and quotes a registry's URL when it fails.
-  return { ...options, mask: alsoHiding(options.mask, site.urlTokens), link: { ...options.link, env } }
+  const replaced = options.link.package?.replaced
+  const launcher = { ...options, link: { ...options.link, ...replaced } }
+  try {
+    const site = await siteSettingsOf(tool, launcher, process.env)
+    if (options.server.sandbox) return { ...options, site }
+    const { env, warnings } = unconfinedNeeds(site, launcher, process.env)
+    if (replaced === undefined) warnOfSettings(warnings, options)
+    // The launcher reads the node's files itself, and quotes a registry's URL when it fails.
+    return { ...options, mask: alsoHiding(options.mask, site.urlTokens), link: { ...options.link, env } }
+  } catch (error) {
+    if (replaced !== undefined && error instanceof OperatingError) return options
+    throw error
+  }
 }

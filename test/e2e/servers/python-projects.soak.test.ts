@@ -1,6 +1,6 @@
 /** Uploaded Python projects on three nodes, with a private index on loopback. Needs uv and Python 3. */
 import { execFile, spawnSync } from 'node:child_process'
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
+import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
@@ -232,6 +232,19 @@ def build_editable(folder, *args, **more):
     expect(await answer('beside')).toEqual([1, '1.0'])
   })
 
+  it('asks for --project if an older uv would take another project', async () => {
+    publishWheel('part', '1.0')
+    const real = spawnSync('sh', ['-c', 'command -v uv'], { encoding: 'utf8' }).stdout.trim()
+    const folder = write('older', { uv: `#!/bin/sh\n[ "$1" = --version ] && exec echo uv 0.11.3\nexec ${real} "$@"` })
+    chmodSync(`${folder}/uv`, 0o755)
+    write('twice', { 'pyproject.toml': manifest(''), 'a/pyproject.toml': manifest('"part"'), 'a/server.py': serve(1) })
+    const command = ['--', `${folder}/uv`, 'run']
+    const { stderr } = await add('twice', '--install', '--set', 'sandbox=false', ...command, 'a/server.py')
+    expect(stderr).toMatch(/^error: .*runs the script with pyproject\.toml.*--project/m)
+    expect(await update('twice', ...command, '--project', 'a', 'a/server.py')).toMatchObject({ code: 0 })
+    expect(await answer('twice')).toEqual([1, '1.0'])
+  })
+
   it('runs uv on each node after an update to a command that would not get the default', async () => {
     publishWheel('part', '1.0')
     write('changed', { 'pyproject.toml': manifest('"part==1.0"'), 'server.py': serve(1), settings: 'A=1' })
@@ -359,9 +372,43 @@ def build_editable(folder, *args, **more):
     expect(stderr).not.toContain('--install-host')
   })
 
-  it('names --no-install if the server does not start', async () => {
-    write('own', { 'pyproject.toml': manifest(''), 'server.py': 'raise SystemExit("uv: not found")' })
-    expect((await add('own', '--', 'uv', 'run', 'server.py')).stderr).toMatch(/^error: .*--no-install/m)
+  it('can run uv itself, with the index of its node', async () => {
+    for (const name of ['part', 'extra']) publishWheel(name, '1.0')
+    write('own', { 'pyproject.toml': manifest('"part"'), 'server.py': serve(1) })
+    await succeeds(add('own', '--', 'uv', 'run', 'server.py'))
+    const command =
+      "['uv', 'run', '--no-project', '--with', 'extra', 'python', '-c', 'import extra; print(extra.version)']"
+    expect(await run('own', `__import__('subprocess').check_output(${command}, text=True)`)).toBe('1.0\n')
+  })
+
+  it('runs uv on each node, with a warning, if only the default install fails', async () => {
+    const backend = `import os, zipfile
+def build_editable(folder, *args, **more):
+    os.environ['FLAVOUR']
+    with zipfile.ZipFile(folder + '/app-1-py3-none-any.whl', 'w') as wheel:
+        wheel.writestr('app-1.dist-info/METADATA', 'Metadata-Version: 2.1\\nName: app\\nVersion: 1\\n')
+        wheel.writestr('app-1.dist-info/WHEEL', 'Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n')
+        wheel.writestr('app-1.dist-info/RECORD', '')
+    return 'app-1-py3-none-any.whl'
+build_wheel = build_editable`
+    const build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
+    const files = { 'pyproject.toml': manifest('"part"', build), 'backend.py': backend, 'server.py': serve(1) }
+    publishWheel('part', '1.0')
+    for (const name of ['default', 'asked']) write(name, files)
+    const command = ['-e', 'FLAVOUR=plain', '--', 'uv', 'run', 'server.py']
+    const warning = /warning: server \w+ runs uv on each node, .*install has failed: .*server update \w+ --install/
+    const added = await add('default', '--json', ...command)
+    expect(added).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
+    expect([JSON.parse(added.stdout).isServing, (await answer('default'))[0]]).toEqual([true, 1])
+    expect(await add('asked', '--install', ...command)).toMatchObject({ code: 1 })
+
+    const { upload } = JSON.parse(added.stdout).definition.package
+    const entry = `{ command: uv, args: [run, server.py], env: { FLAVOUR: plain }, sandbox: ${hasSandbox}, package: { upload: "${upload}" } }`
+    const folder = write('declared', { 'cluster.yaml': `mcpServers:\n  declared: ${entry}\n` })
+    const apply = (...flags: string[]) => quorate('apply', `${folder}/cluster.yaml`, '--owner', 'team', ...flags)
+    expect(await apply()).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
+    expect((await answer('declared'))[0]).toBe(1)
+    expect(await apply('--check')).toMatchObject({ code: 0 })
   })
 
   it('names the dependency that has no such version', async () => {
@@ -369,6 +416,8 @@ def build_editable(folder, *args, **more):
     write('unsolvable', { 'pyproject.toml': manifest('"part==99"'), 'server.py': serve(1) })
     const { stderr } = await add('unsolvable', '--', 'uv', 'run', 'server.py')
     expect(stderr).toMatch(/failed to install.*part==99/)
+    write('unsolvable', { 'pyproject.toml': manifest('"part==1.0"') })
+    expect((await update('unsolvable')).stderr).toContain('has its dependencies from')
   })
 
   it('says that a command must speak over stdio, if it only listens', async () => {

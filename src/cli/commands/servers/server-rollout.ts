@@ -130,7 +130,7 @@ function isBehind({ rollout, version }: Server, started: Started): boolean {
 }
 
 /** Waits up to `settleWaitMs` for the server to settle. After a rollback, an exclusive server has to start again. */
-async function settled({ terminal, client, name }: ServerInvocation): Promise<Server> {
+export async function settled({ terminal, client, name }: ServerInvocation): Promise<Server> {
   const deadline = performance.now() + settleWaitMs
   for (;;) {
     const server = await client.call(serverShow, { name })

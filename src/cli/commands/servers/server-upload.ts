@@ -106,12 +106,6 @@ export async function noteReplacedEnvironment(
     say(terminal, `note: server ${name} no longer uses its .venv, nor any data that a dependency has saved there`)
 }
 
-/** Ends the error of a failed start. `uv run` gives a server more than its dependencies, such as uv and the index. */
-export function adviceOnInstall(stored: Entry): string {
-  const isDefault = packageOf(stored)['install'] === true && installDefaultOf(stored) === true
-  return isDefault ? '; if it runs uv itself, update it with --no-install' : ''
-}
-
 const mapAt = (entry: Entry, key: string): Entry => (isObject(entry[key]) ? entry[key] : {})
 
 const packageOf = (entry: Entry): Entry => mapAt(entry, 'package')

@@ -37,12 +37,13 @@ import {
   warningsOf,
 } from '../../printers/server-printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
+import { leavesInstallOpen, startWithoutInstall } from './install-fallback.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { withUserVolumes } from './server-user-volumes.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
-import { adviceOnInstall, noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
+import { noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../../printers/rollout-printers.ts'
@@ -141,7 +142,12 @@ type Options = NodeOptions &
   >
 
 /** `target` holds the arguments after the server's name. */
-export type ServerInvocation = Invocation<Options> & { readonly name: string; readonly target: readonly string[] }
+export type ServerInvocation = Invocation<Options> & {
+  readonly name: string
+  readonly target: readonly string[]
+  /** The server is new, and the user has not asked for an install. */
+  readonly hasDefaultInstall?: boolean
+}
 
 const healthStates = serverList.input.shape.health.unwrap().options
 const pollMs = 200
@@ -171,7 +177,7 @@ async function add(invocation: ServerInvocation): Promise<void> {
   const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
   const { defaults, ...added } = await addWithDefaults(invocation, input)
   for (const note of defaults) say(terminal, note)
-  await awaitStart(invocation, 'registered', added)
+  await awaitStart({ ...invocation, hasDefaultInstall: leavesInstallOpen(input) }, 'registered', added)
 }
 
 async function update(invocation: ServerInvocation): Promise<void> {
@@ -292,6 +298,7 @@ export async function awaitStart(
   say(terminal, `server ${name} is ${state}; waiting for it to start`)
   const { server: installed, failed } = await followInstall(invocation, changed)
   if (failed !== null) {
+    if (invocation.hasDefaultInstall) return startWithoutInstall(invocation, installed, failed)
     if (options.json) printJson(terminal, installed)
     throw installFailure(invocation, failed, installed.package ? 'it keeps the one that it has' : 'it cannot start')
   }
@@ -307,6 +314,8 @@ export async function awaitStart(
     await pause(pollMs, { signal: terminal.interrupted })
     server = await client.call(serverShow, { name })
   } while ((server.updating || !isSettled(server)) && performance.now() < deadline)
+  if (invocation.hasDefaultInstall && !serves(server) && server.install?.error)
+    return startWithoutInstall(invocation, server, server.install)
   invocation.report(server, () => printServers(terminal, [server]))
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
   sayNotes(invocation, server)
@@ -320,8 +329,7 @@ export async function awaitStart(
   if (serves(server)) return
   if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
-  if (server.status === 'failed')
-    throw new OperatingError('server-failed', message + adviceOnInstall(server.definition ?? {}))
+  if (server.status === 'failed') throw new OperatingError('server-failed', message)
   const isBlocked = server.replicas.length === 0 && server.pending?.blocked === true
   warn(terminal, isBlocked ? `server ${name} is ${state}, but runs nowhere: ${server.pending?.reason}` : message)
 }

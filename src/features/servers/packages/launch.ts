@@ -18,6 +18,7 @@ import { isPersonal } from '../../../model/server/credential-references.ts'
 import { readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withPackageDirectory } from '../../../model/server/package.ts'
+import { isUvRun } from '../../../model/server/project-command.ts'
 import { hasUserVolumes, volumeVariable } from '../../../model/server/volume.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
@@ -334,7 +335,9 @@ function uploadedLink(
   const ready = dependencies ? linkWithDependencies(located, link, { code, root, ...dependencies }) : located
   const programs = dependencies ? [dependencies.runtime.program] : []
   const missingModuleAdvice = installAdviceFor(link, root, dependencies !== undefined)
-  return { ...ready, package: { directory: code, programs, missingModuleAdvice } }
+  const { command, args } = located
+  const replaced = dependencies && isUvRun(command, args) ? { command, args } : undefined
+  return { ...ready, package: { directory: code, programs, missingModuleAdvice, replaced } }
 }
 
 function linkToPython(environment: string, { program: python, kind }: Runtime, seesSystemPackages = false): void {

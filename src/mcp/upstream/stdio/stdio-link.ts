@@ -81,7 +81,7 @@ class StdioLink implements Link {
 
   #prepareStart(): void {
     const options = this.#options
-    const tool = toolOf(options.link.command)
+    const tool = toolOf((options.link.package?.replaced ?? options.link).command)
     if (tool === null) return this.#queueStart()
     import('../../../process/site/settings.ts')
       .then(({ withSiteSettings }) => withSiteSettings(tool, options))

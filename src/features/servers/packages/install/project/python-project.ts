@@ -14,6 +14,8 @@ import { wholeUpload, type Inputs, type UploadFiles } from './upload-files.ts'
 export type PythonProject = Inputs & {
   /** The `pyproject.toml` or the script whose dependencies uv locks, if there is one. */
   readonly declaredIn: { readonly kind: 'project' | 'script'; readonly file: string } | null
+  /** The other `pyproject.toml` that uv before 0.12 would take. */
+  readonly olderChoice: string | null
   /** Where its lock file may be, the nearest place first. */
   readonly lockFiles: readonly string[]
   readonly requirementFiles: readonly string[]
@@ -67,8 +69,10 @@ export function pythonProjectOf(
   const versionFiles = [...near('.python-version'), ...near('.python-versions')]
   const [versionFile] = versionFiles
   const version = versionFile && /^[^#\s]\S{0,39}/m.exec(files.read(versionFile) ?? '')?.[0]
+  const [ofDirectory = manifest] = command.followsScript ? files.upward(directory, 'pyproject.toml') : []
   return {
     declaredIn,
+    olderChoice: header === null && project !== null && ofDirectory !== manifest ? (ofDirectory ?? null) : null,
     lockFiles,
     requirementFiles,
     pin: versionFile !== undefined && version !== undefined ? { file: versionFile, version } : null,

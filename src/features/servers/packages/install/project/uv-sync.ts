@@ -94,6 +94,7 @@ class UvInstall {
     const { workspace, command } = this.#parts
     const { declaredIn } = this.#project
     const stored = earlier === null ? null : (JSON.parse(earlier) as Versions)
+    if (stored === null) await this.#requireSameProject(signal)
     let locked: Versions['locked'] = null
     try {
       if (declaredIn !== null) locked = await this.#lock(stored?.locked ?? null, signal)
@@ -148,6 +149,14 @@ class UvInstall {
         ...(this.#note !== undefined && { note: this.#note }),
       },
     }
+  }
+
+  async #requireSameProject(signal: AbortSignal): Promise<void> {
+    const { olderChoice } = this.#project
+    if (olderChoice === null || !/^uv 0\.(?:\d|1[01])\./.test(await this.#uv(['--version'], signal))) return
+    throw failure(
+      `this node's uv runs the script with ${olderChoice}, and uv from 0.12 with the project in the script's folder; name one with --project after "uv run"`,
+    )
   }
 
   /** Brings the lock file up to date for this node's index, and returns it. */

@@ -1,0 +1,54 @@
+/**
+ * An install is stricter than `uv run`: it gets few of the entry's variables, needs a recent uv, and has a size limit.
+ * So if a new server has its install only by default, and that fails, the CLI tries the command as the user wrote it.
+ * The server keeps that form only if it starts. Otherwise the user's next upload would silently lack the install.
+ */
+import { serverUpdate, serves, type serverShow } from '../../../features/servers/management/operations.ts'
+import type { InstallView } from '../../../features/servers/packages/operations.ts'
+import { uploadKeysOf } from '../../../model/server/server-defaults.ts'
+import type { View } from '../../../operations/operation.ts'
+import { onward } from '../../command.ts'
+import { printJson } from '../../printers/printers.ts'
+import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
+import { oneLine, say, warn } from '../../printers/terminal.ts'
+import { installFailure, printInstallOutput } from './server-package.ts'
+import { settled } from './server-rollout.ts'
+import type { ServerInvocation } from './server.ts'
+
+/** Whether the entry of a new server leaves it to the cluster to decide on an install. */
+export function leavesInstallOpen(entry: Readonly<Record<string, unknown>>): boolean {
+  const keys = uploadKeysOf(entry)
+  return keys !== null && keys['install'] === undefined
+}
+
+/** Reports the server if it starts without its install, and throws that install's error if not. */
+export async function startWithoutInstall(
+  invocation: ServerInvocation,
+  before: View<typeof serverShow.output>,
+  install: InstallView,
+): Promise<void> {
+  const { terminal, client, options, name } = invocation
+  const setInstall = (isOn: boolean): Promise<unknown> =>
+    client.call(serverUpdate, { name, package: { install: isOn }, force: true })
+  // The node's error ends with the advice that this function follows.
+  const failed = { ...install, error: install.error?.replace(/; to run uv itself .*$/, '') ?? null }
+  const retry = `to install its dependencies once, run: ${onward(terminal, options, `server update ${name} --install`)}`
+  say(terminal, 'the install has failed; trying uv run itself, as with --no-install')
+  await setInstall(false)
+  const server = await settled(invocation).catch((error: unknown) => {
+    warn(terminal, `server ${name} now runs uv on each node; ${retry}`)
+    throw error
+  })
+  if (!serves(server)) {
+    await setInstall(true)
+    const [replica] = server.replicas
+    say(terminal, oneLine(`that has not started either (${replica?.reason ?? server.status}), so the install stays on`))
+    if (options.json) printJson(terminal, before)
+    throw installFailure(invocation, failed, 'it cannot start')
+  }
+  invocation.report(server, () => printServers(terminal, [server]))
+  warnOfRefusals(terminal, server)
+  printInstallOutput(terminal, failed)
+  const effect = 'runs uv on each node, so a failover needs the package index and may change versions'
+  warn(terminal, oneLine(`server ${name} ${effect}; its install has failed: ${failed.error}; ${retry}`))
+}
