@@ -55,6 +55,11 @@ async function dismiss({ stage, random, meet }: EventContext, path: string): Pro
   const tryAgain = () =>
     Promise.all(clients.map((client) => tryToWrite(stage, { ...client }, random, 'a revoked key', since)))
   await Promise.all(stage.cluster.machines.map((each) => Promise.race([writeValue(stage, each), time.sleep(1000)])))
+  // A frozen node carries out an abandoned removal when it thaws, and that would remove the successor.
+  if (since - person.revokedAt >= 10_000 && stage.troubles.between(person.revokedAt, since, ['freeze'])) {
+    await stage.cluster.waitFor('the thaw', () => !stage.troubles.isUnderWay(['freeze']), 300_000)
+    await time.sleep(5000)
+  }
   await Promise.all([tryAgain(), stage.hire(user, { isSuccessor: true })])
   // If every node misses the time in which the name has no key, the successor takes the sessions over.
   if (!stage.troubles.between(person.revokedAt, Infinity, ['down']))
