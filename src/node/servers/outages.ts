@@ -22,10 +22,11 @@ export function wireApiOutages(parts: OutageParts): ServerFeatures['onApiContact
 
 export function wireFailingCalls(parts: OutageParts): Stage<Execute> {
   const reporter = startReporter(parts, failingCallsRule, levelOf.failingCalls)
-  return recordToolOutcomes(reporter, (server) => {
+  const subjectOf = (server: string): string | undefined => {
     const entry = parts.servers.registry.entries.get(server)
     return entry && outageSubject(server, entry.revision)
-  })
+  }
+  return recordToolOutcomes(reporter, subjectOf, parts.clock)
 }
 
 function startReporter({ node, peers, cluster, clock }: OutageParts, rule: OutageRule, level: number): OutageReporter {

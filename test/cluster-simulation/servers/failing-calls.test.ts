@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
+import { McpClient } from '../world/mcp-client.ts'
 
 const secretText = 'no route to the database of ada'
 const failures = {
@@ -12,7 +13,15 @@ const failures = {
 /** A server on three nodes. A call fails in the way that `fail` names, or that `database.failure` does. */
 function withDatabase({ entry = {}, config = {} }, test) {
   const database = { failure: null }
-  const db = () => ({ tools: { query: ({ fail = database.failure }) => failures[fail]?.() ?? 'rows' } })
+  let tasks = 0
+  const query = ({ fail = database.failure }) => failures[fail]?.() ?? 'rows'
+  const db = () => ({
+    tools: { query, report: () => ({ task: { taskId: `t${(tasks += 1)}`, status: 'working' } }) },
+    methods: {
+      'tasks/get': ({ taskId }) => ({ taskId, status: database.failure === null ? 'completed' : 'failed' }),
+      'tasks/result': () => failures[database.failure]?.() ?? { content: [] },
+    },
+  })
   return simulate({ scripts: { db }, config }, async (cluster) => {
     await cluster.admin('POST /servers', { name: 'db', command: 'db', ...entry })
     await cluster.serverWhen('db', ({ replicas }) => replicas.filter(({ isServing }) => isServing).length === 3)
@@ -65,6 +74,22 @@ it.each(['isError', 'error -32603'])('warns on every node while all calls get %s
     expect(JSON.stringify([verdict, alerts])).not.toContain(secretText)
     database.failure = null
     await call('n2')
+    await cluster.time.sleep(10_000)
+    expect(await reports(cluster)).toEqual([fine])
+  }),
+)
+
+it.each(['tasks/get', 'tasks/result'])('counts a task once, when %s shows its end', (method) =>
+  withDatabase({}, async ({ cluster, database, repeat }) => {
+    const client = await McpClient.connect(cluster, { key: adminKey, path: '/mcp/db' })
+    const begin = async () => (await client.request('tools/call', { name: 'report', task: {} })).result.task
+    database.failure = 'isError'
+    const first = await begin()
+    expect(await repeat(100, () => client.request(method, first))).toEqual([fine])
+    await repeat(90, async () => client.request(method, await begin()))
+    expect(await reports(cluster)).toEqual([warned])
+    database.failure = null
+    await client.request('tasks/result', await begin())
     await cluster.time.sleep(10_000)
     expect(await reports(cluster)).toEqual([fine])
   }),

@@ -6,14 +6,17 @@
  * The node that runs the server records the outcomes. So calls that a node refuses do not count, and neither does a
  * policy or a fallback that replaces an answer.
  */
-import type { Outcome } from '../../../mcp/calls/call.ts'
+import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import { isCausedByCaller, isLostStateRefusal } from '../../../mcp/calls/verdict.ts'
 import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
-import { awaitsRetry } from '../../../mcp/protocol/modern.ts'
+import { awaitsRetry, resultTypeOf, textAt } from '../../../mcp/protocol/modern.ts'
 import { isToolError, resultOutline } from '../../../mcp/protocol/results.ts'
 import { errorCodeOf } from '../../../mcp/protocol/server-messages.ts'
-import type { JsonText } from '../../../std/json/json-text.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { ExpiringMap } from '../../../std/expiring-map.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { jsonScalarAt, mayContain, type JsonText } from '../../../std/json/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { OutageReporter } from './reporter.ts'
 import { standingReports, type Observer, type OutageRule } from './reports.ts'
@@ -58,12 +61,23 @@ const noFailures: Sum = { failures: 0, firstAt: Infinity, lastAt: -Infinity, rep
 export function recordToolOutcomes(
   reporter: Pick<OutageReporter, 'succeeded' | 'failed'>,
   subjectOf: (server: string) => string | undefined,
+  clock: Clock,
 ): Stage<Execute> {
+  // A client may ask for the end of one task many times.
+  const countedTasks = new ExpiringMap<string, true>({ clock, keptMs: failingCallsRule.lapseMs, max: 1000 })
+  const evidenceOfCall = (call: Call, outcome: Outcome): Evidence => {
+    if (call.method === 'tools/call') return startsTask(outcome) ? 'none' : evidenceOf(outcome)
+    const evidence = evidenceOfTask(call.method, outcome)
+    const task = sha256Hex(`${call.server} ${call.origin?.session} ${jsonScalarAt(call.params, 'taskId')}`)
+    if (evidence === 'none' || countedTasks.get(task)) return 'none'
+    countedTasks.set(task, true)
+    return evidence
+  }
   return (next) => (call, listener, cancelled) => {
-    const subject = call.method === 'tools/call' ? subjectOf(call.server) : undefined
+    const subject = countedMethods.has(call.method) ? subjectOf(call.server) : undefined
     if (subject === undefined) return next(call, listener, cancelled)
     return next(call, listener, cancelled).then((outcome) => {
-      const evidence = evidenceOf(outcome)
+      const evidence = evidenceOfCall(call, outcome)
       if (evidence === 'success') reporter.succeeded(subject)
       else if (evidence === 'failure') reporter.failed(subject)
       return outcome
@@ -71,8 +85,30 @@ export function recordToolOutcomes(
   }
 }
 
+const countedMethods: ReadonlySet<string> = new Set(['tools/call', 'tasks/get', 'tasks/result'])
+
+type Evidence = 'success' | 'failure' | 'none'
+
+function startsTask(outcome: Outcome): boolean {
+  if (outcome.kind !== 'result') return false
+  const result = resultOutline(outcome)
+  if (!mayContain(result, '"taskId"')) return false
+  return resultTypeOf(result) === 'task' || jsonScalarAt(result, 'task', 'taskId') !== undefined
+}
+
+/** In the legacy era, a task's result needs a request of its own. In the modern one, it comes with the status. */
+export function evidenceOfTask(method: string, outcome: Outcome): Evidence {
+  if (method === 'tasks/result') return ['result', 'error'].includes(outcome.kind) ? evidenceOf(outcome) : 'none'
+  if (outcome.kind !== 'result') return 'none'
+  const task = resultOutline(outcome)
+  const status = jsonScalarAt(task, 'status')
+  if (status === 'failed') return 'failure'
+  const result = status === 'completed' ? textAt(task, 'result') : undefined
+  return result === undefined ? 'none' : evidenceOf({ kind: 'result', result })
+}
+
 /** What the outcome of a tool call says about the server. */
-export function evidenceOf(outcome: Outcome): 'success' | 'failure' | 'none' {
+export function evidenceOf(outcome: Outcome): Evidence {
   switch (outcome.kind) {
     case 'result':
       if (!isToolError(outcome)) return awaitsRetry(resultOutline(outcome)) ? 'none' : 'success'

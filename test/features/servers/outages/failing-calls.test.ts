@@ -2,6 +2,7 @@ import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import {
   evidenceOf,
+  evidenceOfTask,
   failingCallsRule,
   failingSubjects,
 } from '../../../../src/features/servers/outages/failing-calls.ts'
@@ -157,4 +158,15 @@ it('reports only what the rule says, and misses no outage that lasts on one node
     }),
   )
   expect(verdicts.size).toBe(2)
+})
+
+it.each([
+  [{ status: 'working' }, 'none'],
+  [{ status: 'cancelled' }, 'none'],
+  [{ status: 'failed' }, 'failure'],
+  [{ status: 'completed' }, 'none'],
+  [{ status: 'completed', result: { content: [] } }, 'success'],
+  [{ status: 'completed', result: { content: [], isError: true } }, 'failure'],
+])('takes the task %j for %s', (task, evidence) => {
+  expect(evidenceOfTask('tasks/get', { kind: 'result', result: JSON.stringify(task) })).toBe(evidence)
 })
