@@ -53,6 +53,12 @@ function files(deleted: string[]) {
         void process.sleep(500).then(() => ['info', 'error'].forEach(log))
         return 'later'
       },
+      query() {
+        const holder = [...process.machine.children].find((each) => each.hasLock) ?? process
+        if (holder !== process) throw new Error('IO Error: Could not set lock on file "a.db"')
+        process.hasLock = true
+        return 'rows'
+      },
       summarize: () => 'summary',
     }
     const subscribed = new Set()
@@ -130,6 +136,7 @@ class Office {
 }
 
 const stateless = { state: 'stateless' }
+const personal = { TOKEN: '${personal:token}' }
 
 function scenario(entry: object, play: (office: Office) => Promise<void>, config = {}) {
   const office = new Office()
@@ -204,16 +211,17 @@ describe.each(['legacy', 'modern'])('a stateless server, with %s clients', (era)
       { auth: {} },
     ))
 
-  it("keeps a late log message out of the next user's call without authentication", () =>
+  it.each([elicitation, {}])("keeps a late log message out of the next anonymous user's call: %j", (capabilities) =>
     scenario(
       stateless,
       async (office) => {
-        const [ann, bob] = await office.two({ era, logLevel: 'info' })
+        const [ann, bob] = await office.two({ era, capabilities, logLevel: 'info' })
         await ann.call('logLater', { text: 'of ann' })
         expect([await bob.call('wait', { ms: 1000 }), bob.received]).toEqual(['waited', []])
       },
       { auth: {} },
-    ))
+    ),
+  )
 })
 
 describe('stateless clients of one type, without authentication', () => {
@@ -416,11 +424,34 @@ describe('a stateless server', () => {
       expect(office.deleted).toEqual([])
     }))
 
+  it.each([{ LOCKS: '1' }, { WAITS_FOR_LOCK: '1' }])('serves a caller that cannot answer at once, with %j', (env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const [{ pid }] = office.processes
+      const running = (await office.connect('ann')).call('wait', { ms: 20_000 }).catch(() => 'failed')
+      await office.cluster.time.sleep(2000)
+      const plain = await office.connect('cy', { capabilities: {} })
+      const began = office.cluster.time.elapsed
+      expect(await plain.call('pid')).toMatch(new RegExp(` ${pid}$`))
+      expect(office.cluster.time.elapsed - began).toBeLessThan(1000)
+      expect(await running).toMatch(/^failed/)
+    }),
+  )
+
+  it('gives the main process a lock that the server takes only in a call, and names the key', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = [await office.connect('ann'), await office.connect('cy', { capabilities: {} })]
+      const advice = /^failed: .*set lock.*questions=false --force/s
+      expect(await ann.call('query')).toBe('rows')
+      expect(await plain.call('query')).toMatch(advice)
+      await office.cluster.time.sleep(1000)
+      expect(await plain.call('query')).toBe('rows')
+      expect(await ann.call('query')).toMatch(advice)
+    }))
+
   it.each([
-    ['fails', { LOCKS: '1' }],
-    ['waits', { WAITS_FOR_LOCK: '1' }],
-    ['with a personal credential fails', { LOCKS: '1', TOKEN: '${personal:token}' }],
-  ])('serves a caller that cannot answer after one that can, if a second process %s', (_how, env) =>
+    ['fails', { ...personal, LOCKS: '1' }],
+    ['waits', { ...personal, WAITS_FOR_LOCK: '1' }],
+  ])("serves an account's client that cannot answer after one that can, if a second process %s", (_how, env) =>
     scenario({ ...stateless, env }, async (office) => {
       const ann = await office.connect('ann')
       const plain = await office.connect('ann', { capabilities: {} })
@@ -438,21 +469,21 @@ describe('a stateless server', () => {
   )
 
   it('ends a subscribed process too, if the main one cannot start beside it', () =>
-    scenario({ ...stateless, env: { LOCKS: '1' } }, async (office) => {
+    scenario({ ...stateless, env: { ...personal, LOCKS: '1' } }, async (office) => {
       await (await office.connect('ann')).request('resources/subscribe', { uri: 'file:///a' })
-      const plain = await office.connect('cy', { capabilities: {} })
+      const plain = await office.connect('ann', { capabilities: {} })
       await plain.request('resources/subscribe', { uri: 'file:///b' })
       await office.cluster.time.sleep(60_000)
       expect(office.processes.map(({ subscribed }) => [...subscribed])).toEqual([['file:///b']])
     }))
 
   it('keeps tasks and subscriptions while the main process starts slowly', () =>
-    scenario({ ...stateless, env: { START_MS: '20000' } }, async (office) => {
-      const [ann, bob] = [await office.connect('ann'), await office.connect('bob', { capabilities: { sampling: {} } })]
+    scenario({ ...stateless, env: { ...personal, START_MS: '20000' } }, async (office) => {
+      const [ann, bob] = [await office.connect('ann'), await office.connect('ann', { capabilities: { sampling: {} } })]
       await ann.request('tools/call', { name: 'begin', task: {} })
       await bob.request('resources/subscribe', { uri: 'file:///b' })
       const pids = [await ann.call('pid'), await bob.call('pid')]
-      expect(await (await office.connect('cy', { capabilities: {} })).call('pid')).toMatch(/^n\d \d+$/)
+      expect(await (await office.connect('ann', { capabilities: {} })).call('pid')).toMatch(/^n\d \d+$/)
       expect([await ann.call('pid'), await bob.call('pid')]).toEqual(pids)
     }))
 
@@ -603,7 +634,7 @@ describe('a tool that is listed only to a client with sampling', () => {
       await office.cluster.time.sleep(330_000)
       expect(await (await office.connect('bob', options)).toolNames()).toContain('files__summarize')
       expect(await (await office.connect('bob', { path: '/mcp' })).toolNames()).not.toContain('files__summarize')
-      expect(office.processes.map(({ clientCapabilities }) => clientCapabilities.sampling)).toEqual([undefined])
+      expect(office.processes.filter(({ clientCapabilities }) => clientCapabilities.sampling)).toEqual([])
     }))
 })
 

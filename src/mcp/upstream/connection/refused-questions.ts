@@ -36,19 +36,26 @@ export function refusedQuestionNote(server: string): string {
 
 /** Some SDKs do not send a question to a client that has not declared the capability, and fail the call instead. */
 export function blamesMissingCapability(outcome: Outcome): boolean {
-  const text =
-    outcome.kind === 'error'
-      ? outcome.error
-      : outcome.kind === 'result' && isToolError(outcome) && resultOutline(outcome)
-  return text !== false && /does not support (?:\w+ )?(?:elicitation|sampling)/i.test(text)
+  return /does not support (?:\w+ )?(?:elicitation|sampling)/i.test(failureTextOf(outcome))
+}
+
+/** Empty unless the outcome is the server's own failure. */
+export function failureTextOf(outcome: Outcome): string {
+  if (outcome.kind === 'error') return outcome.error
+  return outcome.kind === 'result' && isToolError(outcome) ? resultOutline(outcome) : ''
 }
 
 /** Returns any other outcome than the server's own failure unchanged. */
-export function withFailureNote(outcome: Outcome, call: Call, text: string): Outcome {
+export function withFailureNote(
+  outcome: Outcome,
+  call: Call,
+  text: string,
+  member = 'quorate/questionRefused',
+): Outcome {
   if (outcome.kind === 'error') {
     const message = `${String(jsonScalarAt(outcome.error, 'message'))}\n${text}`
     return { ...outcome, error: patched(outcome.error, { message: toJsonText(message) }) }
   }
   if (outcome.kind !== 'result' || !isToolError(outcome)) return outcome
-  return editResult(outcome, (result) => withNote(result, call, { member: 'quorate/questionRefused', text }).result)
+  return editResult(outcome, (result) => withNote(result, call, { member, text }).result)
 }

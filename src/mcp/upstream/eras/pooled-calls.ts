@@ -82,7 +82,7 @@ export class PooledCalls {
     profile.calls += 1
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
-      if (profile.isAnonymousAnswerer) return await this.#callAsOwnUser(call, client, listener, cancelled)
+      if (profile.isUserOfOneCall) return await this.#callAsOwnUser(call, client, listener, cancelled)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
       if (server.isolation === 'auto' && getsSessionMessages && isIsolated(isolation(), { asks }))
         return await this.#callLeased(call, leases, listener, cancelled)
@@ -157,8 +157,7 @@ export class PooledCalls {
       this.#end(idle)
     }
     const { server, latest, clients, clock } = this.#options
-    const isAnonymousAnswerer =
-      !context?.principal && sharesUntilAsked(latest()) && clients.answerAbilitiesOf(client) !== null
+    const isUserOfOneCall = !context?.principal && sharesUntilAsked(latest())
     const subscriptions = new StreamSubscriptions()
     let unassigned = subscriptions
     const owner = statelessKeyOf(server, context, client)
@@ -183,7 +182,7 @@ export class PooledCalls {
       leases,
       subscriptions,
       asks,
-      isAnonymousAnswerer,
+      isUserOfOneCall,
       calls: 0,
       usedAtMs: 0,
       turn: Promise.resolve(emptyResult),
@@ -267,8 +266,8 @@ type Profile = {
   readonly leases: SessionLeases
   readonly subscriptions: StreamSubscriptions
   readonly asks: boolean
-  /** Its clients have no credential, and can answer the questions of a shared server. */
-  readonly isAnonymousAnswerer: boolean
+  /** Its clients have no credential, and the server is shared until it asks. */
+  readonly isUserOfOneCall: boolean
   calls: number
   usedAtMs: number
   turn: Promise<Outcome>

@@ -14,10 +14,11 @@
 import type { SessionId } from '../../../model/ids.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
-import type { Call } from '../../calls/call.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
 import { isSubscriptionMethod } from '../../protocol/events.ts'
 import type { AnswerAbilities } from '../connection/answer-abilities.ts'
 import { isSubscribed } from '../connection/clients.ts'
+import { failureTextOf, withFailureNote } from '../connection/refused-questions.ts'
 import { answeringOwner, everybody, type Owner } from './owners.ts'
 import type { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
@@ -94,6 +95,19 @@ export class AnsweringProcesses {
       })
   }
 
+  /**
+   * A server may take its lock only in a call, so that two processes start, and then one fails. The main process comes
+   * first here too.
+   */
+  afterCall(call: Call, outcome: Outcome, { isOfMain }: { readonly isOfMain: boolean }): Outcome {
+    const { main, members, options } = this.#host
+    if (members.size === 0 || !main.isUsed || !lockConflict.test(failureTextOf(outcome))) return outcome
+    if (isOfMain) void this.end({ sparesWork: true })
+    const command = `quorate server update ${options.server.name} --set questions=false --force`
+    const note = `Note: this server has a further process for clients that can answer questions. If it allows only one, run: ${command}`
+    return withFailureNote(outcome, call, note, 'quorate/processConflict')
+  }
+
   /** Gives the shared process to this user if nobody else has called it, and so spares the user a start. */
   #handOver(call: Call, owner: Owner): void {
     const { table, version } = this.#host.options
@@ -142,3 +156,6 @@ export class AnsweringProcesses {
 
 /** The process may still be finishing what the call has begun. */
 const afterOnlyCallMs = 10_000
+
+/** A port, and the locks of DuckDB, LevelDB, RocksDB and Chromium. Those of a database server are no such conflict. */
+const lockConflict = /EADDRINUSE|[Aa]ddress already in use|set lock on file|\/LOCK: |ProcessSingleton/

@@ -8,8 +8,9 @@
  * other process runs. If the last client's process failed to start, the main one starts at once, to show whether the
  * server or that client is at fault.
  *
- * A server may allow only one process at a time. The callers of a shared server's main process must not depend on who
- * came before them, so if it does not start beside the answering processes, those end.
+ * A server may allow only one process at a time, and callers that cannot answer must not depend on who came before them.
+ * So the node's main process never goes on standby for answering processes. An account's does, or each user would have
+ * two; if it then does not start beside them, they end.
  */
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Isolation } from '../../../model/server/isolation.ts'
@@ -40,6 +41,7 @@ import { mainIdentity } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { HostOptions } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
+import { SoleUser } from './sole-user.ts'
 
 export type MainOptions = HostOptions & {
   /** Calls that reach the same server over other connections. */
@@ -62,6 +64,8 @@ export class MainConnection {
   readonly #options: MainOptions
   readonly #stopped = new LightSignal()
   #tracker: ListingTracker | null = null
+  /** It learns of calls only if the server has answering processes. */
+  #soleUser = new SoleUser()
   #isOnStandby = false
   #returning: Timer | null = null
   /** The attempt that `verify` has begun. Other processes wait for its result. */
@@ -76,6 +80,7 @@ export class MainConnection {
       ...options,
       send: (call, sending) => this.#send(call, sending),
       listsChanged: (kinds) => this.markStale(kinds),
+      hasSeveralUsers: () => this.#soleUser.hasSeveral,
       cannotAskNote: cannotAsk(definition)
         ? `Note: server ${definition.name} ${cannotAskNote(definition)}.`
         : undefined,
@@ -136,7 +141,8 @@ export class MainConnection {
         }),
       ]
     const { status, reason } = this.status
-    const isNeeded = this.#isWatched || this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
+    const isKept = this.#isWatched || (this.#options.answering !== null && this.#options.account === undefined)
+    const isNeeded = isKept || this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
     if (status === 'ready' && reason === '' && !isNeeded) {
       this.#disconnect()
       this.#isOnStandby = true
@@ -214,8 +220,9 @@ export class MainConnection {
     }
     if (this.#isOnStandby && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
     this.isUsed ||= dependsOnState(call)
-    const mayHaveRivals = this.#isOnStandby && this.#options.answering !== null
-    return mayHaveRivals ? this.#sendAfterStandby(call, sending) : this.loop.call(call, sending)
+    if (this.#options.answering === null) return this.loop.call(call, sending)
+    if (call.origin !== null || dependsOnState(call)) this.#soleUser.add(call)
+    return this.#isOnStandby ? this.#sendAfterStandby(call, sending) : this.loop.call(call, sending)
   }
 
   async #sendAfterStandby(call: Call, sending: Sending): Promise<Outcome> {
@@ -225,7 +232,7 @@ export class MainConnection {
     const waited = await within(this.#resume(), { clock, ms: timeOf(call, latest()), cancelled })
     this.loop.callers -= 1
     if (cancelled.aborted) return { kind: 'cancelled' }
-    if (waited === 'late') return notSent(server.name, 'timed out opening a shared connection')
+    if (waited === 'late') return notSent(server.name, 'timed out waiting for the running calls of its other process')
     return this.#isOnStandby ? notSent(server.name, 'is being stopped') : this.#send(call, sending)
   }
 
@@ -316,6 +323,7 @@ export class MainConnection {
     this.#tracker?.end()
     this.#tracker = null
     this.isUsed = false
+    this.#soleUser = new SoleUser()
     this.sessions.detach()
   }
 

@@ -317,7 +317,10 @@ export class ServerUpstreams implements Connections {
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError) return { kind: 'rejected', error: client }
     const owner = this.answering ? this.answering.prepareFor(call) : ownerOf(this.options, isolation, call, client)
-    if (owner === null) return this.#callMain(call, sending)
+    if (owner === null) {
+      const outcome = this.#callMain(call, sending)
+      return this.answering ? this.answering.afterCall(call, await outcome, { isOfMain: true }) : outcome
+    }
     if (table.find(owner.key, this) === undefined)
       for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
     const process = table.use(this, owner, origin?.isContinued === true, claimOf(call))
@@ -329,7 +332,9 @@ export class ServerUpstreams implements Connections {
       const outcome = await process.call(call, sending)
       // A run can outlive its key, and would repeat an unsent step for ever.
       const isFutile = outcome.kind === 'not-sent' && call.context?.workflow !== undefined && table.isRevoked(process)
-      return isFutile ? keyEnded(server.name) : outcome
+      return isFutile
+        ? keyEnded(server.name)
+        : (this.answering?.afterCall(call, outcome, { isOfMain: false }) ?? outcome)
     } finally {
       pending.isOver = true
       this.#otherCalls.delete(pending)

@@ -199,9 +199,10 @@ export class SharedSessions implements Sessions {
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
-  /** An answering process gets here only if it has several users, and then any message may be about an earlier call. */
+  /** With several users, any message may be about an earlier call. An answering process gets here only with several. */
   #soleCall(connection: McpConnection): InFlightCall | null {
-    return this.#own === undefined ? connection.callOfLogMessage() : null
+    const hasSeveralUsers = this.#own !== undefined || this.#options.hasSeveralUsers?.() === true
+    return hasSeveralUsers ? null : connection.callOfLogMessage()
   }
 
   /** The call that a non-standard notification of a shared process belongs to, such as a piece of a tool's output. */

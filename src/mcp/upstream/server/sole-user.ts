@@ -26,9 +26,9 @@ export class SoleUser {
 }
 
 /**
- * The caller's credential. Without authentication, each session counts as a user. A stateless client then gets a
- * new session for each call (pooled-calls.ts).
+ * The caller's credential. Without authentication, each session counts as a user. So does each call of a stateless
+ * client, which has no session or a new one (pooled-calls.ts).
  */
-export function userOf({ context, origin }: Pick<Call, 'context' | 'origin'>): string {
-  return callerKeys.process(context) ?? `anonymous+${origin?.session ?? ''}`
+export function userOf({ context, origin, id }: Call): string {
+  return callerKeys.process(context) ?? `anonymous+${origin?.session ?? id}`
 }
