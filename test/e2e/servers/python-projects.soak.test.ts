@@ -378,6 +378,7 @@ def build_editable(folder, *args, **more):
     await succeeds(add('own', '--', 'uv', 'run', 'server.py'))
     const command =
       "['uv', 'run', '--no-project', '--with', 'extra', 'python', '-c', 'import extra; print(extra.version)']"
+    expect(await run('own', 'os.access(os.environ["UV"], os.X_OK)')).toBe(true)
     expect(await run('own', `__import__('subprocess').check_output(${command}, text=True)`)).toBe('1.0\n')
   })
 
@@ -394,13 +395,17 @@ build_wheel = build_editable`
     const build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
     const files = { 'pyproject.toml': manifest('"part"', build), 'backend.py': backend, 'server.py': serve(1) }
     publishWheel('part', '1.0')
-    for (const name of ['default', 'asked']) write(name, files)
+    for (const name of ['default', 'asked', 'personal']) write(name, files)
     const command = ['-e', 'FLAVOUR=plain', '--', 'uv', 'run', 'server.py']
     const warning = /warning: server \w+ runs uv on each node, .*install has failed: .*server update \w+ --install/
     const added = await add('default', '--json', ...command)
     expect(added).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
     expect([JSON.parse(added.stdout).isServing, (await answer('default'))[0]]).toEqual([true, 1])
-    expect(await add('asked', '--install', ...command)).toMatchObject({ code: 1 })
+    expect(await add('asked', '--install', ...command)).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/^error: the package .*Failed to build `app`: KeyError: 'FLAVOUR'/m),
+    })
+    expect(await add('personal', '-e', 'TOKEN=${personal:token}', ...command)).toMatchObject({ code: 1 })
 
     const { upload } = JSON.parse(added.stdout).definition.package
     const entry = `{ command: uv, args: [run, server.py], env: { FLAVOUR: plain }, sandbox: ${hasSandbox}, package: { upload: "${upload}" } }`

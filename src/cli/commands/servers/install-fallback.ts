@@ -15,10 +15,13 @@ import { installFailure, printInstallOutput } from './server-package.ts'
 import { settled } from './server-rollout.ts'
 import type { ServerInvocation } from './server.ts'
 
-/** Whether the entry of a new server leaves it to the cluster to decide on an install. */
+/**
+ * Whether the entry of a new server leaves it to the cluster to decide on an install. A server with a personal credential
+ * is excluded: it starts no process before a user calls, so an attempt would show nothing.
+ */
 export function leavesInstallOpen(entry: Readonly<Record<string, unknown>>): boolean {
   const keys = uploadKeysOf(entry)
-  return keys !== null && keys['install'] === undefined
+  return keys !== null && keys['install'] === undefined && !JSON.stringify(entry).includes('${personal:')
 }
 
 /** Reports the server if it starts without its install, and throws that install's error if not. */
@@ -32,7 +35,7 @@ export async function startWithoutInstall(
     client.call(serverUpdate, { name, package: { install: isOn }, force: true })
   // The node's error ends with the advice that this function follows.
   const failed = { ...install, error: install.error?.replace(/; to run uv itself .*$/, '') ?? null }
-  const retry = `to install its dependencies once, run: ${onward(terminal, options, `server update ${name} --install`)}`
+  const retry = `after you have fixed the install, run: ${onward(terminal, options, `server update ${name} --install`)}`
   say(terminal, 'the install has failed; trying uv run itself, as with --no-install')
   await setInstall(false)
   const server = await settled(invocation).catch((error: unknown) => {

@@ -329,7 +329,9 @@ export async function awaitStart(
   if (serves(server)) return
   if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
-  if (server.status === 'failed') throw new OperatingError('server-failed', message)
+  const isInstalled = invocation.hasDefaultInstall && server.package?.dependencies
+  const advice = isInstalled ? '; if it starts with uv run itself, update it with --no-install' : ''
+  if (server.status === 'failed') throw new OperatingError('server-failed', message + advice)
   const isBlocked = server.replicas.length === 0 && server.pending?.blocked === true
   warn(terminal, isBlocked ? `server ${name} is ${state}, but runs nowhere: ${server.pending?.reason}` : message)
 }

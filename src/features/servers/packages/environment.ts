@@ -123,7 +123,13 @@ export function linkWithDependencies(
   const environment = path.join(code, environmentFolder)
   const cwd = path.join(root, command.directory)
   const [program = '', ...args] = pythonWords(command, link.args, environment, cwd)
-  const env = { ...link.env, VIRTUAL_ENV: environment, PATH: `${environment}/bin:${searchPath}` }
+  const uv = command.form === 'uv run' ? findOnPath(link.command, searchPath, cwd) : null
+  const env = {
+    ...link.env,
+    ...(uv !== null && { UV: uv }),
+    VIRTUAL_ENV: environment,
+    PATH: `${environment}/bin:${searchPath}`,
+  }
   return { ...link, command: program, args, cwd, env }
 }
 

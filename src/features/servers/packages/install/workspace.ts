@@ -246,6 +246,11 @@ export class Workspace {
 function uvCauseIn(lines: readonly string[]): string | null {
   const error = lines.findLast((line) => line.startsWith('error: '))
   const cause = lines.findLast((line) => /^\s*cause: (?:.*\(os error \d+\)|HTTP status .*|Because .*)$/.test(line))
+  if (cause === undefined && error?.startsWith('error: Failed to build ')) {
+    const output = lines.slice(lines.lastIndexOf(error) + 1).filter((line) => !/^\s*(?:hint|cause): /.test(line))
+    const words = lastWordsOf(output)
+    return `${error.replace(/ @ file:[^`]*/, '').slice(0, lineLengthMax)}: ${words}`
+  }
   return error && cause ? `${error}: ${cause.replace(/^\s*cause: /, '')}`.slice(0, 2 * lineLengthMax) : null
 }
 
