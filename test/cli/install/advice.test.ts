@@ -30,7 +30,7 @@ describe('data below node_modules', () => {
 
   it('names only the written file, and its place in the volume', async () => {
     const dataDir = dataDirWith(upload, data)
-    const { message } = await refuseUnstoredData(dataDir, 10).catch((error) => error)
+    const { message } = await refuseUnstoredData(dataDir, { featureLevel: 10 }).catch((error) => error)
     expect(message.match(/^ {2}\S.*/gm)).toEqual([
       '  SERVER  memory',
       `  FILE    ${dataDir}/packages/memory/package.launch/code/${data}`,
@@ -41,7 +41,7 @@ describe('data below node_modules', () => {
   it("names the user whose volume lacks the file, also if the upload's root is not in that volume", async () => {
     const dataDir = dataDirWith({ own: { directory: '' } }, 'node_modules/memory/memory.jsonl', 'package.launch@k1')
     mkdirSync(path.join(dataDir, 'user-volumes/memory@k1'), { recursive: true })
-    await expect(refuseUnstoredData(dataDir, 10)).rejects.toThrow(/USER +k1\n.*add --user USER/s)
+    await expect(refuseUnstoredData(dataDir, { featureLevel: 10 })).rejects.toThrow(/USER +k1\n.*add --user USER/s)
   })
 
   it.each([
@@ -51,7 +51,12 @@ describe('data below node_modules', () => {
     ['a cache', upload, '.own/node_modules/.cache/jiti/index.js', 10],
     ['a log', upload, '.own/node_modules/memory/debug.log', 10],
   ])('does not stop for %s', async (_, notes, written, level) => {
-    await expect(refuseUnstoredData(dataDirWith(notes, written), level)).resolves.toBeUndefined()
+    await expect(refuseUnstoredData(dataDirWith(notes, written), { featureLevel: level })).resolves.toBeUndefined()
+  })
+
+  it('does not stop for a cluster of one node', async () => {
+    const facts = { featureLevel: 10, isAlone: true }
+    await expect(refuseUnstoredData(dataDirWith(upload, data), facts)).resolves.toBeUndefined()
   })
 })
 

@@ -39,13 +39,14 @@ beforeAll(async () => {
 })
 afterAll(() => Promise.all(hosts.map((host) => host.stop())))
 
-it('stops before it leaves data below node_modules behind, and its steps keep that data', async () => {
+it('stops for data below node_modules only if the server could move, and its steps keep that data', async () => {
   await hosts[1].sh('mkdir /home/ada/memory; cd /home/ada/memory; npm install @modelcontextprotocol/server-memory')
   await on(
     1,
     `quorate server add memory --volume --upload memory -- node node_modules/@modelcontextprotocol/server-memory/dist/index.js
     quorate tool call memory__create_entities --args '{"entities":[{"name":"kept-note","entityType":"note","observations":[]}]}'`,
   )
+  await on(1, 'quorate raft add-learner n2')
   const before = await pid()
   const said = await failureOf(`${install(first)} --yes`)
   expect(await pid()).toBe(before)
@@ -54,6 +55,7 @@ it('stops before it leaves data below node_modules behind, and its steps keep th
   await hosts[1].sh('systemctl stop quorate')
   expect(await failureOf(install(first))).toContain('--data-saved')
   await hosts[1].sh('systemctl start quorate')
+  await expect.poll(() => on(1, 'quorate raft remove n2 >/dev/null 2>&1; echo $?')).toMatch(/^0/)
   await untilHealthy(1)
 
   const valueOf = (name: string): string => new RegExp(`^  ${name} +(.*)$`, 'm').exec(said)?.[1] ?? 'saved'
@@ -61,8 +63,10 @@ it('stops before it leaves data below node_modules behind, and its steps keep th
     .match(/^ {5}\S.*/gm)
     .map((line) => line.replaceAll(/SERVER|FILE|PLACE|SAVED/g, valueOf))
   await on(1, save)
-  console.log(await on(1, `${install(first)} --yes --data-saved`))
+  console.log(await on(1, `${install(first)} --yes`))
   await expect.poll(() => on(1, 'quorate upgrade status')).toContain(`feature level ${supportedFeatureLevel} of`)
+  await expect.poll(() => on(1, 'quorate tool call memory__read_graph || true')).toContain('kept-note')
+  await on(1, 'quorate tool call memory__delete_entities --args \'{"entityNames":["kept-note"]}\'')
   await on(1, putBack.join('\n'))
   await expect.poll(() => on(1, 'quorate tool call memory__read_graph || true')).toContain('kept-note')
   expect(await on(1, 'quorate server volume export memory | tar -xO')).toContain('kept-note')

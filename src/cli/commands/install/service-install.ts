@@ -30,7 +30,7 @@ import {
   writeUnit,
   type Unit,
 } from './systemd.ts'
-import { refuseUnstoredData } from './unstored-data.ts'
+import { refuseUnstoredData, type ClusterFacts } from './unstored-data.ts'
 import { isIndispensable } from './upgrade-checks.ts'
 import { releaseLeftovers, resume, upgrade, WentBack, type Machine, type Ports, type Switch } from './upgrade.ts'
 import { addVersion, linkedVersion, linkVersion, programOf, type Job } from './versions.ts'
@@ -57,8 +57,8 @@ export async function installForService(job: Job, options: Consent): Promise<voi
 
   if (unit.state === 'running') await upgradeRunning(job, unit, { to, previousUnit, ...options })
   else {
-    const featureLevel = await storedFeatureLevel(version)
-    if (!options.isDataSaved) await refuseUnstoredData(servicePlace.dataDir, featureLevel)
+    const facts = await storedFacts(version)
+    if (!options.isDataSaved) await refuseUnstoredData(servicePlace.dataDir, facts)
     await confirmDowngrade(terminal, { from: linkedVersion(installation), to: version }, options.acceptsDowngrade)
     await addVersion(job, { isBesideNode: false })
     await writeUnit(to.unit)
@@ -100,7 +100,8 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
       await releaseLeftovers(ports, node)
       return say(terminal, `${node} runs Quorate ${to.version}`)
     }
-    if (!wanted.isDataSaved) await refuseUnstoredData(servicePlace.dataDir, featureLevel)
+    if (!wanted.isDataSaved)
+      await refuseUnstoredData(servicePlace.dataDir, { featureLevel, isAlone: members.length === 1 })
     await confirmDowngrade(terminal, { from: status.version, to: to.version }, wanted.acceptsDowngrade)
     await warnOfServers(terminal, own, node)
     const needsConsent = isIndispensable(status)
@@ -145,17 +146,18 @@ async function settledUnit(terminal: Terminal): Promise<Unit> {
 }
 
 /** Throws if the data is too new for `version`. Any other fault may be the reason for the upgrade, and gives level 1. */
-async function storedFeatureLevel(version: string): Promise<number> {
-  const level = await readStoredState(servicePlace.dataDir, ({ state }) => state.featureLevel).catch(
-    (error: unknown) => {
-      const isNewer =
-        error instanceof OperatingError &&
-        (error.code === 'incompatible-version' || error.message.includes('needs feature level'))
-      if (isNewer) throw newerData(version, describeError(error))
-      return null
-    },
-  )
-  return level ?? 1
+async function storedFacts(version: string): Promise<ClusterFacts> {
+  const found = await readStoredState(servicePlace.dataDir, ({ state, facts }) => ({
+    featureLevel: state.featureLevel,
+    isAlone: facts.voters.length + facts.learners.length === 1,
+  })).catch((error: unknown) => {
+    const isNewer =
+      error instanceof OperatingError &&
+      (error.code === 'incompatible-version' || error.message.includes('needs feature level'))
+    if (isNewer) throw newerData(version, describeError(error))
+    return null
+  })
+  return found ?? { featureLevel: 1, isAlone: false }
 }
 
 function newerData(version: string, cause: string): OperatingError {

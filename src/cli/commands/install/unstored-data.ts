@@ -1,7 +1,7 @@
 /**
  * Below feature level 11, a volume does not store what an uploaded server writes below `node_modules`. Those files exist
  * only in this node's copy of the package. A restart moves the server to another node, where it would start without
- * them. So `install` looks for them first.
+ * them. So `install` looks for them first. In a cluster of one node, the server stays, and its volume takes the files.
  */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
@@ -22,8 +22,10 @@ const filesShownMax = 20
 /** The innermost package that contains a file, and the file's path in it. */
 const inModule = /^(?:.*\/)?node_modules\/((?:@[^/]+\/)?[^/]+)\/(.+)$/s
 
-export async function refuseUnstoredData(dataDir: string, featureLevel: number): Promise<void> {
-  if (featureLevel >= levelOf.storedModules) return
+export type ClusterFacts = { readonly featureLevel: number; readonly isAlone: boolean }
+
+export async function refuseUnstoredData(dataDir: string, { featureLevel, isAlone }: ClusterFacts): Promise<void> {
+  if (featureLevel >= levelOf.storedModules || isAlone) return
   const found = await asOwner(ownerOf(dataDir), () => unstoredFiles(dataDir))
   if (found.length > 0) throw new OperatingError('change-refused', describe(found))
 }
