@@ -265,7 +265,7 @@ it('a node whose history has diverged does not open its data again', () =>
     const before = JSON.stringify(machine.log)
     expect(await refusalOf(cluster, machine)).toMatchObject({
       code: 'history-diverged',
-      message: 'the leader lacks entry 7; this node stays stopped until you delete /dev/null/n3/refused',
+      message: 'the leader lacks entry 7; the file /dev/null/n3/refused keeps this node stopped',
     })
     expect(JSON.stringify(machine.log)).toBe(before)
   }))

@@ -69,10 +69,12 @@ export function addStart(program: Command, context: CommandContext, startNode: S
         options.service === true
           ? (await import('./start-service.ts')).startAsService(context.terminal)
           : runNode(context, options, startNode).catch((error: unknown) => {
-              if (!(error instanceof OperatingError) || error.details?.['isOldCopy'] !== true) throw error
+              if (!(error instanceof OperatingError) || error.code !== 'stale-generation') throw error
               say(
                 context.terminal,
-                'the data directory is an old copy; the node starts again, to repair it from the leader',
+                error.details?.['isOldCopy'] === true
+                  ? 'the data directory is an old copy; the node starts again, to repair it from the leader'
+                  : "another process has had this node's id; the node starts again, with a new generation",
               )
               return runNode(context, options, startNode)
             }),

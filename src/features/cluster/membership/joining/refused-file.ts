@@ -39,7 +39,10 @@ export class RefusedFile {
     // A full disk or a power cut can leave the file empty.
     const text = await this.#files.readFile(this.#file).then(String, () => '')
     const [, word, reason = 'the cluster has refused this node'] = /^([a-z-]+): (.+)/.exec(text) ?? []
-    throw new OperatingError(errorCodes.find((code) => code === word) ?? 'removed', `${reason}; ${this.#advice}`)
+    throw new OperatingError(
+      errorCodes.find((code) => code === word) ?? 'removed',
+      `${reason}; ${this.#adviceFor(word)}`,
+    )
   }
 
   /** Call with the error that ends the node. Returns the error to report. */
@@ -49,12 +52,12 @@ export class RefusedFile {
     if (error.code !== 'history-diverged' && !isIdTaken) return error
     const reason = describeError(error).replaceAll('\n', ' ')
     try {
-      this.#files.overwriteSync(this.#file, `${error.code}: ${reason}\n${this.#advice}\n`, true)
+      this.#files.overwriteSync(this.#file, `${error.code}: ${reason}\n${this.#adviceFor(error.code)}\n`, true)
     } catch (failure) {
       this.#log.error('refusal-not-saved', { file: this.#file, error: failure })
       if (!this.#files.existsSync(this.#file)) return error
     }
-    this.#recorded = new OperatingError(error.code, `${reason}; ${this.#advice}`)
+    this.#recorded = new OperatingError(error.code, `${reason}; ${this.#adviceFor(error.code)}`)
     return this.#recorded
   }
 
@@ -63,7 +66,9 @@ export class RefusedFile {
     if (this.#recorded !== null) await syncFolder(this.#files, path.dirname(this.#file))
   }
 
-  get #advice(): string {
+  /** Deleting the file would not mend a history. */
+  #adviceFor(code: string | undefined): string {
+    if (code === 'history-diverged') return `the file ${this.#file} keeps this node stopped`
     return `this node stays stopped until you delete ${this.#file}`
   }
 }
