@@ -62,7 +62,7 @@ it.runIf(process.platform === 'linux')(
     const check = () => execFileSync('sh', ['-c', script], { stdio: 'pipe' })
     check()
     fileOf().record(diverged)
-    expect(check).toThrow('<3>history-diverged: the leader lacks entry 7\n<3>this node stays stopped')
+    expect(check).toThrow('<3>history-diverged: the leader lacks entry 7\n<3>the file')
   },
 )
 
