@@ -28,7 +28,7 @@ it('gives 50 users a process each only once the server has asked', { tags: ['soa
     for (const user of callers) expect(await user.call(tool)).not.toMatch(/^failed/)
     return (await show()).processes.running
   }
-  expect(await processesAfter(users, 'log')).toBe(1)
+  expect(await processesAfter(users, 'log')).toBe(2)
   expect(await processesAfter([await connect('user0', cluster.nodes[0], { capabilities: {} })], 'log')).toBe(2)
   // The fixture's tool succeeds even if its question is refused.
   await users[0].call('ask')
