@@ -118,8 +118,15 @@ const callsOf = ({ calls }: Pick<History, 'calls'>, server: string) =>
 const lacksProgram = ({ plan }: Stage): boolean => plan.servers.some(({ start }) => start === 'one-machine')
 const hasRevoked = ({ calls }: Stage): boolean => calls.some(({ client }) => client.person.revokedAt !== undefined)
 
-/** A process that ends during its canary phase fails a reload, whatever has ended it. */
-const mayFailReload = (stage: Stage): boolean => stage.hasHadFaults && stage.troubles.hasBegun(['reload'])
+/**
+ * A process that ends during its canary phase fails a reload, whatever has ended it. A personal server has that phase
+ * also on a node that lacks its program, because its replica there has not failed while the accounts may be at fault.
+ */
+function mayFailReload({ hasHadFaults, plan, troubles }: Stage): boolean {
+  const cannotStart = ({ source, credential, start }): boolean =>
+    source === 'file' && credential === 'personal' && start === 'one-machine'
+  return (hasHadFaults || plan.servers.some(cannotStart)) && troubles.hasBegun(['reload'])
+}
 
 /** A step fails on lost state, on a refusal by a policy or a limit, and with its caller's key. */
 function mayStopRun(stage: Stage): boolean {
