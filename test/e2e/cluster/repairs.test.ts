@@ -144,7 +144,7 @@ it('a secret that is not new gets no new CA, and a plain repeat says that it has
   expect(issuerAt('c')).toBe(before)
 })
 
-it('a login still works if the command that replaces the CA ends before it has handled the response', async () => {
+it('a login still works if the command that replaces the CA ends before its last step', async () => {
   const before = issuerAt('c')
   const update = Reflect.get(SavedLogins.prototype, 'update')
   const isSwitching = (out) => out.stderr.includes('switching to the CA')
@@ -157,7 +157,8 @@ it('a login still works if the command that replaces the CA ends before it has h
   const rotate = ['secret', 'rotate', outside('lost'), '--new-ca']
   expect((await runAgainst(url, rotate, { env: { HOME: outside('c') }, out })).stderr).toContain('killed')
   const ca = readFileSync(/switching to the CA in (.*)/.exec(out.stderr)[1], 'utf8')
-  await until('the new certificate', () => issuerAt('c') !== before && presents(url, ca))
+  // The command was about to drop the old CA from the login, which is safe only now.
+  expect(issuerAt('c') !== before && (await presents(url, ca))).toBeTruthy()
 
   // The repeat finishes the command, although the cluster has the secret by now. One more repeat is refused.
   expect(await cluster.run(rotate, 'c')).toMatchObject({ code: 0, stderr: expect.stringContaining('quorate connect') })

@@ -48,13 +48,14 @@ export async function replaceCa(terminal: Terminal, client: ApiClient, setup: Se
   const { ca } =
     usesClusterCa && canPrepare ? await trustAndReplace(terminal, client) : await client.call(secretReplaceCa, {})
   if (!usesClusterCa) return sayOfOtherNodes(terminal, client.url, { link, ca })
-  // The new CA came over the connection that this login trusts.
-  const store = SavedLogins.of(env)
-  await store?.update(client.url, (login) => (login?.caFile === undefined ? login : { ...login, ...store.saveCa(ca) }))
+  if (!canPrepare) await alsoTrust(terminal, client.url, ca)
   const endMs = performance.now() + switchMs
   while (!(await answers(terminal, { urls: [client.url], ca })) && performance.now() < endMs)
     await pause(200, { signal: terminal.interrupted })
   if (performance.now() >= endMs) warn(terminal, `${client.url} does not have a new certificate yet; see its log`)
+  // Until now, the node may have presented its old certificate.
+  const store = SavedLogins.of(env)
+  await store?.update(client.url, (login) => (login?.caFile === undefined ? login : { ...login, ...store.saveCa(ca) }))
   const caFile = store?.saveCa(ca).caFile
   say(
     terminal,
@@ -71,10 +72,8 @@ export async function replaceCa(terminal: Terminal, client: ApiClient, setup: Se
 /** The login trusts both CAs before the cluster switches. So it still works if this command never gets the response. */
 async function trustAndReplace(terminal: Terminal, client: ApiClient): Promise<{ ca: string }> {
   const { ca, prepared } = await client.call(secretPrepareCa, {})
+  await alsoTrust(terminal, client.url, ca)
   const store = SavedLogins.of(terminal.env)
-  await store?.update(client.url, (login) =>
-    login?.caFile === undefined ? login : { ...login, ...store.saveCa(`${readFileSync(login.caFile, 'utf8')}\n${ca}`) },
-  )
   if (store !== undefined) say(terminal, `switching to the CA in ${store.saveCa(ca).caFile}`)
   // A login's secrets go only to a client with the login's present CA.
   const trusting = makeClient(terminal, client.url)
@@ -83,6 +82,14 @@ async function trustAndReplace(terminal: Terminal, client: ApiClient): Promise<{
   } finally {
     await trusting.close()
   }
+}
+
+/** The new CA came over the connection that this login trusts. */
+async function alsoTrust({ env }: Terminal, url: string, ca: string): Promise<void> {
+  const store = SavedLogins.of(env)
+  await store?.update(url, (login) =>
+    login?.caFile === undefined ? login : { ...login, ...store.saveCa(`${readFileSync(login.caFile, 'utf8')}\n${ca}`) },
+  )
 }
 
 /** The advice if the answering node has a certificate from elsewhere. It keeps that, so the login is not changed. */
