@@ -237,7 +237,11 @@ def build_editable(folder, *args, **more):
     const real = spawnSync('sh', ['-c', 'command -v uv'], { encoding: 'utf8' }).stdout.trim()
     const folder = write('older', { uv: `#!/bin/sh\n[ "$1" = --version ] && exec echo uv 0.11.3\nexec ${real} "$@"` })
     chmodSync(`${folder}/uv`, 0o755)
-    write('twice', { 'pyproject.toml': manifest(''), 'a/pyproject.toml': manifest('"part"'), 'a/server.py': serve(1) })
+    write('twice', {
+      'pyproject.toml': manifest(''),
+      'a/pyproject.toml': manifest('"part==1.0"'),
+      'a/server.py': serve(1),
+    })
     const command = ['--', `${folder}/uv`, 'run']
     const { stderr } = await add('twice', '--install', '--set', 'sandbox=false', ...command, 'a/server.py')
     expect(stderr).toMatch(/^error: .*runs the script with pyproject\.toml.*--project/m)
