@@ -66,15 +66,19 @@ export async function withUpload<Given extends Entry>(
     throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
   const keys = packageOf(given)
   const asked = keys['install'] ?? (stored ? (packageOf(stored)['install'] ?? false) : undefined)
-  const source = { entry, installs: asked === undefined ? await installsByDefault(invocation, entry) : asked === true }
+  const isDefault = asked === undefined && (await installsByDefault(invocation, entry))
+  const isChecked = invocation.options.wait !== false
+  const source = { entry, installs: asked === true || (isDefault && isChecked) }
   const { digest, hasEnvironment } = await (stats.isFile() ? send : packAndSend)(invocation, upload, source)
-  const keepsEnvironment = hasEnvironment && source.installs && asked === undefined
-  if (keepsEnvironment)
+  // See install-fallback.ts.
+  const obstacle = !isChecked ? '--no-wait cannot check an install' : hasEnvironment && 'the upload has its own .venv'
+  const isDeclined = isDefault && obstacle !== false
+  if (isDeclined)
     say(
       invocation.terminal,
-      `server ${name} runs uv on each node, because the upload has its own .venv; to install its dependencies once instead, use --install`,
+      `server ${name} runs uv on each node, because ${obstacle}; to install its dependencies once instead, use --install`,
     )
-  return { ...given, package: { ...keys, upload: digest, ...(keepsEnvironment && { install: false }) } }
+  return { ...given, package: { ...keys, upload: digest, ...(isDeclined && { install: false }) } }
 }
 
 /** `server add` writes `install` for most forms of `uv run`. An update to a command without that default removes it. */
