@@ -437,6 +437,25 @@ describe('a stateless server', () => {
     }),
   )
 
+  it.each([
+    [{}, null],
+    [{ LOCKS: '1' }, expect.stringMatching(/EADDRINUSE[^;]*$/)],
+    [{ WAITS_FOR_LOCK: '1' }, expect.stringMatching(/initialize[^;]*$/)],
+    [{ ...personal, LOCKS: '1' }, null],
+  ])('tells whether a second process starts, with %j', (env, failure) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const pids = office.processes.map(({ pid }) => pid)
+      expect(await office.cluster.admin('POST /servers/files/probe', {}, { timeoutMs: 300_000 })).toEqual({ failure })
+      expect(office.processes.map(({ pid }) => pid)).toEqual(pids)
+    }),
+  )
+
+  it('still asks its first user after a probe', () =>
+    scenario(stateless, async (office) => {
+      await office.cluster.admin('POST /servers/files/probe', {})
+      expect(await (await office.connect('ann')).call('remove', { file: 'a' })).toBe('kept')
+    }))
+
   it('gives the main process a lock that the server takes only in a call, and names the key', () =>
     scenario(stateless, async (office) => {
       const [ann, plain] = [await office.connect('ann'), await office.connect('cy', { capabilities: {} })]

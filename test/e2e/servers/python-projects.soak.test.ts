@@ -399,7 +399,7 @@ build_wheel = build_editable`
     const build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
     const files = { 'pyproject.toml': manifest('"part"', build), 'backend.py': backend, 'server.py': serve(1) }
     publishWheel('part', '1.0')
-    for (const name of ['default', 'asked', 'personal']) write(name, files)
+    for (const name of ['default', 'asked', 'personal', 'hurried']) write(name, files)
     const command = ['-e', 'FLAVOUR=plain', '--', 'uv', 'run', 'server.py']
     const warning = /warning: server \w+ runs uv on each node, .*install has failed: .*server update \w+ --install/
     const added = await add('default', '--json', ...command)
@@ -409,7 +409,14 @@ build_wheel = build_editable`
       code: 1,
       stderr: expect.stringMatching(/^error: the package .*Failed to build `app`: KeyError: 'FLAVOUR'/m),
     })
-    expect(await add('personal', '-e', 'TOKEN=${personal:token}', ...command)).toMatchObject({ code: 1 })
+    expect(await add('personal', '-e', 'TOKEN=${personal:token}', ...command)).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(warning),
+    })
+    const hurried = await add('hurried', '--no-wait', '--json', ...command)
+    expect(hurried.stderr).toContain('runs uv on each node, because --no-wait')
+    expect(JSON.parse(hurried.stdout).definition.package).not.toHaveProperty('install')
+    expect((await answer('hurried'))[0]).toBe(1)
 
     const { upload } = JSON.parse(added.stdout).definition.package
     const entry = `{ command: uv, args: [run, server.py], env: { FLAVOUR: plain }, sandbox: ${hasSandbox}, package: { upload: "${upload}" } }`

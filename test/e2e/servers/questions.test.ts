@@ -1,9 +1,44 @@
-import { expect, it } from 'vitest'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { expect, it, onTestFinished } from 'vitest'
+import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { fixturePath } from '../../fixtures/fixture-process.ts'
 import { expectTwoUsersAsked, withStatelessServer } from './asking-users.ts'
 
 it('lets a stateless server on the TypeScript SDK ask two users, also after its node was killed', () =>
   expectTwoUsersAsked([process.execPath, fixturePath('careful'), 'legacy']))
+
+it('takes the default back, with a warning, from a new server that allows only one process', async () => {
+  const folder = mkdtempSync(`${tmpdir()}/quorate-lock-`)
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const locking = async (): Promise<string[]> => {
+    const [port] = await freePorts(1)
+    writeFileSync(`${folder}/${port}.cjs`, `require('net').createServer().listen(${port}, '127.0.0.1').unref()`)
+    return ['--require', `${folder}/${port}.cjs`, fixturePath('careful'), 'legacy']
+  }
+  const { cluster, quorate, show, connect } = await withStatelessServer(
+    ['ann'],
+    [process.execPath, ...(await locking())],
+  )
+  expect((await show()).definition.questions).toBe(false)
+  expect(await (await connect('ann', cluster.node('n1'))).call('client')).toBe('quorate')
+
+  const add = async (name: string, ...flags: string[]) =>
+    quorate('server', 'add', name, '--stateless', '--json', ...flags, '--', process.execPath, ...(await locking()))
+  const warning = /^warning: server \w+ gets "questions: false".*EADDRINUSE.*questions=true/m
+  const added = await add('added')
+  expect(added).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
+  expect(JSON.parse(added.stdout)).toMatchObject({ isServing: true, notes: [expect.stringContaining('cannot ask')] })
+  expect(JSON.parse((await add('asked', '--set', 'questions=true')).stdout).definition.questions).toBe(true)
+
+  const declared = { command: process.execPath, args: await locking(), state: 'stateless' }
+  writeFileSync(`${folder}/cluster.json`, JSON.stringify({ mcpServers: { declared } }))
+  expect(await quorate('apply', `${folder}/cluster.json`)).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(warning),
+  })
+  expect(await quorate('apply', `${folder}/cluster.json`, '--check')).toMatchObject({ code: 0 })
+})
 
 it(
   'writes the key with "server update --stateless", but not with a plain change of the isolation',

@@ -1,7 +1,7 @@
 /**
  * An install is stricter than `uv run`: it gets few of the entry's variables, needs a recent uv, and has a size limit.
  * So if a new server has its install only by default, and that fails, the CLI tries the command as the user wrote it.
- * The server keeps that form only if it starts. Otherwise the user's next upload would silently lack the install.
+ * If that fails too, the install is switched on again. Otherwise the user's next upload would silently lack it.
  */
 import { serverUpdate, serves, type serverShow } from '../../../features/servers/management/operations.ts'
 import type { InstallView } from '../../../features/servers/packages/operations.ts'
@@ -9,27 +9,25 @@ import { uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { onward } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
-import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { installFailure, printInstallOutput } from './server-package.ts'
 import { settled } from './server-rollout.ts'
 import type { ServerInvocation } from './server.ts'
 
-/**
- * Whether the entry of a new server leaves it to the cluster to decide on an install. A server with a personal credential
- * is excluded: it starts no process before a user calls, so an attempt would show nothing.
- */
-export function leavesInstallOpen(entry: Readonly<Record<string, unknown>>): boolean {
-  const keys = uploadKeysOf(entry)
-  return keys !== null && keys['install'] === undefined && !JSON.stringify(entry).includes('${personal:')
+type Server = View<typeof serverShow.output>
+
+/** Whether the server is new, and its entry has left it to the cluster to decide on an install. */
+export function hasDefaultInstall({ newEntry = {} }: ServerInvocation): boolean {
+  const keys = uploadKeysOf(newEntry)
+  return keys !== null && keys['install'] === undefined
 }
 
-/** Reports the server if it starts without its install, and throws that install's error if not. */
+/** Returns the server without its install. Throws that install's error if the server fails that way too. */
 export async function startWithoutInstall(
   invocation: ServerInvocation,
-  before: View<typeof serverShow.output>,
+  before: Server,
   install: InstallView,
-): Promise<void> {
+): Promise<Server> {
   const { terminal, client, options, name } = invocation
   const setInstall = (isOn: boolean): Promise<unknown> =>
     client.call(serverUpdate, { name, package: { install: isOn }, force: true })
@@ -42,16 +40,16 @@ export async function startWithoutInstall(
     warn(terminal, `server ${name} now runs uv on each node; ${retry}`)
     throw error
   })
-  if (!serves(server)) {
+  // One that is still starting may have a large download.
+  if (!serves(server) && server.status !== 'starting') {
     await setInstall(true)
     const [replica] = server.replicas
     say(terminal, oneLine(`that has not started either (${replica?.reason ?? server.status}), so the install stays on`))
     if (options.json) printJson(terminal, before)
     throw installFailure(invocation, failed, 'it cannot start')
   }
-  invocation.report(server, () => printServers(terminal, [server]))
-  warnOfRefusals(terminal, server)
   printInstallOutput(terminal, failed)
   const effect = 'runs uv on each node, so a failover needs the package index and may change versions'
   warn(terminal, oneLine(`server ${name} ${effect}; its install has failed: ${failed.error}; ${retry}`))
+  return server
 }

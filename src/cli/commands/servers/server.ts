@@ -4,7 +4,6 @@ import type { View } from '../../../operations/operation.ts'
 import { serverHeadroom } from '../../../features/servers/placement/operations.ts'
 import {
   serves,
-  isSettled,
   serverAllow,
   serverRemove,
   serverRestart,
@@ -37,7 +36,8 @@ import {
   warningsOf,
 } from '../../printers/server-printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
-import { leavesInstallOpen, startWithoutInstall } from './install-fallback.ts'
+import { hasDefaultInstall, startWithoutInstall } from './install-fallback.ts'
+import { checkSecondProcess } from './questions-fallback.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
@@ -45,7 +45,7 @@ import { withUserVolumes } from './server-user-volumes.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
 import { noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
-import { addRolloutVerbs, followRollout } from './server-rollout.ts'
+import { addRolloutVerbs, followRollout, settled } from './server-rollout.ts'
 import { printPlan } from '../../printers/rollout-printers.ts'
 import { listRemoved, restore } from '../security/user-files.ts'
 import { withUploadedDocument } from './server-document.ts'
@@ -145,13 +145,12 @@ type Options = NodeOptions &
 export type ServerInvocation = Invocation<Options> & {
   readonly name: string
   readonly target: readonly string[]
-  /** The server is new, and the user has not asked for an install. */
-  readonly hasDefaultInstall?: boolean
+  /** Set if the server is new: its entry as the user gave it, without defaults. */
+  readonly newEntry?: Readonly<Record<string, unknown>> | undefined
 }
 
 const healthStates = serverList.input.shape.health.unwrap().options
 const pollMs = 200
-const startWaitMs = 120_000
 
 async function list({ terminal, client, options, report }: ServerInvocation): Promise<void> {
   if (options.matrix) return report(await client.call(serverMatrix, {}), (body) => printMatrix(terminal, body))
@@ -177,7 +176,7 @@ async function add(invocation: ServerInvocation): Promise<void> {
   const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
   const { defaults, ...added } = await addWithDefaults(invocation, input)
   for (const note of defaults) say(terminal, note)
-  await awaitStart({ ...invocation, hasDefaultInstall: leavesInstallOpen(input) }, 'registered', added)
+  await awaitStart({ ...invocation, newEntry: input }, 'registered', added)
 }
 
 async function update(invocation: ServerInvocation): Promise<void> {
@@ -289,7 +288,7 @@ export async function awaitStart(
   changed: View<typeof serverShow.output>,
   rolloutId: number | null = null,
 ): Promise<void> {
-  const { terminal, client, options, name } = invocation
+  const { terminal, options, name } = invocation
   for (const warning of changed.warnings) warn(terminal, warning)
   if (!options.wait || changed.disabled) {
     sayNotes(invocation, changed)
@@ -297,8 +296,7 @@ export async function awaitStart(
   }
   say(terminal, `server ${name} is ${state}; waiting for it to start`)
   const { server: installed, failed } = await followInstall(invocation, changed)
-  if (failed !== null) {
-    if (invocation.hasDefaultInstall) return startWithoutInstall(invocation, installed, failed)
+  if (failed !== null && !hasDefaultInstall(invocation)) {
     if (options.json) printJson(terminal, installed)
     throw installFailure(invocation, failed, installed.package ? 'it keeps the one that it has' : 'it cannot start')
   }
@@ -308,14 +306,11 @@ export async function awaitStart(
     if (started !== rolloutId) say(terminal, `rolling out version ${installed.version} of server ${name}`)
     return followRollout(invocation, { rolloutId: started, version: installed.version })
   }
-  const deadline = performance.now() + startWaitMs
-  let server: View<typeof serverShow.output>
-  do {
-    await pause(pollMs, { signal: terminal.interrupted })
-    server = await client.call(serverShow, { name })
-  } while ((server.updating || !isSettled(server)) && performance.now() < deadline)
-  if (invocation.hasDefaultInstall && !serves(server) && server.install?.error)
-    return startWithoutInstall(invocation, server, server.install)
+  await pause(pollMs, { signal: terminal.interrupted })
+  let server = failed === null ? await settled(invocation) : installed
+  if (hasDefaultInstall(invocation) && !serves(server) && server.install?.error)
+    server = await startWithoutInstall(invocation, server, server.install)
+  server = await checkSecondProcess(invocation, server)
   invocation.report(server, () => printServers(terminal, [server]))
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
   sayNotes(invocation, server)
@@ -329,7 +324,7 @@ export async function awaitStart(
   if (serves(server)) return
   if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
-  const isInstalled = invocation.hasDefaultInstall && server.package?.dependencies
+  const isInstalled = hasDefaultInstall(invocation) && server.package?.dependencies
   const advice = isInstalled ? '; if it starts with uv run itself, update it with --no-install' : ''
   if (server.status === 'failed') throw new OperatingError('server-failed', message + advice)
   const isBlocked = server.replicas.length === 0 && server.pending?.blocked === true

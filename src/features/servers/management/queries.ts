@@ -29,6 +29,7 @@ import {
   sharedProcess,
   unknownFallbacks,
 } from './warnings.ts'
+import { sharesUntilAsked } from '../../../model/server/questions.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
@@ -171,6 +172,17 @@ export class ServerQueries {
     const { catalog, registry } = this.#parts
     const enabled = this.views().filter(({ disabled }) => !disabled)
     return capabilityMatrix(enabled, catalog(), (name) => registry.entries.get(name)?.policy)
+  }
+
+  /** See `serverProbe`. One replica stands for all. */
+  async probe(name: string): Promise<string | null> {
+    const { diagnostics, registry, reachable } = this.#parts
+    const view = await this.find(name)
+    if (view === undefined) throw notFound(name)
+    const policy = registry.entries.get(name)?.policy
+    const replica = view.replicas.find(({ node, status }) => status === 'ready' && reachable(node as NodeId))
+    if (replica === undefined || policy === undefined || !sharesUntilAsked(policy)) return null
+    return diagnostics.probe(name as ServerName, replica.node as NodeId)
   }
 
   async logs(query: LogQuery, cursors = new Map<NodeId, StderrCursor>()): Promise<View<typeof serverLogs.output>> {

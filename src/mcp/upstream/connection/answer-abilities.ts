@@ -9,6 +9,11 @@ export type AnswerAbilities = {
   readonly capabilities: Readonly<Record<'elicitation' | 'sampling', JsonText | undefined>>
 }
 
+export const formsOnly: AnswerAbilities = {
+  name: 'form',
+  capabilities: { elicitation: declarationOf(['form']), sampling: undefined },
+}
+
 /** Null if the client declares neither elicitation nor sampling. */
 export function answerAbilitiesOf(capabilities: JsonText): AnswerAbilities | null {
   const declared = (capability: string, features: readonly string[]): string[] | undefined =>

@@ -12,11 +12,12 @@
  * confirmation. Nothing in an answering process counts as state, so it may stop when it is idle.
  */
 import type { SessionId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { isSubscriptionMethod } from '../../protocol/events.ts'
-import type { AnswerAbilities } from '../connection/answer-abilities.ts'
+import { formsOnly, type AnswerAbilities } from '../connection/answer-abilities.ts'
 import { isSubscribed } from '../connection/clients.ts'
 import { failureTextOf, withFailureNote } from '../connection/refused-questions.ts'
 import { answeringOwner, everybody, type Owner } from './owners.ts'
@@ -78,6 +79,21 @@ export class AnsweringProcesses {
     const owner = table.usedBy(session, this.#host)?.owner ?? answeringOwner(everybody, abilities, version)
     table.adopt(this.#host, owner, session)
     return true
+  }
+
+  /** Starts a process beside the main one, and ends it again. Resolves with the cause if it does not start. */
+  async probe(): Promise<string | null> {
+    const host = this.#host
+    const { table, version, links } = host.options
+    if (links.era === 'modern' || host.main.status.status !== 'ready') return null
+    const process = table.use(host, answeringOwner('probe', formsOnly, version), false, 'free')
+    if (process instanceof OperatingError) return null
+    await process.during(() => process.loop.open())
+    await process.remove()
+    // A server that is being stopped, or whose main process has failed too, has shown nothing.
+    if (host.isStopped || !host.main.isActive) return null
+    // Any advice after the cause is for a server that does not start at all.
+    return process.startFailure?.split('; ')[0] ?? null
   }
 
   /**

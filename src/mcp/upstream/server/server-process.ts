@@ -36,6 +36,8 @@ export class ServerProcess extends PooledProcess {
   wasCalled = false
   /** That of its first call, or the one for whom it was started. */
   principal: Principal | null | undefined
+  /** Why its last start has failed, masked. */
+  startFailure: string | null = null
   readonly #audience: SharedSessions | SingleSession
   readonly #binding: LostStateTracker | undefined
   #isWritten = false
@@ -97,7 +99,8 @@ export class ServerProcess extends PooledProcess {
           host.noteStart(this.key)
         }
       },
-      lost: ({ wasReady, wasSpawned }) => {
+      lost: ({ reason, wasReady, wasSpawned }) => {
+        if (!wasReady) this.startFailure = reason
         // A volume that could not be claimed says nothing about the server.
         if (wasSpawned && !wasReady) host.noteStart(this.key)
         this.#onLost(wasReady)
