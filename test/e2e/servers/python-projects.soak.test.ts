@@ -414,11 +414,22 @@ build_wheel = build_editable`
       stderr: expect.stringMatching(warning),
     })
     const hurried = await add('hurried', '--no-wait', '--json', ...command)
-    expect(hurried.stderr).toContain('runs uv on each node, because --no-wait')
+    expect(hurried.stderr).toContain('runs uv on each node, because this command does not wait')
     expect(JSON.parse(hurried.stdout).definition.package).not.toHaveProperty('install')
     expect((await answer('hurried'))[0]).toBe(1)
 
     const { upload } = JSON.parse(added.stdout).definition.package
+    const json = {
+      command: 'uv',
+      args: ['run', 'server.py'],
+      env: { FLAVOUR: 'plain' },
+      sandbox: hasSandbox,
+      package: { upload },
+    }
+    const file = `${write('filed', { 'entry.json': JSON.stringify({ ...json, disabled: true }) })}/entry.json`
+    expect(await quorate('server', 'add', 'filed', '-f', file)).toMatchObject({ code: 0 })
+    expect(await quorate('server', 'enable', 'filed')).toMatchObject({ code: 0 })
+    expect((await answer('filed'))[0]).toBe(1)
     const entry = `{ command: uv, args: [run, server.py], env: { FLAVOUR: plain }, sandbox: ${hasSandbox}, package: { upload: "${upload}" } }`
     const folder = write('declared', { 'cluster.yaml': `mcpServers:\n  declared: ${entry}\n` })
     const apply = (...flags: string[]) => quorate('apply', `${folder}/cluster.yaml`, '--owner', 'team', ...flags)

@@ -10,6 +10,7 @@ import type { View } from '../../../operations/operation.ts'
 import { onward } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
+import { mayInvoke } from './server-defaults.ts'
 import { installFailure, printInstallOutput } from './server-package.ts'
 import { settled } from './server-rollout.ts'
 import type { ServerInvocation } from './server.ts'
@@ -20,6 +21,15 @@ type Server = View<typeof serverShow.output>
 export function hasDefaultInstall({ newEntry = {} }: ServerInvocation): boolean {
   const keys = uploadKeysOf(newEntry)
   return keys !== null && keys['install'] === undefined
+}
+
+/** Why `server add` could not take a failed install back, and so declines that default. Null if it could. */
+export async function obstacleToFallback(
+  { client, options }: ServerInvocation,
+  entry: Readonly<Record<string, unknown>>,
+): Promise<string | null> {
+  if (options.wait === false || entry['disabled'] === true) return 'this command does not wait for an install'
+  return (await mayInvoke(client, serverUpdate)) ? null : 'your role could not undo a failed install'
 }
 
 /** Returns the server without its install. Throws that install's error if the server fails that way too. */
@@ -34,6 +44,7 @@ export async function startWithoutInstall(
   // The node's error ends with the advice that this function follows.
   const failed = { ...install, error: install.error?.replace(/; to run uv itself .*$/, '') ?? null }
   const retry = `after you have fixed the install, run: ${onward(terminal, options, `server update ${name} --install`)}`
+  if (!(await mayInvoke(client, serverUpdate))) throw installFailure(invocation, install, 'it cannot start')
   say(terminal, 'the install has failed; trying uv run itself, as with --no-install')
   await setInstall(false)
   const server = await settled(invocation).catch((error: unknown) => {

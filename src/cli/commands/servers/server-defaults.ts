@@ -68,6 +68,11 @@ export async function factsOf(client: ApiClient): Promise<ClusterFacts> {
   return { authentication, featureLevel }
 }
 
+export async function mayInvoke(client: ApiClient, { name }: { readonly name: string }): Promise<boolean> {
+  const { authentication, operations } = await client.call(authWhoami, {})
+  return !authentication || operations.includes(name)
+}
+
 /** Has the node allow the hosts that an update names, as it does for a new entry. An older node knows no such flag. */
 export async function namedHostsFlag({ client }: Invocation, patch: Entry): Promise<{ allowNamedHosts?: true }> {
   if (hostsNamedBy(patch).length === 0 && patch['sandbox'] !== true) return {}

@@ -14,6 +14,7 @@ import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { say, warn } from '../../printers/terminal.ts'
+import { obstacleToFallback } from './install-fallback.ts'
 import { factsOf } from './server-defaults.ts'
 import type { ServerInvocation } from './server.ts'
 import { percentages, transfer } from '../../transfer.ts'
@@ -46,7 +47,10 @@ export async function withUpload<Given extends Entry>(
 ): Promise<Given> {
   const { client, name } = invocation
   const flagged = await withInstall(invocation, input, verb)
-  const given = { ...flagged, ...(verb === 'update' && (await installWithCommand(invocation, flagged))) }
+  const given =
+    verb === 'add'
+      ? await withSafeDefault(invocation, flagged)
+      : { ...flagged, ...(await installWithCommand(invocation, flagged)) }
   const { upload, include = [] } = invocation.options as UploadOptions
   if (upload === undefined) {
     if (include.length > 0) throw mistake('--include needs --upload with a directory')
@@ -67,18 +71,25 @@ export async function withUpload<Given extends Entry>(
   const keys = packageOf(given)
   const asked = keys['install'] ?? (stored ? (packageOf(stored)['install'] ?? false) : undefined)
   const isDefault = asked === undefined && (await installsByDefault(invocation, entry))
-  const isChecked = invocation.options.wait !== false
-  const source = { entry, installs: asked === true || (isDefault && isChecked) }
+  const source = { entry, installs: asked === true || isDefault }
   const { digest, hasEnvironment } = await (stats.isFile() ? send : packAndSend)(invocation, upload, source)
-  // See install-fallback.ts.
-  const obstacle = !isChecked ? '--no-wait cannot check an install' : hasEnvironment && 'the upload has its own .venv'
-  const isDeclined = isDefault && obstacle !== false
-  if (isDeclined)
-    say(
-      invocation.terminal,
-      `server ${name} runs uv on each node, because ${obstacle}; to install its dependencies once instead, use --install`,
-    )
-  return { ...given, package: { ...keys, upload: digest, ...(isDeclined && { install: false }) } }
+  const uploaded = { ...given, package: { ...keys, upload: digest } }
+  return isDefault && hasEnvironment ? declineInstall(invocation, uploaded, 'the upload has its own .venv') : uploaded
+}
+
+/** A new server gets the default install only if the command can take it back. */
+async function withSafeDefault<Given extends Entry>(invocation: ServerInvocation, given: Given): Promise<Given> {
+  const hasUpload = (invocation.options as UploadOptions).upload !== undefined || uploadKeysOf(given) !== null
+  const isOpen = hasUpload && given['package'] !== false && packageOf(given)['install'] === undefined
+  const obstacle =
+    isOpen && (await installsByDefault(invocation, given)) && (await obstacleToFallback(invocation, given))
+  return obstacle ? declineInstall(invocation, given, obstacle) : given
+}
+
+function declineInstall<Given extends Entry>({ terminal, name }: ServerInvocation, given: Given, why: string): Given {
+  const advice = 'to install its dependencies once instead, use --install'
+  say(terminal, `server ${name} runs uv on each node, because ${why}; ${advice}`)
+  return { ...given, package: { ...packageOf(given), install: false } }
 }
 
 /** `server add` writes `install` for most forms of `uv run`. An update to a command without that default removes it. */
