@@ -163,7 +163,7 @@ export class LocalReplicas {
 
   /** Why no process for clients that can answer questions starts. Null if one does, or if the server needs none. */
   async probe(name: ServerName): Promise<string | null> {
-    return (await this.#current(name)?.traffic.connections?.answering?.probe()) ?? null
+    return (await this.#current(name)?.traffic.connections?.conflicts?.probe()) ?? null
   }
 
   /** Empty unless the server runs here with several endpoints. */

@@ -34,6 +34,8 @@ export type Programs = {
   readonly records: ChildRecords
   /** Ends the server's processes at once. */
   kill(server: ServerName): void
+  /** Whether the process or a descendant has an exclusive lock on a file. False if that is unknown. */
+  holdsFileLock(pid: number): boolean
   /** Measures the running processes, and keeps them from harming the node. */
   readonly resources: ResourceWatch
   /** The memory of the machine, or of the node's cgroup if that is less. */

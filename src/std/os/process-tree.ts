@@ -15,6 +15,13 @@ export function processTree(root: number): number[] {
   return pids
 }
 
+/** Whether the process or a descendant has an exclusive lock on a file. Reading /proc/locks would block for longer. */
+export function holdsFileLock(root: number): boolean {
+  return processTree(root).some((pid) =>
+    namesIn(`${pid}/fdinfo`).some((file) => /^lock:.* WRITE /m.test(readKernelFile(`/proc/${pid}/fdinfo/${file}`))),
+  )
+}
+
 /** Empty if the process has ended or the system has no /proc. */
 export function readProc(file: string): string {
   try {
@@ -26,8 +33,12 @@ export function readProc(file: string): string {
 
 /** The kernel lists a child under the thread that started it. */
 export function threadsOf(pid: number): string[] {
+  return namesIn(`${pid}/task`)
+}
+
+function namesIn(folder: string): string[] {
   try {
-    return readdirSync(`/proc/${pid}/task`)
+    return readdirSync(`/proc/${folder}`)
   } catch {
     return []
   }

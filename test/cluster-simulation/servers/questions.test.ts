@@ -9,10 +9,13 @@ const logMessage = 'notifications/message'
 
 /** `deleted` gets each file that a tool has deleted. */
 function files(deleted: string[]) {
+  let starts = 0
   return async (process) => {
     if (process.link.env?.LOCKS && process.machine.children.size > 1)
       throw new Error('EADDRINUSE: address already in use')
     if (process.link.env?.WAITS_FOR_LOCK) while (process.machine.children.size > 1) await process.sleep(100)
+    starts += 1
+    if (starts === Number(process.link.env?.FAILING_START)) throw new Error('503 Service Unavailable')
     await process.sleep(Number(process.link.env?.START_MS ?? 100))
     const confirm = async (file: string) => {
       const { result, error } = await process.ask(question, { message: `Delete ${file}?` })
@@ -57,6 +60,7 @@ function files(deleted: string[]) {
         const holder = [...process.machine.children].find((each) => each.hasLock) ?? process
         if (holder !== process) throw new Error('IO Error: Could not set lock on file "a.db"')
         process.hasLock = true
+        process.holdsFileLock = !process.link.env?.HIDES_LOCK
         return 'rows'
       },
       summarize: () => 'summary',
@@ -439,6 +443,7 @@ describe('a stateless server', () => {
 
   it.each([
     [{}, null],
+    [{ FAILING_START: '2' }, null],
     [{ LOCKS: '1' }, expect.stringMatching(/EADDRINUSE[^;]*$/)],
     [{ WAITS_FOR_LOCK: '1' }, expect.stringMatching(/initialize[^;]*$/)],
     [{ ...personal, LOCKS: '1' }, null],
@@ -456,8 +461,41 @@ describe('a stateless server', () => {
       expect(await (await office.connect('ann')).call('remove', { file: 'a' })).toBe('kept')
     }))
 
-  it('gives the main process a lock that the server takes only in a call, and names the key', () =>
+  it.each([{}, personal])('takes a file lock from another process before the main one needs it, with %j', (env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const [ann, plain] = [await office.connect('ann'), await office.connect('ann', { capabilities: {} })]
+      await plain.call('pid')
+      expect(await ann.call('query')).toBe('rows')
+      const running = ann.call('wait', { ms: 3000 })
+      await office.cluster.time.sleep(500)
+      expect(await Promise.all([plain.call('query'), plain.call('query'), running])).toEqual(['rows', 'rows', 'waited'])
+      expect(await ann.call('query')).toMatch(/^failed: .*set lock.*questions=false --force/s)
+      expect(await plain.call('query')).toBe('rows')
+    }),
+  )
+
+  it('reports a conflict between the processes of two clients that can answer, for five minutes', () =>
     scenario(stateless, async (office) => {
+      const problems = async () => (await office.show()).problems.map(({ message }) => message)
+      expect(await (await office.connect('ann')).call('query')).toBe('rows')
+      expect(await problems()).toEqual([])
+      const bob = await office.connect('bob', { capabilities: { sampling: {} } })
+      expect(await bob.call('query')).toMatch(/^failed: .*questions=false --force/s)
+      expect(await problems()).toEqual([expect.stringMatching(/failed on a lock.*questions=false --force/)])
+      await office.cluster.time.sleep(310_000)
+      expect(await problems()).toEqual([])
+    }))
+
+  it('leaves a process without a lock alone when the main one first runs a tool', () =>
+    scenario(stateless, async (office) => {
+      const ann = await office.connect('ann')
+      const pid = await ann.call('pid')
+      expect(await (await office.connect('cy', { capabilities: {} })).call('query')).toBe('rows')
+      expect(await ann.call('pid')).toBe(pid)
+    }))
+
+  it('gives the main process a lock that the node cannot see after one failure, and names the key', () =>
+    scenario({ ...stateless, env: { HIDES_LOCK: '1' } }, async (office) => {
       const [ann, plain] = [await office.connect('ann'), await office.connect('cy', { capabilities: {} })]
       const advice = /^failed: .*set lock.*questions=false --force/s
       expect(await ann.call('query')).toBe('rows')

@@ -53,6 +53,7 @@ export function programsOf(machine: Machine): Programs {
     foreseeFailure: (link) => (machine.scriptOf(link) === undefined ? `command not found: ${link.command}` : null),
     records,
     kill: (server) => [...children].forEach((child) => child.server === server && child.exit(137)),
+    holdsFileLock: (pid) => [...children].some((child) => child.pid === pid && child.holdsFileLock),
     resources,
     machineMemory: () => machine.memoryBytes,
     cpuWaitMs: () => machine.cpuWaitMs(),

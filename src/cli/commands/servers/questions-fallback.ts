@@ -1,6 +1,6 @@
 /**
  * By default, a new stateless server has a further process for clients that can answer questions. If it allows only one
- * process, as with a DuckDB file, all calls of those clients would fail. So the CLI has a node try a second process,
+ * process, as with a fixed port, all calls of those clients would fail. So the CLI has a node try a second process,
  * and takes the default back if that does not start. A node never does so by itself, because the server may then act
  * without its confirmations, and somebody has to read that warning.
  */
@@ -10,6 +10,7 @@ import type { View } from '../../../operations/operation.ts'
 import { onward } from '../../command.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { oneLine, warn } from '../../printers/terminal.ts'
+import { mayInvoke } from './server-defaults.ts'
 import { settled } from './server-rollout.ts'
 import type { ServerInvocation } from './server.ts'
 
@@ -21,6 +22,7 @@ export async function checkSecondProcess(invocation: ServerInvocation, server: S
   const { questions, isolation } = server.definition ?? {}
   const isDefault = newEntry !== undefined && newEntry['questions'] === undefined
   if (!isDefault || questions !== true || isolation !== 'shared' || !serves(server)) return server
+  if (!(await mayInvoke(client, serverProbe))) return server
   const setting = (isOn: boolean): string =>
     onward(terminal, options, `server update ${name} --set questions=${isOn} --force`)
   try {
@@ -33,7 +35,7 @@ export async function checkSecondProcess(invocation: ServerInvocation, server: S
     const effect = 'gets "questions: false", because a second process does not start'
     warn(terminal, oneLine(`server ${name} ${effect}: ${failure}; if it does allow several, run: ${setting(true)}`))
   } catch (error) {
-    // The server has been added and runs, as a role that may do nothing else expects.
+    // The server has been added and runs, so the command succeeds.
     if (!(error instanceof OperatingError) || terminal.interrupted.aborted) throw error
     const advice = `if it allows only one, run: ${setting(false)}`
     warn(terminal, oneLine(`cannot check a second process of server ${name}: ${error.message}; ${advice}`))

@@ -406,7 +406,7 @@ export const serverProbe = defineOperation({
   name: 'server.probe',
   summary: 'Check that a shared server allows a second process',
   description:
-    'With `questions: true`, clients that can answer need that process. A node starts one, and ends it again.',
+    'With `questions: true`, clients that can answer need that process. A node starts one and ends it again, and repeats that once if it fails.',
   method: 'POST',
   path: '/v1/servers/{name}/probe',
   input: named,

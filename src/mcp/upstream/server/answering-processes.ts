@@ -10,16 +10,16 @@
  * The first question is passed on if only one user has ever called the process, and that user keeps the process.
  * Otherwise it is refused (shared-sessions.ts). No call falls back to the main process, where a tool might skip its
  * confirmation. Nothing in an answering process counts as state, so it may stop when it is idle.
+ *
+ * process-conflicts.ts deals with a server whose processes get in each other's way.
  */
 import type { SessionId } from '../../../model/ids.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
-import type { Call, Outcome } from '../../calls/call.ts'
+import type { Call } from '../../calls/call.ts'
 import { isSubscriptionMethod } from '../../protocol/events.ts'
-import { formsOnly, type AnswerAbilities } from '../connection/answer-abilities.ts'
+import type { AnswerAbilities } from '../connection/answer-abilities.ts'
 import { isSubscribed } from '../connection/clients.ts'
-import { failureTextOf, withFailureNote } from '../connection/refused-questions.ts'
 import { answeringOwner, everybody, type Owner } from './owners.ts'
 import type { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
@@ -81,47 +81,21 @@ export class AnsweringProcesses {
     return true
   }
 
-  /** Starts a process beside the main one, and ends it again. Resolves with the cause if it does not start. */
-  async probe(): Promise<string | null> {
-    const host = this.#host
-    const { table, version, links } = host.options
-    if (links.era === 'modern' || host.main.status.status !== 'ready') return null
-    const process = table.use(host, answeringOwner('probe', formsOnly, version), false, 'free')
-    if (process instanceof OperatingError) return null
-    await process.during(() => process.loop.open())
-    await process.remove()
-    // A server that is being stopped, or whose main process has failed too, has shown nothing.
-    if (host.isStopped || !host.main.isActive) return null
-    // Any advice after the cause is for a server that does not start at all.
-    return process.startFailure?.split('; ')[0] ?? null
-  }
-
   /**
    * Ends the processes after their running calls, and returns their exits. `sparesWork` keeps those with a subscription
    * or a task.
    */
   end({ sparesWork }: { readonly sparesWork: boolean }): Promise<void>[] {
-    const host = this.#host
-    return [...host.members]
+    return [...this.#host.members]
       .filter((process) => !(sparesWork && (process.hasSubscribers || process.mayRunTask)))
-      .map(async (process) => {
-        const sessions = [...process.sessions]
-        await process.remove()
-        for (const session of sessions) host.adopt(session)
-      })
+      .map((process) => this.endOne(process))
   }
 
-  /**
-   * A server may take its lock only in a call, so that two processes start, and then one fails. The main process comes
-   * first here too.
-   */
-  afterCall(call: Call, outcome: Outcome, { isOfMain }: { readonly isOfMain: boolean }): Outcome {
-    const { main, members, options } = this.#host
-    if (members.size === 0 || !main.isUsed || !lockConflict.test(failureTextOf(outcome))) return outcome
-    if (isOfMain) void this.end({ sparesWork: true })
-    const command = `quorate server update ${options.server.name} --set questions=false --force`
-    const note = `Note: this server has a further process for clients that can answer questions. If it allows only one, run: ${command}`
-    return withFailureNote(outcome, call, note, 'quorate/processConflict')
+  /** Ends it after its running calls. Its subscriptions go to a new process. */
+  async endOne(process: ServerProcess): Promise<void> {
+    const sessions = [...process.sessions]
+    await process.remove()
+    for (const session of sessions) this.#host.adopt(session)
   }
 
   /** Gives the shared process to this user if nobody else has called it, and so spares the user a start. */
@@ -172,6 +146,3 @@ export class AnsweringProcesses {
 
 /** The process may still be finishing what the call has begun. */
 const afterOnlyCallMs = 10_000
-
-/** A port, and the locks of DuckDB, LevelDB, RocksDB and Chromium. Those of a database server are no such conflict. */
-const lockConflict = /EADDRINUSE|[Aa]ddress already in use|set lock on file|\/LOCK: |ProcessSingleton/

@@ -55,6 +55,7 @@ import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
 import { callerOwner, claimOf, ownerKeyOf, ownerOf, quotaOf, sessionOwner } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
+import { ProcessConflicts } from './process-conflicts.ts'
 import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
 import { Spare } from './spare.ts'
@@ -102,8 +103,9 @@ export class ServerUpstreams implements Connections {
   readonly quota: Quota
   readonly lists: SessionListings
   readonly spare: Spare = new Spare(this)
-  /** Both are null unless the server has `questions: true`, and an isolation that needs them. */
+  /** These are null unless the server has `questions: true`, and an isolation that needs them. */
   readonly answering: AnsweringProcesses | null
+  readonly conflicts: ProcessConflicts | null
   readonly answeringLists: AnsweringListings | null
   /** Its processes, until they have stopped. */
   readonly members = new Set<ServerProcess>()
@@ -132,6 +134,7 @@ export class ServerUpstreams implements Connections {
     const options = { ...given, links, linksWith, notifySession, ping: { isSupported: null } }
     this.options = options
     this.answering = sharesUntilAsked(given.latest()) ? new AnsweringProcesses(this) : null
+    this.conflicts = this.answering && new ProcessConflicts(this, this.answering)
     this.answeringLists = listsForAnsweringClients(given.latest()) ? new AnsweringListings(this) : null
     if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
       this.#soleUser = null
@@ -183,9 +186,9 @@ export class ServerUpstreams implements Connections {
   }
 
   get listProblems(): readonly string[] {
-    if (this.answering === null || this.#failedStarts.isEmpty) return this.main.listProblems
+    if (this.conflicts === null) return this.main.listProblems
     const problem = `calls from clients that can answer questions fail, because their process did not start; ${whereToLook}`
-    return [...this.main.listProblems, problem]
+    return [...this.main.listProblems, ...(this.#failedStarts.isEmpty ? [] : [problem]), ...this.conflicts.problems]
   }
 
   /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
@@ -317,10 +320,10 @@ export class ServerUpstreams implements Connections {
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError) return { kind: 'rejected', error: client }
     const owner = this.answering ? this.answering.prepareFor(call) : ownerOf(this.options, isolation, call, client)
-    if (owner === null) {
-      const outcome = this.#callMain(call, sending)
-      return this.answering ? this.answering.afterCall(call, await outcome, { isOfMain: true }) : outcome
-    }
+    if (owner === null)
+      return (
+        this.conflicts?.callMain(call, sending, () => this.#callMain(call, sending)) ?? this.#callMain(call, sending)
+      )
     if (table.find(owner.key, this) === undefined)
       for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
     const process = table.use(this, owner, origin?.isContinued === true, claimOf(call))
@@ -332,9 +335,7 @@ export class ServerUpstreams implements Connections {
       const outcome = await process.call(call, sending)
       // A run can outlive its key, and would repeat an unsent step for ever.
       const isFutile = outcome.kind === 'not-sent' && call.context?.workflow !== undefined && table.isRevoked(process)
-      return isFutile
-        ? keyEnded(server.name)
-        : (this.answering?.afterCall(call, outcome, { isOfMain: false }) ?? outcome)
+      return isFutile ? keyEnded(server.name) : (this.conflicts?.withAdvice(call, outcome) ?? outcome)
     } finally {
       pending.isOver = true
       this.#otherCalls.delete(pending)
