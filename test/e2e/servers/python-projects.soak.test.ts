@@ -399,7 +399,7 @@ build_wheel = build_editable`
     const build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
     const files = { 'pyproject.toml': manifest('"part"', build), 'backend.py': backend, 'server.py': serve(1) }
     publishWheel('part', '1.0')
-    for (const name of ['default', 'asked', 'personal', 'hurried']) write(name, files)
+    for (const name of ['default', 'asked', 'personal', 'hurried', 'pending']) write(name, files)
     const command = ['-e', 'FLAVOUR=plain', '--', 'uv', 'run', 'server.py']
     const warning = /warning: server \w+ runs uv on each node, .*install has failed: .*server update \w+ --install/
     const added = await add('default', '--json', ...command)
@@ -417,6 +417,9 @@ build_wheel = build_editable`
     expect(hurried.stderr).toContain('runs uv on each node, because this command does not wait')
     expect(JSON.parse(hurried.stdout).definition.package).not.toHaveProperty('install')
     expect((await answer('hurried'))[0]).toBe(1)
+    expect((await add('pending', '--where', 'gpu=yes', ...command)).stderr).toContain('no node can try an install')
+    expect(await quorate('server', 'update', 'pending', '--set', 'placement.where=null')).toMatchObject({ code: 0 })
+    expect((await answer('pending'))[0]).toBe(1)
 
     const { upload } = JSON.parse(added.stdout).definition.package
     const json = {

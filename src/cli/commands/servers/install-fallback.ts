@@ -9,7 +9,7 @@ import { uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { onward } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
-import { oneLine, say, warn } from '../../printers/terminal.ts'
+import { oneLine, say, warn, type Terminal } from '../../printers/terminal.ts'
 import { mayInvoke } from './server-defaults.ts'
 import { installFailure, printInstallOutput } from './server-package.ts'
 import { settled } from './server-rollout.ts'
@@ -30,6 +30,22 @@ export async function obstacleToFallback(
 ): Promise<string | null> {
   if (options.wait === false || entry['disabled'] === true) return 'this command does not wait for an install'
   return (await mayInvoke(client, serverUpdate)) ? null : 'your role could not undo a failed install'
+}
+
+/** Takes the default back from a server that is disabled or that no node can take, because nobody would see it fail. */
+export async function declineUntriedInstall(invocation: ServerInvocation, server: Server): Promise<Server> {
+  const { terminal, client, name } = invocation
+  const isIdle = server.disabled || (server.replicas.length === 0 && server.pending?.blocked === true)
+  const isUntried = uploadKeysOf(server.definition ?? {})?.['install'] === true && !server.package?.dependencies
+  if (!isIdle || !isUntried || !hasDefaultInstall(invocation) || !(await mayInvoke(client, serverUpdate))) return server
+  const changed = await client.call(serverUpdate, { name, package: { install: false }, force: true })
+  sayDeclined(terminal, name, 'no node can try an install now')
+  return changed
+}
+
+export function sayDeclined(terminal: Terminal, name: string, why: string): void {
+  const advice = 'to install its dependencies once instead, use --install'
+  say(terminal, `server ${name} runs uv on each node, because ${why}; ${advice}`)
 }
 
 /** Returns the server without its install. Throws that install's error if the server fails that way too. */

@@ -14,7 +14,7 @@ import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { say, warn } from '../../printers/terminal.ts'
-import { obstacleToFallback } from './install-fallback.ts'
+import { obstacleToFallback, sayDeclined } from './install-fallback.ts'
 import { factsOf } from './server-defaults.ts'
 import type { ServerInvocation } from './server.ts'
 import { percentages, transfer } from '../../transfer.ts'
@@ -87,8 +87,7 @@ async function withSafeDefault<Given extends Entry>(invocation: ServerInvocation
 }
 
 function declineInstall<Given extends Entry>({ terminal, name }: ServerInvocation, given: Given, why: string): Given {
-  const advice = 'to install its dependencies once instead, use --install'
-  say(terminal, `server ${name} runs uv on each node, because ${why}; ${advice}`)
+  sayDeclined(terminal, name, why)
   return { ...given, package: { ...packageOf(given), install: false } }
 }
 

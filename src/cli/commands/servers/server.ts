@@ -36,7 +36,7 @@ import {
   warningsOf,
 } from '../../printers/server-printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
-import { hasDefaultInstall, startWithoutInstall } from './install-fallback.ts'
+import { declineUntriedInstall, hasDefaultInstall, startWithoutInstall } from './install-fallback.ts'
 import { checkSecondProcess } from './questions-fallback.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
@@ -292,7 +292,7 @@ export async function awaitStart(
   for (const warning of changed.warnings) warn(terminal, warning)
   if (!options.wait || changed.disabled) {
     sayNotes(invocation, changed)
-    return reportState(invocation, state, changed)
+    return reportState(invocation, state, options.wait ? await declineUntriedInstall(invocation, changed) : changed)
   }
   say(terminal, `server ${name} is ${state}; waiting for it to start`)
   const { server: installed, failed } = await followInstall(invocation, changed)
@@ -310,7 +310,7 @@ export async function awaitStart(
   let server = failed === null ? await settled(invocation) : installed
   if (hasDefaultInstall(invocation) && !serves(server) && server.install?.error)
     server = await startWithoutInstall(invocation, server, server.install)
-  server = await checkSecondProcess(invocation, server)
+  server = await checkSecondProcess(invocation, await declineUntriedInstall(invocation, server))
   invocation.report(server, () => printServers(terminal, [server]))
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
   sayNotes(invocation, server)
