@@ -63,6 +63,10 @@ function files(deleted: string[]) {
         process.holdsFileLock = !process.link.env?.HIDES_LOCK
         return 'rows'
       },
+      lockOwnFile: () => ((process.holdsFileLock = true), 'locked'),
+      bind() {
+        throw new Error('docker: bind 0.0.0.0:8080: address already in use')
+      },
       summarize: () => 'summary',
     }
     const subscribed = new Set()
@@ -73,6 +77,7 @@ function files(deleted: string[]) {
       Object.keys(tools).filter((name) => name !== 'summarize' || process.clientCapabilities.sampling)
     return {
       tools: { ...tools, begin: () => (tasks.add('t1'), { task: { taskId: 't1', status: 'working' } }) },
+      stopMs: Number(process.link.env?.STOP_MS ?? 5),
       capabilities: { tools: {}, logging: {}, completions: {}, resources: { subscribe: true } },
       methods: {
         'tools/list': () => ({ tools: listed().map((name) => ({ name, inputSchema: { type: 'object' } })) }),
@@ -481,9 +486,42 @@ describe('a stateless server', () => {
       expect(await problems()).toEqual([])
       const bob = await office.connect('bob', { capabilities: { sampling: {} } })
       expect(await bob.call('query')).toMatch(/^failed: .*questions=false --force/s)
-      expect(await problems()).toEqual([expect.stringMatching(/failed on a lock.*questions=false --force/)])
+      expect(await problems()).toEqual([expect.stringMatching(/failed on a file lock.*questions=false --force/)])
       await office.cluster.time.sleep(310_000)
       expect(await problems()).toEqual([])
+    }))
+
+  it('makes later calls wait too, while the process that has the lock is exiting', () =>
+    scenario({ ...stateless, env: { STOP_MS: '1000' } }, async (office) => {
+      const plain = await office.connect('cy', { capabilities: {} })
+      await (await office.connect('ann')).call('query')
+
+      const calls = [0, 30, 400].map((ms) => office.cluster.time.sleep(ms).then(() => plain.call('query')))
+      expect(await Promise.all(calls)).toEqual(['rows', 'rows', 'rows'])
+    }))
+
+  it.each([
+    ['ten seconds', false, 11_000],
+    ['not at all, once it has such a lock too', true, 1000],
+  ])('waits for a busy process with a lock of its own: %s', (_how, hasOwnLock, limitMs) =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = [await office.connect('ann'), await office.connect('cy', { capabilities: {} })]
+      if (hasOwnLock) await plain.call('lockOwnFile')
+      await ann.call('lockOwnFile')
+      const running = ann.call('wait', { ms: 25_000 })
+      await office.cluster.time.sleep(500)
+      const began = office.cluster.time.elapsed
+      expect(await plain.call('pid')).toMatch(/^n\d \d+$/)
+      expect(office.cluster.time.elapsed - began).toBeLessThan(limitMs)
+      expect(await running).toBe('waited')
+    }),
+  )
+
+  it("reports no problem for another program's port", () =>
+    scenario(stateless, async (office) => {
+      await (await office.connect('ann')).call('pid')
+      expect(await (await office.connect('cy', { capabilities: {} })).call('bind')).toMatch(/^failed: /)
+      expect((await office.show()).problems).toEqual([])
     }))
 
   it('leaves a process without a lock alone when the main one first runs a tool', () =>

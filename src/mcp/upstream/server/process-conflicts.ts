@@ -14,11 +14,11 @@ import { toolNameOf } from '../../routing/demand.ts'
 import { formsOnly } from '../connection/answer-abilities.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import { failureTextOf, withFailureNote } from '../connection/refused-questions.ts'
-import { notSent } from '../connection/unanswered.ts'
 import type { AnsweringProcesses } from './answering-processes.ts'
 import { timeOf } from './call-time.ts'
-import type { Sending } from './connection-loop.ts'
+import type { ConnectionLoop, Sending } from './connection-loop.ts'
 import { answeringOwner } from './owners.ts'
+import type { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
 
 export class ProcessConflicts {
@@ -26,6 +26,8 @@ export class ProcessConflicts {
   readonly #answering: AnsweringProcesses
   /** The tools and other methods that have succeeded in this main process, which so has any lock that they need. */
   #proven = { process: '', names: new Set<string>() }
+  /** A process that is being ended keeps its lock until it has exited. */
+  readonly #exits = new Map<ServerProcess, Promise<void>>()
   #reportedUntil = -Infinity
 
   constructor(host: ServerUpstreams, answering: AnsweringProcesses) {
@@ -35,7 +37,7 @@ export class ProcessConflicts {
 
   get problems(): string[] {
     const isRecent = this.#host.options.clock.monotonic() < this.#reportedUntil
-    return isRecent ? [`a call has failed on a lock or a port, and ${this.#advice}`] : []
+    return isRecent ? [`a call has failed on a file lock, and ${this.#advice}`] : []
   }
 
   /** Starts a process beside the main one, and ends it again. Resolves with the cause if that fails twice. */
@@ -52,10 +54,10 @@ export class ProcessConflicts {
     const name = toolNameOf(call) ?? call.method
     const exits = names.has(name) ? [] : this.#endLockHolders()
     if (exits.length > 0) {
-      const { clock, latest, server } = options
-      const waited = await within(Promise.all(exits), { clock, ms: timeOf(call, latest()), cancelled })
+      // The lock may be that process's own, so the call is sent even if the process is still busy.
+      const ms = Math.min(exitWaitMs, timeOf(call, options.latest()) / 2)
+      await within(Promise.all(exits), { clock: options.clock, ms, cancelled })
       if (cancelled.aborted) return { kind: 'cancelled' }
-      if (waited === 'late') return notSent(server.name, 'timed out waiting for the running calls of its other process')
     }
     const outcome = await send()
     if (outcome.kind === 'result' && failureTextOf(outcome) === '' && names.size < provenMax) names.add(name)
@@ -68,7 +70,9 @@ export class ProcessConflicts {
   withAdvice(call: Call, outcome: Outcome): Outcome {
     const { main, members, options } = this.#host
     if (members.size + Number(main.isUsed) < 2 || !lockConflict.test(failureTextOf(outcome))) return outcome
-    this.#reportedUntil = options.clock.monotonic() + reportedMs
+    // A tool may only be passing on the error of another program.
+    const isConfirmed = [main, ...members].some((each) => this.#holdsLock(each))
+    if (isConfirmed) this.#reportedUntil = options.clock.monotonic() + reportedMs
     return withFailureNote(outcome, call, `Note: ${this.#advice}`, 'quorate/processConflict')
   }
 
@@ -77,13 +81,21 @@ export class ProcessConflicts {
     return `this server has a further process for clients that can answer questions; if it allows only one, run: ${command}`
   }
 
+  /** Returns the exits to wait for. A main process that has a lock already either has the disputed one, or its own. */
   #endLockHolders(): Promise<void>[] {
-    const { members, options } = this.#host
-    return [...members]
-      .filter(
-        ({ wasCalled, mayRunTask, pid }) => wasCalled && !mayRunTask && pid && options.programs.holdsFileLock(pid),
-      )
-      .map((process) => this.#answering.endOne(process))
+    const { main, members } = this.#host
+    const holders = [...members].filter((each) => each.wasCalled && !each.mayRunTask && this.#holdsLock(each))
+    for (const process of holders.length === 0 || this.#holdsLock(main) ? [] : holders) {
+      if (this.#exits.has(process)) continue
+      const exit = this.#answering.endOne(process).finally(() => this.#exits.delete(process))
+      this.#exits.set(process, exit)
+    }
+    return [...this.#exits.values()]
+  }
+
+  #holdsLock({ loop }: { readonly loop: ConnectionLoop }): boolean {
+    const pid = loop.connection?.pid
+    return typeof pid === 'number' && this.#host.options.programs.holdsFileLock(pid)
   }
 
   async #startOnce(): Promise<string | null> {
@@ -103,6 +115,7 @@ export class ProcessConflicts {
 
 /** Beyond that many tools, the node only looks for locks more often. */
 const provenMax = 1000
+const exitWaitMs = 10_000
 const reportedMs = 300_000
 
 /** A port, and the locks of DuckDB, LevelDB, RocksDB and Chromium. Those of a database server are no such conflict. */
