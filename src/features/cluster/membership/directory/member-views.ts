@@ -69,7 +69,8 @@ function describe(
   { sources, listed, seen }: Known,
 ): Pick<MemberView, 'addresses' | 'generation' | 'labels' | 'capacity' | 'version' | 'startedAt'> {
   const { state } = sources.gossip.published(id)
-  const generation = id === sources.self ? sources.generation : (seen?.generation ?? listed?.generation ?? 0)
+  const known = Math.max(seen?.generation ?? listed?.generation ?? 0, sources.linkedGeneration?.(id) ?? 0)
+  const generation = id === sources.self ? sources.generation : known
   const of = (name: 'http' | 'peer' | 'raft'): string =>
     state.get(`address.${name}`) ?? (name === 'peer' ? seen?.address : undefined) ?? listed?.addresses[name] ?? ''
   const labels = [...state].flatMap(([key, value]) =>

@@ -70,7 +70,7 @@ describe('the view of members', () => {
     [2, 'left'],
   ])('shows a node whose generation 2 has left, and whose generation %d has a link, as %s', (linked, status) => {
     const given = sources({ gossiped: { n2: { status: 'left', generation: 2 } }, learners: ['n2'] })
-    expect(memberViews({ ...given, linkedGeneration: () => linked })[1]?.status).toBe(status)
+    expect(memberViews({ ...given, linkedGeneration: () => linked })[1]).toMatchObject({ status, generation: linked })
   })
 
   it('lists every node known to gossip, Raft or the directory by id, except removed ones that are gone', () => {
