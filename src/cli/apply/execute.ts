@@ -107,7 +107,7 @@ export class Execution {
       for (const warning of (await client.call(workflowApply, input)).warnings) warn(declaration.locate(warning))
     } else {
       const { rolloutId } = await client.call(serverApply, {
-        ...serverInput(declaration),
+        ...serverInput(declaration, this.#plan.defaultInstalls.has(name)),
         ifRevision: Number(version),
         owner,
       })

@@ -52,6 +52,7 @@ export type Plan = Intent & {
   readonly toRelease: readonly ManagedObject[]
   readonly steps: readonly Step[]
   readonly versions: Survey['versions']
+  readonly defaultInstalls: ReadonlySet<string>
   readonly settingsRevision: number
 }
 
@@ -165,6 +166,7 @@ export async function makePlan(
     ],
     steps,
     versions: survey.versions,
+    defaultInstalls: survey.defaultInstalls,
     settingsRevision: survey.settingsRevision,
   }
 }

@@ -10,9 +10,11 @@ import { settingsShow, settingsUpdate } from '../../features/settings/operations
 import { workflowShow, workflowValidate } from '../../features/workflows/api/operations.ts'
 import { isSetting, sectionOfObject, type ManagedKind, type ManagedObject } from '../../model/cluster/managed.ts'
 import { OperatingError, type ErrorCode } from '../../model/operating-error.ts'
+import { defaultInstallNote, withInstallKey } from '../../model/server/server-defaults.ts'
 import { serverKeys, type KeyRule } from '../../model/server/server-keys.ts'
 import { isLostFile, nodeOfFile, type SettingSection } from '../../model/cluster/settings.ts'
 import { sameValue } from '../../std/same-value.ts'
+import { getsDefaultInstall } from '../commands/servers/server-defaults.ts'
 import { keysBetween, settingChange, updateFields, type Change } from './change.ts'
 import { workflowProblemText, type Declaration } from './declarations.ts'
 import { problemsOf, type Findings } from './findings.ts'
@@ -49,6 +51,8 @@ export class Survey {
   readonly versions = new Map<string, number | string>()
   /** Declarations that a node's file has too, with the same value. The cluster stores nothing for them. */
   readonly inFiles = new Set<Declaration>()
+  /** The new servers that get an install although their files do not ask for one. */
+  readonly defaultInstalls = new Set<string>()
   settings: SettingsMove = { before: {}, after: {}, changedPolicies: [] }
   settingsRevision = 0
   readonly #client: Client
@@ -119,7 +123,9 @@ export class Survey {
     for (const declaration of this.#of('server'))
       await this.attempt(declaration.locate, async () => {
         const { name, locate, value } = declaration
-        const outcome = await this.#client.call(serverApply, { ...serverInput(declaration), ...this.#dryRun })
+        const installs = !views.has(name) && (await getsDefaultInstall(this.#client, value))
+        if (installs) this.defaultInstalls.add(name)
+        const outcome = await this.#client.call(serverApply, { ...serverInput(declaration, installs), ...this.#dryRun })
         const { action, plan, revision, defaults, warnings } = outcome
         for (const warning of warnings) this.#findings.warn(`server ${name}: ${warning}`)
         const groups = [value['groups'] ?? []].flat() as string[]
@@ -131,7 +137,7 @@ export class Survey {
         const view = views.get(name)
         if (action !== 'none') {
           for (const group of groups) this.joinedGroups.add(group)
-          const notes = defaults.map(withKeysForFlags)
+          const notes = [...(installs ? [defaultInstallNote] : []), ...defaults].map(withKeysForFlags)
           this.changes.push({ kind: 'server', name, action, ...updateFields(plan), affects: null, notes })
           this.inner.push({ kind: 'server', name, action, changesAccess })
         } else if (view?.rollout.status === 'running' || view?.rollout.status === 'paused')
@@ -235,8 +241,8 @@ export class Survey {
   }
 }
 
-export function serverInput({ name, value: { state, ...entry } }: Declaration): ServerInput {
-  return { name, entry, state: state as ServerInput['state'] }
+export function serverInput({ name, value: { state, ...entry } }: Declaration, installs = false): ServerInput {
+  return { name, entry: installs ? withInstallKey(entry, true) : entry, state: state as ServerInput['state'] }
 }
 
 type ServerInput = { name: string; entry: Record<string, unknown>; state: 'stateless' | 'stateful' | undefined }
@@ -261,5 +267,6 @@ function withKeysForFlags(note: string): string {
     .replace(/use --replicas.*/, 'set placement.replicas')
     .replace('--no-package', '"package: false"')
     .replace('--no-install', '"install: false" under package')
+    .replace('use --install', 'write "install: true" under package')
     .replace('--install', 'package.install')
 }

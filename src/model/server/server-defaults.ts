@@ -78,17 +78,7 @@ export function newServerDefaults(
   if (packaging === true) offer('package', true)
   else if (packaging !== false && entry['package'] === undefined)
     notes.push(`runs its launcher on each node, as with --no-package, because ${packaging}`)
-  const uploaded = uploadKeysOf(entry)
-  if (uploaded !== null && uploaded['install'] === undefined && featureLevel >= levelOf.uploadInstalls) {
-    const installing = installDefaultOf(entry)
-    if (installing === true) {
-      keys['package'] = { ...uploaded, install: true }
-      notes.push('has its dependencies installed once, for all nodes; to run uv on each node, use --no-install')
-    } else if (installing !== false)
-      notes.push(`runs uv on each node, so a failover needs the package index, because --install ${installing}`)
-  }
-  if (uploaded !== null && featureLevel < levelOf.uploadInstalls && installDefaultOf(entry) === true)
-    notes.push(`runs uv on each node, because --install needs feature level ${levelOf.uploadInstalls}`)
+  notes.push(...installNotes(entry, featureLevel))
   const hosts = guards && featureLevel >= levelOf.sandbox ? withNamedHosts(entry, guards) : undefined
   if (hosts?.sandbox) keys['sandbox'] = hosts.sandbox
   const hostNotes = hosts?.notes ?? []
@@ -129,6 +119,40 @@ export function newServerDefaults(
   else if (!isSingle) notes.push('gets one replica; for more, use --replicas N or --replicas all')
   return { keys, notes, hostNotes }
 }
+
+/**
+ * An install is stricter than `uv run`, so it is never among these keys. Only the CLI makes it a default, because it can
+ * take a failed one back (install-fallback.ts).
+ */
+function installNotes(entry: Entry, featureLevel: number): string[] {
+  const installing = leavesInstallOpen(entry) && installDefaultOf(entry)
+  if (installing === false) return []
+  if (featureLevel < levelOf.uploadInstalls)
+    return installing === true
+      ? [`runs uv on each node, because --install needs feature level ${levelOf.uploadInstalls}`]
+      : []
+  const more =
+    installing === true ? '; to install its dependencies once, use --install' : `, because --install ${installing}`
+  return [`runs uv on each node, so a failover needs the package index${more}`]
+}
+
+/** Whether the entry has an upload, and neither asks for an install nor declines it. */
+export function leavesInstallOpen(entry: Entry): boolean {
+  const keys = uploadKeysOf(entry)
+  return keys !== null && keys['install'] === undefined
+}
+
+/** Whether the CLI would give a new server with this entry an install. */
+export function suitsDefaultInstall(entry: Entry): boolean {
+  return leavesInstallOpen(entry) && installDefaultOf(entry) === true
+}
+
+export function withInstallKey<Given extends Entry>(entry: Given, install: boolean): Given {
+  return { ...entry, package: { ...uploadKeysOf(entry), install } }
+}
+
+export const defaultInstallNote =
+  'has its dependencies installed once, for all nodes; to run uv on each node, use --no-install'
 
 /** Writing the key, even with its default, has the node ask a long tool for progress. Every release accepts it. */
 export function progressDefault({ timeoutMaxMs }: Entry): { timeoutMaxMs?: number } {

@@ -18,9 +18,21 @@ it('exports that a server has declined the install, so that apply gives the same
     await cluster.admin('PUT /servers/copy', { entry })
     expect((await cluster.admin('GET /servers/copy')).definition.package).toEqual({ upload: digest })
 
-    await cluster.admin('PUT /servers/new', { entry: definition })
+    await cluster.admin('PUT /servers/new', { entry: { ...definition, package: { upload: digest, install: true } } })
     const changed = await cluster.admin('PUT /servers/new', { entry: { ...definition, args: ['run', './app.sh'] } })
     expect(changed.defaults.join()).toContain('no longer has its dependencies installed once')
+  }))
+
+it('installs nothing for a request that does not ask for it, as one of an older CLI', () =>
+  onFourNodes(1, async ({ cluster }) => {
+    const headers = { 'content-type': 'application/octet-stream' }
+    const { digest } = await cluster.admin('POST /packages', archiveOf({ release: '1' }), { headers })
+    const entry = { command: 'uv', args: ['run', 'app'], package: { upload: digest } }
+    const added = await cluster.admin('POST /servers', { name: 'posted', state: 'unknown', ...entry })
+    const put = await cluster.admin('PUT /servers/put', { entry })
+    for (const { defaults } of [added, put]) expect(defaults.join()).toMatch(/runs uv on each node.*use --install/)
+    for (const name of ['posted', 'put'])
+      expect((await cluster.admin(`GET /servers/${name}`)).definition.package).toEqual({ upload: digest })
   }))
 
 it.each(seedsOf(bySuite(2, 60)))('runs each version with its own dependencies on every node: seed %i', (seed) =>

@@ -3,7 +3,7 @@ import { parseServerEntry } from '../../../src/config/server-entry.ts'
 import { withKeptDefaults } from '../../../src/model/server/kept-defaults.ts'
 import { levelNeededBy } from '../../../src/model/server/key-levels.ts'
 import { readProjectCommand } from '../../../src/model/server/project-command.ts'
-import { newServerDefaults } from '../../../src/model/server/server-defaults.ts'
+import { newServerDefaults, suitsDefaultInstall } from '../../../src/model/server/server-defaults.ts'
 
 const upload = 'a'.repeat(64)
 const facts = { featureLevel: 12, authentication: false }
@@ -62,17 +62,21 @@ describe('package.install', () => {
   const defaults = (entry: object, featureLevel = 12) => newServerDefaults(entry, 'unknown', { ...facts, featureLevel })
   const parse = (entry: object) => parseServerEntry('s', entry, { env: {}, allowEnv: [] }).server
 
-  it('is the default only for uv run, and only from feature level 12', () => {
-    expect(defaults(entryOf('uv run a.py')).keys.package).toEqual({ upload, install: true })
-    expect(defaults(entryOf('uv run a.py'), 11).keys).not.toHaveProperty('package')
+  it("is advised, but is never among a node's defaults", () => {
+    expect(defaults(entryOf('uv run a.py')).keys).not.toHaveProperty('package')
+    expect(defaults(entryOf('uv run a.py')).notes.join()).toMatch(/runs uv on each node.*use --install/)
     expect(defaults(entryOf('uv run a.py'), 11).notes.join()).toContain('--install needs feature level 12')
+  })
+
+  it("is the CLI's default only for uv run", () => {
+    expect(suitsDefaultInstall(entryOf('uv run a.py'))).toBe(true)
     for (const entry of [
       entryOf('python a.py'),
       entryOf('node a.js'),
       entryOf('uv run a.py', { package: { upload, install: false } }),
       entryOf('uv run a.py', { package: undefined }),
     ])
-      expect(defaults(entry).keys).not.toHaveProperty('package')
+      expect(suitsDefaultInstall(entry)).toBe(false)
   })
 
   it.each([
@@ -86,16 +90,15 @@ describe('package.install', () => {
     [entryOf('uv run ./start.sh'), 'a shell'],
     [entryOf('uv run bash start'), 'a shell'],
   ])('leaves a uv run that it does not understand as it is, and says why: %#', (entry, cause) => {
-    const { keys, notes } = defaults(entry)
-    expect(keys).not.toHaveProperty('package')
-    expect(notes.join()).toMatch(new RegExp(`runs uv on each node.*${cause}`))
+    expect(suitsDefaultInstall(entry)).toBe(false)
+    expect(defaults(entry).notes.join()).toMatch(new RegExp(`runs uv on each node.*${cause}`))
   })
 
   it.each([
     ['keeps it', { upload, install: true }, {}, true],
     ['keeps its absence', { upload }, {}, undefined],
     ['may decline it', { upload, install: true }, { install: false }, false],
-    ['gets the default with its first upload', undefined, {}, true],
+    ['gets none with its first upload', undefined, {}, undefined],
   ])('a replacement %s', (_, stored, given, install) => {
     const entry = entryOf('uv run a.py', { package: { upload: 'b'.repeat(64), ...given } })
     const replacement = { entry, stored: entryOf('uv run a.py', { package: stored }), state: undefined }

@@ -1,11 +1,11 @@
 /**
  * An install is stricter than `uv run`: it gets few of the entry's variables, needs a recent uv, and has a size limit.
- * So if a new server has its install only by default, and that fails, the CLI tries the command as the user wrote it.
+ * So only the CLI gives it to a new server by default, and if it fails, tries the command as the user wrote it.
  * If that fails too, the install is switched on again. Otherwise the user's next upload would silently lack it.
  */
 import { serverUpdate, serves, type serverShow } from '../../../features/servers/management/operations.ts'
 import type { InstallView } from '../../../features/servers/packages/operations.ts'
-import { uploadKeysOf } from '../../../model/server/server-defaults.ts'
+import { leavesInstallOpen, uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { onward } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
@@ -17,10 +17,9 @@ import type { ServerInvocation } from './server.ts'
 
 type Server = View<typeof serverShow.output>
 
-/** Whether the server is new, and its entry has left it to the cluster to decide on an install. */
+/** Whether the server is new, and its entry has left it to the CLI to decide on an install. */
 export function hasDefaultInstall({ newEntry = {} }: ServerInvocation): boolean {
-  const keys = uploadKeysOf(newEntry)
-  return keys !== null && keys['install'] === undefined
+  return leavesInstallOpen(newEntry)
 }
 
 /** Why `server add` could not take a failed install back, and so declines that default. Null if it could. */

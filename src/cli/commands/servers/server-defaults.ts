@@ -5,7 +5,7 @@
 import type { ApiClient } from '../../../api/client/client.ts'
 import { clusterStatus } from '../../../features/observability/status/operations.ts'
 import { authWhoami } from '../../../features/security/access/operations.ts'
-import { serverAdd, serverShow } from '../../../features/servers/management/operations.ts'
+import { serverAdd, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refersToPackage, withRelativePackagePaths } from '../../../model/server/package.ts'
@@ -14,8 +14,10 @@ import {
   hasUserVolumesKey,
   hostsNamedBy,
   isCommand,
+  leavesInstallOpen,
   newServerDefaults,
   progressDefault,
+  suitsDefaultInstall,
   userVolumeKeys,
   withoutOptOut,
   type ClusterFacts,
@@ -28,6 +30,7 @@ import { askChoice } from '../../question.ts'
 import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
+type Caller = Pick<ApiClient, 'call'>
 type Invocation = {
   readonly client: ApiClient
   readonly terminal: Terminal
@@ -60,7 +63,15 @@ export async function addWithDefaults(
   return { ...added, defaults: notes.map((note) => `server ${name} ${note}`) }
 }
 
-export async function factsOf(client: ApiClient): Promise<ClusterFacts> {
+/** Whether a new server with this entry gets an install without asking for one. See install-fallback.ts. */
+export async function getsDefaultInstall(client: Caller, entry: Entry): Promise<boolean> {
+  if (!leavesInstallOpen(entry) || entry['disabled'] === true) return false
+  const { commandOf } = await import('../../../config/server-entry.ts')
+  if (!suitsDefaultInstall({ ...entry, ...commandOf(entry) })) return false
+  return (await factsOf(client)).featureLevel >= levelOf.uploadInstalls && mayInvoke(client, serverUpdate)
+}
+
+export async function factsOf(client: Caller): Promise<ClusterFacts> {
   const { authentication, operations } = await client.call(authWhoami, {})
   // If the role may not read the feature level, assume the newest. An older cluster then refuses the request.
   const mayRead = !authentication || operations.includes(clusterStatus.name)
@@ -68,7 +79,7 @@ export async function factsOf(client: ApiClient): Promise<ClusterFacts> {
   return { authentication, featureLevel }
 }
 
-export async function mayInvoke(client: ApiClient, { name }: { readonly name: string }): Promise<boolean> {
+export async function mayInvoke(client: Caller, { name }: { readonly name: string }): Promise<boolean> {
   const { authentication, operations } = await client.call(authWhoami, {})
   return !authentication || operations.includes(name)
 }

@@ -17,12 +17,20 @@ import {
 } from '../../../features/servers/management/operations.ts'
 import { namesLoopback } from '../../../model/hosts.ts'
 import { serverFreeNames } from '../../../features/security/trust/operations.ts'
+import { defaultInstallNote, withInstallKey } from '../../../model/server/server-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, printJsonText } from '../../printers/printers.ts'
-import { addWithDefaults, bundleEntryFor, isolationWithVolume, namedHostsFlag, withAnswer } from './server-defaults.ts'
+import {
+  addWithDefaults,
+  getsDefaultInstall,
+  bundleEntryFor,
+  isolationWithVolume,
+  namedHostsFlag,
+  withAnswer,
+} from './server-defaults.ts'
 import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
 import { isBundleFile } from './server-file.ts'
 import {
@@ -172,9 +180,11 @@ async function headroom({ terminal, client, report }: ServerInvocation): Promise
 }
 
 async function add(invocation: ServerInvocation): Promise<void> {
-  const { terminal } = invocation
+  const { terminal, client, name } = invocation
   const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
-  const { defaults, ...added } = await addWithDefaults(invocation, input)
+  const installs = await getsDefaultInstall(client, input)
+  const { defaults, ...added } = await addWithDefaults(invocation, installs ? withInstallKey(input, true) : input)
+  if (installs) say(terminal, `server ${name} ${defaultInstallNote}`)
   for (const note of defaults) say(terminal, note)
   await awaitStart({ ...invocation, newEntry: input }, 'registered', added)
 }

@@ -157,13 +157,11 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
       {fields.package === 'upload' && <ArchiveField form={form} />}
       {field('package.install', {
         label: 'Dependencies',
-        hint: 'From uv.lock, a script’s metadata, requirements.txt or package-lock.json.',
+        hint: 'From uv.lock, a script’s metadata, requirements.txt or package-lock.json. Recommended for uv run.',
         options: {
-          '': isNew
-            ? 'Default: install them for uv run'
-            : !fieldsOf(before)['package.install'] && 'Do not install them',
+          '': !fieldsOf(before)['package.install'] && 'Do not install them',
           true: 'Install them once, for all nodes',
-          false: (isNew || Boolean(fieldsOf(before)['package.install'])) && 'Do not install them',
+          false: Boolean(fieldsOf(before)['package.install']) && 'Do not install them',
         },
       })}
       <Columns>
@@ -213,7 +211,9 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
           {field('sandbox.allowHosts', { label: 'Allowed hosts', isList: true, placeholder: 'api.example.org' })}
           {field('sandbox.read', { label: 'Paths to read', isList: true, hint: pathsHint })}
           {field('sandbox.write', { label: 'Paths to write', isList: true, hint: pathsHint })}
-          {(isNew || fields.package === 'true' || fields['package.install'] === 'true') &&
+          {((isNew && fields.package !== 'upload') ||
+            fields.package === 'true' ||
+            fields['package.install'] === 'true') &&
             field('package.installHosts', {
               label: 'Hosts for the install',
               isList: true,

@@ -1,10 +1,18 @@
 /** Handles the operations that write and read a server's entry as a whole, as a file has it. */
 import type { z } from 'zod'
 import { commandOf, parseServerEntry } from '../../../config/server-entry.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { withKeptDefaults } from '../../../model/server/kept-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
-import { isCommand, newServerDefaults, uploadKeysOf, type ClusterFacts } from '../../../model/server/server-defaults.ts'
+import {
+  isCommand,
+  newServerDefaults,
+  suitsDefaultInstall,
+  uploadKeysOf,
+  withInstallKey,
+  type ClusterFacts,
+} from '../../../model/server/server-defaults.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
@@ -67,10 +75,10 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
 
 const installOf = (entry: Entry): unknown => uploadKeysOf(entry)?.['install']
 
-/** The stored entry only lacks the key. As the entry of a new server, it would get the default. */
-function withDeclinedInstall(entry: Entry, facts: ClusterFacts): Entry {
-  const offered = uploadKeysOf(newServerDefaults({ ...entry, ...commandOf(entry) }, 'unknown', facts).keys)
-  return offered === null ? entry : { ...entry, package: { ...offered, install: false } }
+/** The stored entry only lacks the key. As the entry of a new server, `apply` would give it the default. */
+function withDeclinedInstall(entry: Entry, { featureLevel }: ClusterFacts): Entry {
+  const isDeclined = featureLevel >= levelOf.uploadInstalls && suitsDefaultInstall({ ...entry, ...commandOf(entry) })
+  return isDeclined ? withInstallKey(entry, false) : entry
 }
 
 async function add({ changes, facts }: WholeEntryParts, given: Given, context: OperationContext): Promise<Applied> {
