@@ -10,7 +10,8 @@ import { probeSandbox } from '../../process/sandbox/support.ts'
 import { assert } from '../../std/assert.ts'
 import { realClock } from '../../std/clock.ts'
 import { machineLimits } from '../../std/os/machine-limits.ts'
-import { cpuWaitMs, holdsFileLock } from '../../std/os/process-tree.ts'
+import { watchLocksAndPorts } from '../../std/os/locks-and-ports.ts'
+import { cpuWaitMs } from '../../std/os/process-tree.ts'
 import { httpLinks } from './http/http-links.ts'
 import type { Programs } from './programs.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
@@ -32,7 +33,7 @@ export function realPrograms(dataDir: string | null): Programs {
     foreseeFailure: (link) => (process.platform === 'win32' ? null : foreseeSpawnFailure(link)),
     records,
     kill: (server) => records.groupsOf(server).forEach((group) => signalGroup(group, 'SIGKILL')),
-    holdsFileLock,
+    watchLocksAndPorts,
     resources,
     machineMemory: () => machineLimits().bytes,
     cpuWaitMs,

@@ -33,6 +33,8 @@ export function listsForAnsweringClients(server: Definition): boolean {
   return sharesUntilAsked(server) || (server.questions === true && isAutomatic)
 }
 
+export const cannotAskEffect = 'cannot ask its users questions, and a tool may act without its usual confirmation'
+
 /** One sentence on a server that `cannotAsk`, without its subject. */
 export function cannotAskNote(server: Definition): string {
   const remedy = server.volume

@@ -6,14 +6,17 @@ export type ReadFile = (file: string) => string
 /** These files report no size, for which `readFileSync` would allocate anew each time. */
 const buffer = Buffer.allocUnsafeSlow(8192)
 
-/** Empty if it cannot be read. Only for ASCII content. */
-export function readKernelFile(file: string): string {
+/** Empty if it cannot be read. Only for ASCII content. It stops after a part that `isLast`. */
+export function readKernelFile(file: string, isLast?: (part: string) => boolean): string {
   let descriptor: number | undefined
   try {
     descriptor = openSync(file, 'r')
     let text = ''
-    for (let bytes = readSync(descriptor, buffer); bytes > 0; bytes = readSync(descriptor, buffer))
-      text += buffer.toString('latin1', 0, bytes)
+    for (let bytes = readSync(descriptor, buffer); bytes > 0; bytes = readSync(descriptor, buffer)) {
+      const part = buffer.toString('latin1', 0, bytes)
+      text += part
+      if (isLast?.(part)) break
+    }
     return text
   } catch {
     return ''

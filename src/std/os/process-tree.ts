@@ -15,13 +15,6 @@ export function processTree(root: number): number[] {
   return pids
 }
 
-/** Whether the process or a descendant has an exclusive lock on a file. Reading /proc/locks would block for longer. */
-export function holdsFileLock(root: number): boolean {
-  return processTree(root).some((pid) =>
-    namesIn(`${pid}/fdinfo`).some((file) => /^lock:.* WRITE /m.test(readKernelFile(`/proc/${pid}/fdinfo/${file}`))),
-  )
-}
-
 /** Empty if the process has ended or the system has no /proc. */
 export function readProc(file: string): string {
   try {
@@ -36,7 +29,7 @@ export function threadsOf(pid: number): string[] {
   return namesIn(`${pid}/task`)
 }
 
-function namesIn(folder: string): string[] {
+export function namesIn(folder: string): string[] {
   try {
     return readdirSync(`/proc/${folder}`)
   } catch {

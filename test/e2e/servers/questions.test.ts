@@ -30,6 +30,10 @@ it('takes the default back, with a warning, from a new server that allows only o
   expect(added).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
   expect(JSON.parse(added.stdout)).toMatchObject({ isServing: true, notes: [expect.stringContaining('cannot ask')] })
   expect(JSON.parse((await add('asked', '--set', 'questions=true')).stdout).definition.questions).toBe(true)
+  const problems = async () => JSON.parse((await quorate('server', 'show', 'asked', '--json')).stdout).problems
+  await expect
+    .poll(problems, { timeout: 60_000 })
+    .toMatchObject([{ message: expect.stringMatching(/allows only one process.*EADDRINUSE.*cannot ask/) }])
 
   const declared = { command: process.execPath, args: await locking(), state: 'stateless' }
   writeFileSync(`${folder}/cluster.json`, JSON.stringify({ mcpServers: { declared } }))

@@ -1,9 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { expect, it, onTestFinished } from 'vitest'
-import { holdsFileLock, processTree } from '../../../src/std/os/process-tree.ts'
+import { processTree } from '../../../src/std/os/process-tree.ts'
 
 it.runIf(process.platform === 'linux')(
   'finds a child that a second thread started, as uv does',
@@ -18,17 +16,3 @@ it.runIf(process.platform === 'linux')(
   },
   60_000,
 )
-
-it.runIf(process.platform === 'linux').each([
-  ['--exclusive', true],
-  ['--shared', false],
-])('tells whether a descendant has an exclusive lock, after flock %s', async (kind, isExclusive) => {
-  const folder = mkdtempSync(`${tmpdir()}/quorate-lock-`)
-  const launcher = spawn('sh', ['-c', `flock ${kind} "$0" sh -c 'echo locked; cat'; true`, `${folder}/lock`])
-  onTestFinished(() => {
-    launcher.stdin.end()
-    rmSync(folder, { recursive: true })
-  })
-  await once(launcher.stdout, 'data')
-  expect(holdsFileLock(launcher.pid)).toBe(isExclusive)
-})

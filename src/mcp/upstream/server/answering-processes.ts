@@ -8,10 +8,11 @@
  * on, each user gets an answering process of their own.
  *
  * The first question is passed on if only one user has ever called the process, and that user keeps the process.
- * Otherwise it is refused (shared-sessions.ts). No call falls back to the main process, where a tool might skip its
- * confirmation. Nothing in an answering process counts as state, so it may stop when it is idle.
+ * Otherwise it is refused (shared-sessions.ts). If a process does not start, its calls fail, because in the main
+ * one a tool might skip its confirmation. Nothing in an answering process counts as state, so it may stop when it is
+ * idle.
  *
- * process-conflicts.ts deals with a server whose processes get in each other's way.
+ * process-conflicts.ts has the one exception: a server that allows only one process.
  */
 import type { SessionId } from '../../../model/ids.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
@@ -45,7 +46,7 @@ export class AnsweringProcesses {
     if (abilities === null) return null
     const holder = this.#holderOf(call)
     if (holder !== undefined) return holder.owner
-    if (call.method === 'resources/unsubscribe') return null
+    if (call.method === 'resources/unsubscribe' || this.#host.conflicts?.hasOneProcess) return null
     const { server, version, account, asking } = this.#host.options
     // The host of an account has only one user.
     const isShared = account === undefined && asking?.has(server.name) !== true
@@ -74,7 +75,7 @@ export class AnsweringProcesses {
   adopt(session: SessionId, client: ClientSession): boolean {
     const { server, node, version, clients, table, links } = this.#host.options
     const abilities = links.era === 'modern' ? null : clients.answerAbilitiesOf(client)
-    if (abilities === null) return false
+    if (abilities === null || this.#host.conflicts?.hasOneProcess) return false
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return true
     const owner = table.usedBy(session, this.#host)?.owner ?? answeringOwner(everybody, abilities, version)
     table.adopt(this.#host, owner, session)

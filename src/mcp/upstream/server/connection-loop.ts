@@ -71,6 +71,8 @@ export type LoopOptions = LoopSettings &
      * calls.
      */
     prepare(connection: McpConnection): Promise<() => void>
+    /** Runs once the connection is ready for a call. An outcome takes the place of the call. */
+    readonly admit?: ((call: Call, cancelled: Signal) => Promise<Outcome | null> | null) | undefined
     /** An attempt or a connection has ended, other than by `close`. */
     lost(loss: Loss): void
   }
@@ -102,6 +104,7 @@ class Attempt {
   start: Start | null = null
   /** Delays it until the wait that the server asked for is over. */
   delay: Timer | null = null
+  startedAt: number | null = null
   isReady = false
   /** Whether a call has had a result, and so may have left state. */
   hasAnswered = false
@@ -140,6 +143,12 @@ export class ConnectionLoop {
   /** The connection that accepts calls, if there is one. */
   get connection(): McpConnection | null {
     return this.#lifecycle.phase === 'ready' ? (this.#attempt?.connection ?? null) : null
+  }
+
+  /** The time since it began to open, without its wait in the queue of starts. */
+  get ageMs(): number {
+    const now = this.#options.clock.monotonic()
+    return now - (this.#attempt?.startedAt ?? now)
   }
 
   /** Whether it is open or opening. */
@@ -199,6 +208,9 @@ export class ConnectionLoop {
         // Calls that wait for the same new process were all made before the client could know of it.
         const wasBroken = this.connection === null && binding?.isBroken(this.process) === true
         const failure = this.connection === null ? await this.#openFor(deadline, cancelled) : null
+        const admitting = this.#options.admit?.(call, cancelled)
+        const objection = admitting && (await admitting)
+        if (objection) return objection
         const checking = this.#options.rights?.check(call)
         const refusal = checking && (await checking)
         if (cancelled.aborted) return { kind: 'cancelled' }
@@ -342,7 +354,8 @@ export class ConnectionLoop {
   }
 
   async #run(attempt: Attempt): Promise<void> {
-    const { server, links, health, pool } = this.#options
+    const { server, links, health, pool, clock } = this.#options
+    attempt.startedAt = clock.monotonic()
     const connection = new McpConnection({
       ...this.#options,
       server: server.name,

@@ -15,7 +15,7 @@
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { cannotAsk, cannotAskNote } from '../../../model/server/questions.ts'
+import { cannotAsk, cannotAskEffect, cannotAskNote } from '../../../model/server/questions.ts'
 import { reasonForCallers } from '../../../model/server/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
@@ -39,6 +39,7 @@ import { HealthProbe } from './health-probe.ts'
 import { isolationOf } from './isolation-of.ts'
 import { mainIdentity } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
+import type { ProcessConflicts } from './process-conflicts.ts'
 import type { HostOptions } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 import { SoleUser } from './sole-user.ts'
@@ -49,6 +50,7 @@ export type MainOptions = HostOptions & {
   /** Whether a client's own connection has a process or a socket. */
   readonly hasSiblings: () => boolean
   readonly answering: Pick<AnsweringProcesses, 'end'> | null
+  readonly conflicts: Pick<ProcessConflicts, 'noteStart' | 'hasOneProcess'> | null
   /** Whether the server's `allow` and `deny` patterns let an entry pass. */
   readonly isListed: (kind: ListKind, name: string) => boolean
   /** `offer` is not filtered yet. */
@@ -76,14 +78,14 @@ export class MainConnection {
     this.#options = options
     this.status = this.#closedStatus(isolationOf(options.server, null), null)
     const definition = options.latest()
+    const note = cannotAsk(definition) ? `Note: server ${definition.name} ${cannotAskNote(definition)}.` : undefined
+    const oneProcessNote = `Note: server ${definition.name} allows only one process, so it ${cannotAskEffect}.`
     this.sessions = new SharedSessions({
       ...options,
       send: (call, sending) => this.#send(call, sending),
       listsChanged: (kinds) => this.markStale(kinds),
       hasSeveralUsers: () => this.#soleUser.hasSeveral,
-      cannotAskNote: cannotAsk(definition)
-        ? `Note: server ${definition.name} ${cannotAskNote(definition)}.`
-        : undefined,
+      cannotAskNote: () => (options.conflicts?.hasOneProcess ? oneProcessNote : note),
     })
     this.loop = new ConnectionLoop({
       ...options,
@@ -282,6 +284,7 @@ export class MainConnection {
         offer,
         isolation: isolationOf(server, connection),
       })
+      this.#options.conflicts?.noteStart(this.loop)
     }
   }
 

@@ -85,7 +85,10 @@ export class PersonalConnections implements Connections {
   }
 
   get listProblems(): readonly string[] {
-    return this.#isInDoubt ? [`${noAccount}; ${whereToLook}`] : []
+    const conflicts = [...this.#processes].flatMap(({ upstream }) =>
+      upstream instanceof ServerUpstreams ? (upstream.conflicts?.problems ?? []) : [],
+    )
+    return [...(this.#isInDoubt ? [`${noAccount}; ${whereToLook}`] : []), ...new Set(conflicts)]
   }
 
   allowed(offer: Offer): Offer {

@@ -1,122 +1,259 @@
 /**
- * A shared server with answering processes may allow only one process, because it has a file lock or a port. It cannot
- * then serve both kinds of callers. The main process comes first, so that callers that cannot answer keep their
- * results, and the operator is told to switch the questions off.
+ * A shared server with answering processes may allow only one process, because it needs a file lock or a port. The rule
+ * is: once the node has seen that, all callers use the main process, as with `questions: false`, and `server show`
+ * reports it. That is the only way in which such a server can serve everybody. It lasts as long as the replica.
  *
- * A server may take its lock only in a call, so that the first process to be called has it. So before the main process
- * first runs a tool, the other processes that hold a file lock end. Where the node cannot see a conflict, they end after
- * a call of the main process has failed on it.
+ * A tool may then skip its confirmation. So the rule never applies to a server that has asked a question, and it needs
+ * one of these signs, which a mere outage does not give:
+ *
+ * - A second process fails to start twice, and either it blames a lock or a port, or the main one has started with one.
+ * - A second process starts with the lock or the port of the main one, which has ended.
+ * - Another process keeps a fixed lock or port that it has taken in a call. The node looks for that before an answering
+ *   process first runs a tool, so that the call need not fail.
+ * - A call fails on a lock or a port that it names, and that another process has.
+ *
+ * Until then the main process comes first, so that callers that cannot answer keep their results. Before it first runs
+ * a tool, the other processes that have taken a lock or a port end.
  */
-import { OperatingError } from '../../../model/operating-error.ts'
+import path from 'node:path'
+import { cannotAskEffect } from '../../../model/server/questions.ts'
+import type { LockOrPort } from '../../../std/os/locks-and-ports.ts'
+import { pause } from '../../../std/pause.ts'
+import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
+import { isBound } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { toolNameOf } from '../../routing/demand.ts'
-import { formsOnly } from '../connection/answer-abilities.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
+import type { McpConnection } from '../connection/mcp-connection.ts'
 import { failureTextOf, withFailureNote } from '../connection/refused-questions.ts'
+import { notSent } from '../connection/unanswered.ts'
 import type { AnsweringProcesses } from './answering-processes.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionLoop, Sending } from './connection-loop.ts'
-import { answeringOwner } from './owners.ts'
+import { trySecondStart } from './second-start.ts'
 import type { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
+import { WatchedProcess } from './watched-process.ts'
 
 export class ProcessConflicts {
   readonly #host: ServerUpstreams
   readonly #answering: AnsweringProcesses
-  /** The tools and other methods that have succeeded in this main process, which so has any lock that they need. */
-  #proven = { process: '', names: new Set<string>() }
+  readonly #watched = new WeakMap<McpConnection, WatchedProcess>()
   /** A process that is being ended keeps its lock until it has exited. */
   readonly #exits = new Map<ServerProcess, Promise<void>>()
-  #reportedUntil = -Infinity
+  /** What has shown that the server allows only one process, masked. */
+  #cause: string | null = null
+  #probing: Promise<string | null> | null = null
+  /** The first main process that has started with a fixed lock or port, and how long a second may take to start. */
+  #fixedStart: { readonly fixed: LockOrPort[]; readonly process: string; readonly limitMs: number } | null = null
 
   constructor(host: ServerUpstreams, answering: AnsweringProcesses) {
     this.#host = host
     this.#answering = answering
   }
 
+  /** Whether all callers use the main process. */
+  get hasOneProcess(): boolean {
+    return this.#cause !== null && !this.#hasAsked
+  }
+
   get problems(): string[] {
-    const isRecent = this.#host.options.clock.monotonic() < this.#reportedUntil
-    return isRecent ? [`a call has failed on a file lock, and ${this.#advice}`] : []
+    if (this.#cause === null) return []
+    const effect = this.#hasAsked ? 'clients that can answer questions may fail' : `it ${cannotAskEffect}`
+    // The cause may quote an account's process.
+    const cause = this.#host.options.account ? '' : ` (${this.#cause})`
+    return [`it allows only one process${cause}, so ${effect}; to accept that, run: ${this.#command}`]
   }
 
-  /** Starts a process beside the main one, and ends it again. Resolves with the cause if that fails twice. */
+  /** Resolves with the cause if the server is known to allow only one process, or a second one does not start. */
   async probe(): Promise<string | null> {
-    return (await this.#startOnce()) && this.#startOnce()
+    if (this.#cause !== null) return this.#cause
+    this.#probing ??= trySecondStart(this.#host, this.#fixedStart?.limitMs ?? null).finally(
+      () => (this.#probing = null),
+    )
+    return (await this.#probing) ?? this.#cause
   }
 
-  async callMain(call: Call, { cancelled }: Sending, send: () => Promise<Outcome>): Promise<Outcome> {
-    if (!dependsOnState(call)) return send()
+  noteStart(loop: ConnectionLoop): void {
     const { main, options } = this.#host
-    const { process } = main.loop
-    if (this.#proven.process !== process) this.#proven = { process, names: new Set() }
-    const { names } = this.#proven
-    const name = toolNameOf(call) ?? call.method
-    const exits = names.has(name) ? [] : this.#endLockHolders()
-    if (exits.length > 0) {
-      // The lock may be that process's own, so the call is sent even if the process is still busy.
-      const ms = Math.min(exitWaitMs, timeOf(call, options.latest()) / 2)
-      await within(Promise.all(exits), { clock: options.clock, ms, cancelled })
-      if (cancelled.aborted) return { kind: 'cancelled' }
+    const { connection } = loop
+    if (typeof connection?.pid !== 'number') return
+    const held = options.programs.watchLocksAndPorts(connection.pid)
+    this.#watched.set(connection, new WatchedProcess(loop, held, options.clock))
+    const fixed = held.atStart.filter(({ isFixed }) => isFixed)
+    if (fixed.length === 0 || options.account !== undefined) return
+    const first = this.#fixedStart
+    if (loop === main.loop && first === null) {
+      this.#fixedStart = { fixed, process: loop.process, limitMs: Math.max(waitMaxMs, 5 * loop.ageMs) }
+      // The main process has just shown that nothing else keeps the server from starting.
+      void this.#confirm()
+    } else if (loop !== main.loop && first !== null && first.process !== main.loop.process) {
+      // Some servers kill whatever has their port.
+      const seized = fixed.find(({ name }) => first.fixed.some((each) => each.name === name))
+      if (seized !== undefined) this.#conclude(`a second one has taken over ${describe(seized)}`)
     }
-    const outcome = await send()
-    if (outcome.kind === 'result' && failureTextOf(outcome) === '' && names.size < provenMax) names.add(name)
-    const advised = this.withAdvice(call, outcome)
-    if (advised !== outcome) void this.#answering.end({ sparesWork: true })
-    return advised
+  }
+
+  noteFailedStart(reason: string): void {
+    if (startConflict.test(reason) && this.#probing === null) void this.#confirm()
+  }
+
+  /** Sends a call to the main process. */
+  async callMain(call: Call, sending: Sending, send: () => Promise<Outcome>): Promise<Outcome> {
+    const { main, members } = this.#host
+    const watched = this.#watchOf(main.loop)
+    if (watched?.isFirst(call) ?? dependsOnState(call)) {
+      const { cancelled } = sending
+      const deadline = this.#deadlineOf(call)
+      while (this.#othersThan(main.loop).some((each) => each.isSettling) && (await this.#pause(deadline, cancelled)));
+      const exits = this.#endHolders(watched)
+      if (exits.length > 0) await this.#until(Promise.all(exits), deadline, cancelled)
+      if (cancelled.aborted) return { kind: 'cancelled' }
+      const holder = [...members].find((each) => this.#mustServe(each, call))
+      if (holder !== undefined) {
+        holder.soleUser.add(call)
+        return holder.during(() => holder.loop.call(call, sending))
+      }
+      watched?.noteFirstCall()
+    }
+    return this.#afterCall(main.loop, call, await send())
+  }
+
+  /** Sends a call to an answering process. Resolves with null if it was not sent, and belongs on the main one. */
+  async callAnswering(process: ServerProcess, call: Call, sending: Sending): Promise<Outcome | null> {
+    const { clock, latest } = this.#host.options
+    const deadline = clock.monotonic() + timeOf(call, latest())
+    const outcome = await process.call(call, sending)
+    if (outcome.kind !== 'not-sent') return this.#afterCall(process.loop, call, outcome)
+    if (this.#probing !== null) await this.#until(this.#probing, deadline, sending.cancelled)
+    return this.hasOneProcess && clock.monotonic() < deadline ? null : outcome
+  }
+
+  /** Runs once an answering process is ready for a call. Resolves with an outcome if the call must not be sent. */
+  admit(loop: ConnectionLoop, call: Call, cancelled: Signal): Promise<Outcome | null> | null {
+    const watched = this.#watchOf(loop)
+    return watched?.isFirst(call) === true && !this.#hasAsked ? this.#admitFirst(watched, loop, call, cancelled) : null
+  }
+
+  async #admitFirst(
+    watched: WatchedProcess,
+    loop: ConnectionLoop,
+    call: Call,
+    cancelled: Signal,
+  ): Promise<Outcome | null> {
+    // No other process could have its lock or port.
+    if (watched.sample().fixed.length > 0) return null
+    const deadline = this.#deadlineOf(call)
+    const isInDoubt = (other: WatchedProcess): boolean => {
+      const { fixed, kept } = other.sample()
+      if (kept !== undefined) this.#conclude(`it keeps ${describe(kept)}`)
+      return other.isSettling || fixed.length > 0
+    }
+    while (this.#othersThan(loop).some(isInDoubt) && !this.hasOneProcess && (await this.#pause(deadline, cancelled)));
+    if (this.hasOneProcess) return notSent(this.#host.options.server.name, 'allows only one process')
+    watched.noteFirstCall()
+    return null
   }
 
   /** Adds a note to a failure that another of the server's processes may have caused. */
-  withAdvice(call: Call, outcome: Outcome): Outcome {
-    const { main, members, options } = this.#host
-    if (members.size + Number(main.isUsed) < 2 || !lockConflict.test(failureTextOf(outcome))) return outcome
-    // A tool may only be passing on the error of another program.
-    const isConfirmed = [main, ...members].some((each) => this.#holdsLock(each))
-    if (isConfirmed) this.#reportedUntil = options.clock.monotonic() + reportedMs
-    return withFailureNote(outcome, call, `Note: ${this.#advice}`, 'quorate/processConflict')
-  }
-
-  get #advice(): string {
-    const command = `quorate server update ${this.#host.options.server.name} --set questions=false --force`
-    return `this server has a further process for clients that can answer questions; if it allows only one, run: ${command}`
-  }
-
-  /** Returns the exits to wait for. A main process that has a lock already either has the disputed one, or its own. */
-  #endLockHolders(): Promise<void>[] {
+  #afterCall(loop: ConnectionLoop, call: Call, outcome: Outcome): Outcome {
     const { main, members } = this.#host
-    const holders = [...members].filter((each) => each.wasCalled && !each.mayRunTask && this.#holdsLock(each))
-    for (const process of holders.length === 0 || this.#holdsLock(main) ? [] : holders) {
-      if (this.#exits.has(process)) continue
-      const exit = this.#answering.endOne(process).finally(() => this.#exits.delete(process))
-      this.#exits.set(process, exit)
-    }
+    const watched = this.#watchOf(loop)
+    if (watched?.noteOutcome(call, outcome) === true && !this.#hasAsked) watched.sample()
+    const text = members.size === 0 ? '' : failureTextOf(outcome)
+    if (members.size + Number(main.isUsed) < 2 || !callConflict.test(text)) return outcome
+    const held = this.#othersThan(loop).flatMap((each) => [...each.held.atStart, ...each.held.taken()])
+    // A tool may only be passing on the error of another program, or the caller's own text.
+    const named = held.find(({ name, isWhole }) => isWhole && text.includes(path.basename(name)))
+    if (named !== undefined) this.#conclude(`a call has failed on ${describe(named)}`)
+    else if (loop === main.loop) void this.#answering.end({ sparesWork: true })
+    const note = this.hasOneProcess
+      ? 'this server allows only one process; later calls all use that one'
+      : `this server has a further process for clients that can answer questions; if it allows only one, run: ${this.#command}`
+    return withFailureNote(outcome, call, `Note: ${note}`, 'quorate/processConflict')
+  }
+
+  async #confirm(): Promise<void> {
+    const failure = await this.probe()
+    if (failure !== null) this.#conclude(`a second one does not start: ${failure}`)
+  }
+
+  #conclude(cause: string): void {
+    if (this.#cause !== null) return
+    const { log, mask } = this.#host.options
+    this.#cause = mask(cause)
+    log.warn('upstream-allows-one-process', { reason: this.#cause })
+    if (!this.hasOneProcess) return
+    for (const process of this.#host.members) if (!process.mayRunTask) this.#end(process)
+  }
+
+  /** Returns the exits to wait for. A lock that is not fixed is a process's own if the main one has taken one too. */
+  #endHolders(main: WatchedProcess | undefined): Promise<void>[] {
+    let mainHasOwn: boolean | undefined
+    const isInTheWay = ({ isFixed }: LockOrPort): boolean =>
+      isFixed || !(mainHasOwn ??= (main?.held.taken().length ?? 0) > 0)
+    for (const each of this.#host.members)
+      if (each.wasCalled && !each.mayRunTask && this.#watchOf(each.loop)?.held.taken().some(isInTheWay)) this.#end(each)
     return [...this.#exits.values()]
   }
 
-  #holdsLock({ loop }: { readonly loop: ConnectionLoop }): boolean {
-    const pid = loop.connection?.pid
-    return typeof pid === 'number' && this.#host.options.programs.holdsFileLock(pid)
+  /** A process that stays busy with a fixed lock or port is the only one that can run a tool which needs it. */
+  #mustServe(process: ServerProcess, call: Call): boolean {
+    if (this.#hasAsked || call.method !== 'tools/call' || isBound(call) || process.phase === 'stopping') return false
+    return (this.#watchOf(process.loop)?.sample().fixed.length ?? 0) > 0
   }
 
-  async #startOnce(): Promise<string | null> {
-    const host = this.#host
-    const { table, version, links } = host.options
-    if (links.era === 'modern' || host.main.status.status !== 'ready') return null
-    const process = table.use(host, answeringOwner('probe', formsOnly, version), false, 'free')
-    if (process instanceof OperatingError) return null
-    await process.during(() => process.loop.open())
-    await process.remove()
-    // A server that is being stopped, or whose main process has failed too, has shown nothing.
-    if (host.isStopped || !host.main.isActive) return null
-    // Any advice after the cause is for a server that does not start at all.
-    return process.startFailure?.split('; ')[0] ?? null
+  #end(process: ServerProcess): void {
+    if (this.#exits.has(process)) return
+    const exit = this.#answering.endOne(process).finally(() => this.#exits.delete(process))
+    this.#exits.set(process, exit)
+    // It may be waiting for the lock, and its calls for it.
+    if (process.loop.connection === null) void process.remove({ now: true })
+  }
+
+  get #hasAsked(): boolean {
+    const { asking, server } = this.#host.options
+    return asking?.has(server.name) === true
+  }
+
+  get #command(): string {
+    return `quorate server update ${this.#host.options.server.name} --set questions=false --force`
+  }
+
+  #watchOf({ connection }: ConnectionLoop): WatchedProcess | undefined {
+    return connection === null ? undefined : this.#watched.get(connection)
+  }
+
+  #othersThan(loop: ConnectionLoop): WatchedProcess[] {
+    const { main, members } = this.#host
+    return [main, ...members].flatMap((each) => (each.loop === loop ? [] : (this.#watchOf(each.loop) ?? [])))
+  }
+
+  /** The lock may be one that the call does not need, so the call is sent when this time is up. */
+  #deadlineOf(call: Call): number {
+    const { clock, latest } = this.#host.options
+    return clock.monotonic() + Math.min(waitMaxMs, timeOf(call, latest()) / 2)
+  }
+
+  #until(event: Promise<unknown>, deadline: number, cancelled: Signal): Promise<unknown> {
+    const { clock } = this.#host.options
+    return within(event, { clock, ms: deadline - clock.monotonic(), cancelled })
+  }
+
+  /** Resolves with false if the wait is over. */
+  async #pause(deadline: number, signal: Signal): Promise<boolean> {
+    const { clock } = this.#host.options
+    await pause(pollMs, { clock, signal })
+    return !signal.aborted && clock.monotonic() < deadline
   }
 }
 
-/** Beyond that many tools, the node only looks for locks more often. */
-const provenMax = 1000
-const exitWaitMs = 10_000
-const reportedMs = 300_000
+const describe = ({ kind, name }: LockOrPort): string => (kind === 'port' ? `port ${name}` : `a lock on ${name}`)
 
-/** A port, and the locks of DuckDB, LevelDB, RocksDB and Chromium. Those of a database server are no such conflict. */
-const lockConflict = /EADDRINUSE|[Aa]ddress already in use|set lock on file|\/LOCK: |ProcessSingleton/
+const waitMaxMs = 10_000
+const pollMs = 100
+
+/** A port, and the locks of DuckDB, LevelDB, RocksDB and Chromium. Those of SQLite or a database server pass. */
+const callConflict = /EADDRINUSE|address already in use|set lock on file|\/LOCK: |ProcessSingleton/i
+/** No caller chooses these words, so they may be more general. Docker's are among them. */
+const startConflict = new RegExp(`${callConflict.source}|already (?:in use|running|allocated)|another instance`, 'i')

@@ -97,12 +97,15 @@ export class ServerProcess extends PooledProcess {
           for (const each of this.sessions) host.lists.recheck(each)
           host.spare.replenish(this)
           host.noteStart(this.key)
+          host.conflicts?.noteStart(this.loop)
         }
       },
+      admit: (call, cancelled) => host.conflicts?.admit(this.loop, call, cancelled) ?? null,
       lost: ({ reason, wasReady, wasSpawned }) => {
         if (!wasReady) this.startFailure = reason
         // A volume that could not be claimed says nothing about the server.
         if (wasSpawned && !wasReady) host.noteStart(this.key)
+        if (!wasReady) host.conflicts?.noteFailedStart(reason)
         this.#onLost(wasReady)
       },
     })

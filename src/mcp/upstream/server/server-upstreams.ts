@@ -145,6 +145,7 @@ export class ServerUpstreams implements Connections {
       otherCalls: this.#otherCalls,
       hasSiblings: () => [...this.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
       answering: this.answering,
+      conflicts: this.conflicts,
       isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
     })
@@ -188,7 +189,8 @@ export class ServerUpstreams implements Connections {
   get listProblems(): readonly string[] {
     if (this.conflicts === null) return this.main.listProblems
     const problem = `calls from clients that can answer questions fail, because their process did not start; ${whereToLook}`
-    return [...this.main.listProblems, ...(this.#failedStarts.isEmpty ? [] : [problem]), ...this.conflicts.problems]
+    const isFailing = !this.#failedStarts.isEmpty && !this.conflicts.hasOneProcess
+    return [...this.main.listProblems, ...(isFailing ? [problem] : []), ...this.conflicts.problems]
   }
 
   /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
@@ -320,10 +322,7 @@ export class ServerUpstreams implements Connections {
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError) return { kind: 'rejected', error: client }
     const owner = this.answering ? this.answering.prepareFor(call) : ownerOf(this.options, isolation, call, client)
-    if (owner === null)
-      return (
-        this.conflicts?.callMain(call, sending, () => this.#callMain(call, sending)) ?? this.#callMain(call, sending)
-      )
+    if (owner === null) return this.#callMain(call, sending)
     if (table.find(owner.key, this) === undefined)
       for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
     const process = table.use(this, owner, origin?.isContinued === true, claimOf(call))
@@ -332,10 +331,11 @@ export class ServerUpstreams implements Connections {
     const pending = { isOver: false }
     if (server.link.kind === 'http' && !isEventStream(call)) this.#otherCalls.add(pending)
     try {
-      const outcome = await process.call(call, sending)
+      const outcome = await (this.conflicts?.callAnswering(process, call, sending) ?? process.call(call, sending))
+      if (outcome === null) return await this.#callMain(call, sending)
       // A run can outlive its key, and would repeat an unsent step for ever.
       const isFutile = outcome.kind === 'not-sent' && call.context?.workflow !== undefined && table.isRevoked(process)
-      return isFutile ? keyEnded(server.name) : (this.conflicts?.withAdvice(call, outcome) ?? outcome)
+      return isFutile ? keyEnded(server.name) : outcome
     } finally {
       pending.isOver = true
       this.#otherCalls.delete(pending)
@@ -343,6 +343,10 @@ export class ServerUpstreams implements Connections {
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
+    return this.conflicts?.callMain(call, sending, () => this.#sendMain(call, sending)) ?? this.#sendMain(call, sending)
+  }
+
+  #sendMain(call: Call, sending: Sending): Promise<Outcome> {
     if (this.#soleUser !== null) this.#noteUser(call)
     const binding = this.#accountBindingOf(call)
     if (binding && call.isApart) {

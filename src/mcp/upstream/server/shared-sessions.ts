@@ -128,12 +128,13 @@ export class SharedSessions implements Sessions {
   #mayNeedNote({ modernHeaders }: Call, session: SessionId): boolean {
     const { clients, cannotAskNote } = this.#options
     if (this.#own?.onQuestion !== undefined) return true
-    const client = cannotAskNote === undefined || modernHeaders !== undefined ? undefined : clients.find(session)
+    const client = cannotAskNote?.() === undefined || modernHeaders !== undefined ? undefined : clients.find(session)
     return client !== undefined && clients.answerAbilitiesOf(client) !== null
   }
 
   async #sendWithNote(call: Call, sending: Sending): Promise<Outcome> {
-    const { server, cannotAskNote } = this.#options
+    const { server } = this.#options
+    const cannotAskNote = this.#options.cannotAskNote?.()
     const outcome = await this.#options.send(call, sending)
     const isAffected =
       this.#refusedQuestions.take(sending.listener) || (cannotAskNote !== undefined && blamesMissingCapability(outcome))

@@ -1,0 +1,88 @@
+/** Finds a program's exclusive file locks and listening TCP ports in Linux's /proc. Other systems show none. */
+import { readlinkSync } from 'node:fs'
+import { readKernelFile } from './kernel-files.ts'
+import { namesIn, processTree, readProc } from './process-tree.ts'
+
+export type LockOrPort = {
+  readonly kind: 'lock' | 'port'
+  /** The file's path, or the port's number. */
+  readonly name: string
+  /** False for a lock on a part of a file, as SQLite takes for each transaction. */
+  readonly isWhole: boolean
+  /** A second copy of the program would very likely want the same one. */
+  readonly isFixed: boolean
+}
+
+export type LocksAndPorts = {
+  readonly atStart: readonly LockOrPort[]
+  /** Those that it has now, and did not have at the start. */
+  taken(): LockOrPort[]
+}
+
+/** Covers the descendants too. One that appears later is a tool that the program runs, so nothing of it is fixed. */
+export function watchLocksAndPorts(root: number): LocksAndPorts {
+  const own = new Set(processTree(root))
+  const read = (pids: readonly number[]): LockOrPort[] => pids.flatMap((pid) => heldBy(pid, own.has(pid)))
+  const atStart = read([...own])
+  return {
+    atStart,
+    taken: () => read(processTree(root)).filter(({ name }) => !atStart.some((each) => each.name === name)),
+  }
+}
+
+/** Reading /proc/locks instead would block for longer. */
+function heldBy(pid: number, isOwn: boolean): LockOrPort[] {
+  const held: LockOrPort[] = []
+  const sockets = new Set<string>()
+  for (const descriptor of namesIn(`${pid}/fd`).filter((each) => Number(each) > 2)) {
+    const name = linkOf(`${pid}/fd/${descriptor}`)
+    if (name.startsWith('socket:[')) sockets.add(name.slice('socket:['.length, -1))
+    if (!name.startsWith('/')) continue
+    const range = /^lock:.* WRITE .* (\d+ \w+)$/m.exec(readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`))?.[1]
+    if (range === undefined) continue
+    const isWhole = range === '0 EOF'
+    held.push({ kind: 'lock', name, isWhole, isFixed: isOwn && isWhole && !looksGenerated(name, settingsOf(pid)) })
+  }
+  // A sandbox's ports are its own.
+  const mayListen = isOwn && sockets.size > 0 && linkOf(`${pid}/ns/net`) === linkOf('self/ns/net')
+  return mayListen ? [...held, ...fixedPorts(sockets)] : held
+}
+
+/**
+ * Whether a process has probably made the path up for itself. Such a path has a part that the process was not told:
+ * a file or folder name with a number in it, or an entry of a folder for temporary files.
+ */
+export function looksGenerated(path: string, settings: string): boolean {
+  const parts = path.split('/')
+  const isSuspect = (part: string, index: number): boolean =>
+    /^(?:te?mp|shm)$/.test(parts[index - 1] ?? '') || (index >= parts.length - 2 && /\d|te?mp./i.test(part))
+  return path.endsWith(' (deleted)') || parts.some((part, index) => isSuspect(part, index) && !settings.includes(part))
+}
+
+function settingsOf(pid: number): string {
+  return [readProc(`${pid}/cmdline`), readProc(`${pid}/environ`), linkOf(`${pid}/cwd`)].join('\0')
+}
+
+/** Leaves out the range from which the kernel picks a port for a program that asks for any. */
+function fixedPorts(inodes: ReadonlySet<string>): LockOrPort[] {
+  const [low = 0, high = 0] = (readProc('sys/net/ipv4/ip_local_port_range').match(/\d+/g) ?? []).map(Number)
+  return ['tcp', 'tcp6']
+    .flatMap((table) => [...readKernelFile(`/proc/self/net/${table}`, hasConnection).matchAll(listening)])
+    .filter(([, , inode = '']) => inodes.has(inode))
+    .map(([, port = '']) => Number.parseInt(port, 16))
+    .filter((port) => port < low || port > high)
+    .map((port) => ({ kind: 'port', name: String(port), isWhole: true, isFixed: true }))
+}
+
+const listening = /:(\w{4}) \w+:0000 0A(?: +\S+){5} +(\d+)/g
+
+/** The table begins with the listening sockets, and may go on with many thousands of connections. */
+const hasConnection = (text: string): boolean => /:\w{4} 0[1-9B] /.test(text)
+
+function linkOf(file: string): string {
+  try {
+    return readlinkSync(`/proc/${file}`)
+  } catch {
+    return ''
+  }
+}

@@ -1,0 +1,191 @@
+/** A server that confirms a deletion, and its users. Its variables make it allow only one process, in several ways. */
+import { simulate, type Cluster } from '../world/cluster.ts'
+import { McpClient } from '../world/mcp-client.ts'
+
+export const elicitation = { elicitation: {} }
+export const question = 'elicitation/create'
+export const logMessage = 'notifications/message'
+
+/** The node would mask a variable's value in an error, so a variable only names one. */
+const startErrors = {
+  port: 'EADDRINUSE: address already in use',
+  odd: 'no words that the node knows',
+  pid: 'another instance is already running',
+  down: 'connect ECONNREFUSED 10.0.0.9:5432',
+  busy: 'SQLITE_BUSY: database is locked',
+}
+
+/** `deleted` gets each file that a tool has deleted. */
+function files(deleted: string[]) {
+  let starts = 0
+  return async (process) => {
+    const env = process.link.env ?? {}
+    const others = () => [...process.machine.children].filter((each) => each !== process)
+    const hold = (name: string, more = {}) => {
+      const held = { kind: /^\d+$/.test(name) ? 'port' : 'lock', name, isWhole: true, isFixed: true, ...more }
+      process.names.add(name)
+      if (!env.IS_HIDDEN) process.locksAndPorts.add(held)
+      return () => [process.names.delete(name), process.locksAndPorts.delete(held)]
+    }
+    const isTaken = (name: string) => others().some((each) => each.names?.has(name))
+    Object.assign(process, { names: new Set(), locksAndPorts: new Set() })
+    if (env.SECOND_FAILS && others().length > 0) throw new Error(startErrors[env.SECOND_FAILS])
+    if (env.LOCKS && isTaken('8080')) throw new Error(startErrors[env.LOCKS])
+    if (env.WAITS_FOR_LOCK) while (isTaken('8080')) await process.sleep(100)
+    if (env.SEIZES_PORT) for (const each of others()) each.exit(137)
+    if (env.LOCKS || env.WAITS_FOR_LOCK || env.SEIZES_PORT) hold('8080')
+    if (env.SEEKS_PORT) hold(['8080', '8081', '8082', '8083'].find((port) => !isTaken(port)))
+    starts += 1
+    if (starts === Number(env.FAILING_START)) throw new Error('503 Service Unavailable')
+    await process.sleep(Number(env.START_MS ?? 100))
+    const confirm = async (file: string) => {
+      const { result, error } = await process.ask(question, { message: `Delete ${file}?` })
+      // Such a server takes "Method not found" for a client that cannot answer.
+      if (error !== undefined && error.code !== -32_601) throw new Error(error.message)
+      return error !== undefined || result.action === 'accept'
+    }
+    const tools = {
+      pid: () => `${process.machine.id} ${process.pid}`,
+      capabilities: () => JSON.stringify([process.clientCapabilities.elicitation, process.clientCapabilities.sampling]),
+      wait: ({ ms }) => process.sleep(ms).then(() => 'waited'),
+      async remove({ file, afterMs = 0 }) {
+        await process.sleep(afterMs)
+        if (process.clientCapabilities.elicitation && !(await confirm(file))) return 'kept'
+        deleted.push(file)
+        return 'deleted'
+      },
+      async insist({ method = question, isRpcError = false }) {
+        const { result, error } = await process.ask(method, { message: 'Sure?' })
+        if (error !== undefined && isRpcError) return { rpcError: error }
+        if (error !== undefined) throw new Error(error.message)
+        return JSON.stringify(result)
+      },
+      checkFirst() {
+        throw new Error('Client does not support form elicitation.')
+      },
+      shrug: () => process.ask(question, { message: 'Sure?' }).then(() => 'done anyway'),
+      askLater({ file }) {
+        void process.sleep(500).then(() => confirm(file).catch(() => false))
+        return 'later'
+      },
+      removeLater({ file }) {
+        tools.remove({ file, afterMs: 500 }).catch(() => undefined)
+        return 'later'
+      },
+      logLater({ text }) {
+        const log = (level: string) => process.send({ method: logMessage, params: { level, data: `${level} ${text}` } })
+        void process.sleep(500).then(() => ['info', 'error'].forEach(log))
+        return 'later'
+      },
+      async query({ ms = 0, file = '/data/a.db', isFixed = true }) {
+        await process.sleep(50)
+        if (isTaken(file)) throw new Error(`IO Error: Could not set lock on file "${file}"`)
+        if (!process.names.has(file)) hold(file, { isFixed })
+        return process.sleep(ms).then(() => 'rows')
+      },
+      listen() {
+        if (isTaken('9000')) throw new Error('listen EADDRINUSE: address already in use :::9000')
+        if (!process.names.has('9000')) hold('9000')
+        return 'rows'
+      },
+      async save({ ms, isWhole = true }) {
+        while (isTaken('/data/notes.json')) await process.sleep(100)
+        const release = hold('/data/notes.json', { isWhole, isFixed: isWhole })
+        return process.sleep(ms).then(() => (release(), 'saved'))
+      },
+      lockOwnFile: () => (hold(`/tmp/${process.pid}.lock`, { isFixed: false }), 'locked'),
+      fail({ text }) {
+        throw new Error(text)
+      },
+      bind() {
+        throw new Error('docker: bind 0.0.0.0:8080: address already in use')
+      },
+      summarize: () => 'summary',
+    }
+    const subscribed = new Set()
+    const tasks = new Set()
+    process.subscribed = subscribed
+    process.touch = (uri) => subscribed.has(uri) && process.send({ method: updated, params: { uri } })
+    const listed = () =>
+      Object.keys(tools).filter((name) => name !== 'summarize' || process.clientCapabilities.sampling)
+    return {
+      tools: { ...tools, begin: () => (tasks.add('t1'), { task: { taskId: 't1', status: 'working' } }) },
+      stopMs: Number(env.STOP_MS ?? 5),
+      capabilities: { tools: {}, logging: {}, completions: {}, resources: { subscribe: true } },
+      methods: {
+        'tools/list': () => ({ tools: listed().map((name) => ({ name, inputSchema: { type: 'object' } })) }),
+        'resources/list': () => ({ resources: [] }),
+        'resources/templates/list': () => ({ resourceTemplates: [] }),
+        'resources/subscribe': ({ uri }) => (subscribed.add(uri), {}),
+        'resources/unsubscribe': ({ uri }) => (subscribed.delete(uri), {}),
+        'tasks/get': ({ taskId }) => ({ taskId, status: tasks.has(taskId) ? 'working' : 'failed' }),
+        'logging/setLevel': () => ({}),
+        'completion/complete': () => process.sleep(1000).then(() => ({ completion: { values: [] } })),
+      },
+    }
+  }
+}
+
+export const updated = 'notifications/resources/updated'
+
+export class Office {
+  readonly deleted: string[] = []
+  readonly #keys = new Map<string, string | null>()
+  cluster: Cluster
+  hasAuthentication = true
+
+  async keyOf(name: string): Promise<string | null> {
+    if (!this.hasAuthentication) return null
+    if (!this.#keys.has(name)) {
+      const { key } = await this.cluster.admin('POST /keys', { name, roles: ['client'] })
+      await this.cluster.must(key, 'PUT /credentials/token?personal=true', { value: `token-of-${name}` })
+      await this.cluster.time.sleep(200)
+      this.#keys.set(name, key)
+    }
+    return this.#keys.get(name)
+  }
+
+  async connect(name: string, options = {}): Promise<McpClient> {
+    const key = await this.keyOf(name)
+    return McpClient.connect(this.cluster, { key, capabilities: elicitation, path: '/mcp/files', ...options })
+  }
+
+  /** Two users who have both called the server. */
+  async two(options = {}): Promise<McpClient[]> {
+    const clients = [await this.connect('ann', options), await this.connect('bob', options)]
+    for (const client of clients) await client.call('pid')
+    return clients
+  }
+
+  async add(entry: object): Promise<void> {
+    await this.cluster.admin('POST /servers', {
+      name: 'files',
+      command: 'files',
+      rollout: { healthyMs: 200 },
+      ...entry,
+    })
+    await this.cluster.serverWhen('files', ({ isServing }) => isServing)
+    await this.cluster.time.sleep(500)
+  }
+
+  show() {
+    return this.cluster.admin('GET /servers/files')
+  }
+
+  get processes() {
+    return this.cluster.processesOf('files')
+  }
+}
+
+export const stateless = { state: 'stateless' }
+export const personal = { TOKEN: '${personal:token}' }
+
+export function scenario(entry: object, play: (office: Office) => Promise<void>, config = {}, seed = 1) {
+  const office = new Office()
+  const script = files(office.deleted)
+  return simulate({ seed, config, scripts: { files: script, 'files.test': script } }, async (cluster) => {
+    Object.assign(office, { cluster, hasAuthentication: !('auth' in config) })
+    await office.add(entry)
+    await play(office)
+  })
+}

@@ -1,0 +1,327 @@
+/** A stateless server that allows only one process serves everybody, and no other server loses its questions. */
+import { describe, expect, it } from 'vitest'
+import { seedsOf } from '../../seeds.ts'
+import { bySuite } from '../../suite.ts'
+import { personal, scenario, stateless, updated, type Office } from './office.ts'
+
+const outage = { SECOND_FAILS: 'down' }
+const problemsOf = async (office: Office) => (await office.show()).problems.map(({ message }) => message)
+const reported = [expect.stringMatching(/^it allows only one process.*cannot ask.*questions=false --force$/s)]
+
+/** A client that can answer, and one that cannot. They have one user, and so one account. */
+async function both(office: Office, options = {}) {
+  return [await office.connect('ann', options), await office.connect('ann', { ...options, capabilities: {} })]
+}
+
+describe('a server that takes a port or a lock at its start', () => {
+  it.each([
+    { LOCKS: 'port' },
+    { LOCKS: 'odd' },
+    { LOCKS: 'port', IS_HIDDEN: '1' },
+    { SECOND_FAILS: 'pid' },
+    { WAITS_FOR_LOCK: '1' },
+    { ...personal, LOCKS: 'port' },
+  ])('serves everybody on its main process, and says so: %j', (env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const [ann, plain] = await both(office)
+      const pid = await plain.call('pid')
+      const running = Promise.all([ann.call('pid'), ann.call('pid')])
+      await office.cluster.time.sleep(2000)
+      const began = office.cluster.time.elapsed
+      expect(await plain.call('pid')).toBe(pid)
+      expect(office.cluster.time.elapsed - began).toBeLessThan(1000)
+      expect(await running).toEqual([pid, pid])
+      expect(await problemsOf(office)).toEqual(reported)
+      expect(await ann.call('checkFirst')).toMatch(/allows only one process, so it cannot ask/)
+      await office.cluster.time.sleep(5000)
+      expect(office.processes).toHaveLength(1)
+    }),
+  )
+
+  it('settles on one process if a second one kills the first', () =>
+    scenario({ ...stateless, env: { SEIZES_PORT: '1' } }, async (office) => {
+      await office.cluster.time.sleep(10_000)
+      const [ann, plain] = await both(office)
+      const pid = await plain.call('pid')
+      expect([await ann.call('pid'), await plain.call('pid')]).toEqual([pid, pid])
+      expect(await problemsOf(office)).toEqual(reported)
+    }))
+
+  it.each([{}, { FAILING_START: '2' }, { START_MS: '15000' }])('still asks if each process finds a port: %j', (env) =>
+    scenario({ ...stateless, env: { SEEKS_PORT: '1', ...env } }, async (office) => {
+      await office.cluster.time.sleep(40_000)
+      const [ann, plain] = await both(office)
+      await plain.call('pid')
+      expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+    }),
+  )
+
+  it.each([
+    [{}, null],
+    [{ FAILING_START: '2' }, null],
+    [{ LOCKS: 'port' }, expect.stringMatching(/EADDRINUSE[^;]*$/)],
+    [{ WAITS_FOR_LOCK: '1' }, expect.stringMatching(/initialize[^;]*$/)],
+    [{ ...personal, LOCKS: 'port' }, null],
+  ])('tells whether a second process starts, with %j', (env, failure) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const pids = office.processes.slice(0, 1).map(({ pid }) => pid)
+      expect(await office.cluster.admin('POST /servers/files/probe', {}, { timeoutMs: 300_000 })).toEqual({ failure })
+      expect(office.processes.map(({ pid }) => pid)).toEqual(pids)
+    }),
+  )
+
+  it('still asks its first user after a probe', () =>
+    scenario(stateless, async (office) => {
+      await office.cluster.admin('POST /servers/files/probe', {})
+      expect(await (await office.connect('ann')).call('remove', { file: 'a' })).toBe('kept')
+    }))
+})
+
+describe('a server that takes a port or a lock in a call', () => {
+  const orders = ['ap', 'pa', 'apa', 'ab', 'abp', 'pabpa']
+  const cases = orders.flatMap((order) => [
+    [order, 'query', 'legacy', {}],
+    [order, 'listen', 'modern', {}],
+    [order, 'query', 'legacy', personal],
+  ])
+  it.each(cases)('fails no call in the order %s, of %s, with %s clients and %j', (order, tool, era, env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const [a, p] = await both(office, { era })
+      const clients = { a, p, b: await office.connect('ann', { era, capabilities: { sampling: {} } }) }
+      for (const each of order) expect(await clients[each].call(tool), each).toBe('rows')
+      expect(await problemsOf(office)).toEqual(order === 'ap' ? [] : reported)
+    }),
+  )
+
+  it.each([-200, -20, 0, 20, 200])('fails no call if both processes first need it %i ms apart', (gapMs) =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      await Promise.all([ann.call('pid'), plain.call('pid')])
+      const after = (ms: number, client) => office.cluster.time.sleep(Math.max(0, ms)).then(() => client.call('query'))
+      expect(await Promise.all([after(gapMs, ann), after(-gapMs, plain)])).toEqual(['rows', 'rows'])
+    }),
+  )
+
+  it.each(seedsOf(bySuite(10, 300)))('fails no call of callers that come at random: seed %i', (seed) =>
+    scenario(
+      stateless,
+      async (office) => {
+        const pick = (values) => values[office.cluster.random.below(values.length)]
+        const clients = [...(await both(office)), await office.connect('bob', { capabilities: { sampling: {} } })]
+        const calls = Array.from({ length: 12 }, async () => {
+          const [client, tool] = [pick(clients), pick(['query', 'query', 'listen', 'wait'])]
+          const [afterMs, ms] = [office.cluster.random.below(pick([1, 100, 3000])), pick([0, 0, 400, 2000])]
+          await office.cluster.time.sleep(afterMs)
+          return client.call(tool, { ms })
+        })
+        expect((await Promise.all(calls)).filter((result) => result.startsWith('failed'))).toEqual([])
+      },
+      {},
+      seed,
+    ),
+  )
+
+  it.each([3000, 40_000])('serves a caller that cannot answer while the process that has it is busy for %i ms', (ms) =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      const running = ann.call('query', { ms })
+      await office.cluster.time.sleep(2000)
+      expect(await Promise.all([plain.call('query'), plain.call('query'), running])).toEqual(['rows', 'rows', 'rows'])
+      expect([await plain.call('query'), await ann.call('query')]).toEqual(['rows', 'rows'])
+    }),
+  )
+
+  it('serves a caller that cannot answer while the process that has it may run a task', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      await ann.call('query')
+      await ann.request('tools/call', { name: 'begin', task: {} })
+      expect(await plain.call('query')).toBe('rows')
+      expect(JSON.stringify(await ann.request('tasks/get', { taskId: 't1' }))).toContain('working')
+    }))
+
+  it('serves a client that can answer while the main process is never idle', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      await plain.call('query')
+      const running = plain.call('wait', { ms: 30_000 })
+      expect([await ann.call('query'), await running]).toEqual(['rows', 'waited'])
+    }))
+
+  it('moves subscriptions to the main process', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      await ann.request('resources/subscribe', { uri: 'file:///a' })
+      expect([await plain.call('query'), await ann.call('query')]).toEqual(['rows', 'rows'])
+      await office.cluster.time.sleep(2000)
+      expect(office.processes).toHaveLength(1)
+      office.processes[0].touch('file:///a')
+      await office.cluster.time.sleep(2000)
+      expect(ann.received.filter(({ method }) => method === updated)).toHaveLength(1)
+    }))
+
+  it('fails one call if the name of the file looks generated', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      const file = { file: '/data/v2.db', isFixed: false }
+      expect(await plain.call('query', file)).toBe('rows')
+      expect(await ann.call('query', file)).toMatch(/^failed: .*set lock.*later calls all use that one/s)
+      expect([await ann.call('query', file), await problemsOf(office)]).toEqual(['rows', reported])
+    }))
+
+  it('gives the main process a lock that the node cannot see after one failure, and names the key', () =>
+    scenario({ ...stateless, env: { IS_HIDDEN: '1' } }, async (office) => {
+      const [ann, plain] = await both(office)
+      const advice = /^failed: .*set lock.*questions=false --force/s
+      expect(await ann.call('query')).toBe('rows')
+      expect(await plain.call('query')).toMatch(advice)
+      await office.cluster.time.sleep(1000)
+      expect(await plain.call('query')).toBe('rows')
+      expect(await ann.call('query')).toMatch(advice)
+    }))
+
+  it('makes later calls wait too, while the process that has the lock is exiting', () =>
+    scenario({ ...stateless, env: { STOP_MS: '1000' } }, async (office) => {
+      const plain = await office.connect('cy', { capabilities: {} })
+      await (await office.connect('ann')).call('query')
+
+      const calls = [0, 30, 400].map((ms) => office.cluster.time.sleep(ms).then(() => plain.call('query')))
+      expect(await Promise.all(calls)).toEqual(['rows', 'rows', 'rows'])
+    }))
+
+  it.each([
+    ['ten seconds', false, 11_000],
+    ['not at all, once it has such a lock too', true, 1000],
+  ])('waits for a busy process with a lock of its own: %s', (_how, hasOwnLock, limitMs) =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = [await office.connect('ann'), await office.connect('cy', { capabilities: {} })]
+      if (hasOwnLock) await plain.call('lockOwnFile')
+      await ann.call('lockOwnFile')
+      const running = ann.call('wait', { ms: 25_000 })
+      await office.cluster.time.sleep(500)
+      const began = office.cluster.time.elapsed
+      expect(await plain.call('pid')).toMatch(/^n\d \d+$/)
+      expect(office.cluster.time.elapsed - began).toBeLessThan(limitMs)
+      expect(await running).toBe('waited')
+    }),
+  )
+
+  it('leaves a process without a lock alone when the main one first runs a tool', () =>
+    scenario(stateless, async (office) => {
+      const ann = await office.connect('ann')
+      const pid = await ann.call('pid')
+      expect(await (await office.connect('cy', { capabilities: {} })).call('query')).toBe('rows')
+      expect(await ann.call('pid')).toBe(pid)
+    }))
+
+  it.each([
+    ['fails', { ...personal, LOCKS: 'port' }],
+    ['waits', { ...personal, WAITS_FOR_LOCK: '1' }],
+  ])("serves an account's client that cannot answer after one that can, if a second process %s", (_how, env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const ann = await office.connect('ann')
+      const plain = await office.connect('ann', { capabilities: {} })
+      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+      const running = ann.call('wait', { ms: 3000 })
+      await office.cluster.time.sleep(500)
+      const calls = [plain.call('pid'), plain.call('pid'), running]
+      await office.cluster.time.sleep(1000)
+      const late = ann.call('remove', { file: 'a' })
+      const [pid, ...others] = await Promise.all(calls)
+      expect([pid, ...others]).toEqual([expect.stringMatching(/^n\d \d+$/), pid, 'waited'])
+      await late
+      expect([await plain.call('pid'), office.deleted]).toEqual([pid, []])
+    }),
+  )
+
+  it('ends a subscribed process too, if the main one cannot start beside it', () =>
+    scenario({ ...stateless, env: { ...personal, LOCKS: 'port' } }, async (office) => {
+      await (await office.connect('ann')).request('resources/subscribe', { uri: 'file:///a' })
+      const plain = await office.connect('ann', { capabilities: {} })
+      await plain.request('resources/subscribe', { uri: 'file:///b' })
+      await office.cluster.time.sleep(60_000)
+      expect(office.processes.map(({ subscribed }) => [...subscribed])).toEqual([['file:///b', 'file:///a']])
+    }))
+
+  it('keeps tasks and subscriptions while the main process starts slowly', () =>
+    scenario({ ...stateless, env: { ...personal, START_MS: '20000' } }, async (office) => {
+      const [ann, bob] = [await office.connect('ann'), await office.connect('ann', { capabilities: { sampling: {} } })]
+      await ann.request('tools/call', { name: 'begin', task: {} })
+      await bob.request('resources/subscribe', { uri: 'file:///b' })
+      const pids = [await ann.call('pid'), await bob.call('pid')]
+      expect(await (await office.connect('ann', { capabilities: {} })).call('pid')).toMatch(/^n\d \d+$/)
+      expect([await ann.call('pid'), await bob.call('pid')]).toEqual(pids)
+    }))
+})
+
+describe('no tool skips its confirmation', () => {
+  it.each([outage, { SECOND_FAILS: 'busy' }])('if a process fails to start with %j', (env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const [ann, plain] = await both(office)
+      await plain.call('pid')
+      expect(await ann.call('remove', { file: 'a' })).toMatch(/^failed: .*"questions: false"/)
+      expect(office.deleted).toEqual([])
+    }),
+  )
+
+  it('if the server has asked before', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      expect([await ann.call('remove', { file: 'a' }), await plain.call('query')]).toEqual(['kept', 'rows'])
+      expect(await ann.call('query')).toMatch(/^failed: .*questions=false --force/s)
+      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+      expect(await problemsOf(office)).toEqual([expect.stringMatching(/only one process.*may fail/)])
+    }))
+
+  it.each([
+    ['has a lock of its own', 'lockOwnFile', {}, null],
+    ['has a lock for a short call', 'save', { ms: 3000 }, null],
+    ['has a lock for a long call', 'save', { ms: 30_000 }, null],
+    ['has a lock for a call that has timed out', 'save', { ms: 30_000 }, 200],
+    ['is in a transaction', 'save', { ms: 30_000, isWhole: false }, null],
+  ])('if the main process %s', (_what, tool, input, timeoutMs) =>
+    scenario({ ...stateless, ...(timeoutMs && { tools: { save: { timeoutMs } } }) }, async (office) => {
+      const [ann, plain] = await both(office)
+      const running = plain.call(tool, input)
+      await office.cluster.time.sleep(500)
+      await ann.call('fail', { text: 'EADDRINUSE' })
+      expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+      await running
+    }),
+  )
+
+  it("if a tool passes on another program's error", () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      await ann.call('pid')
+      expect(await plain.call('bind')).toMatch(/^failed: /)
+      expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+    }))
+})
+
+describe('a server whose further processes do not start', () => {
+  it('reports that clients which can answer get no process, while other calls succeed', () =>
+    scenario({ ...stateless, env: outage }, async (office) => {
+      const plain = await office.connect('cy', { capabilities: {} })
+      const problems = async () => (await office.show()).problems.map(({ message }) => message)
+      await plain.call('pid')
+      expect(await problems()).toEqual([])
+      await (await office.connect('ann')).call('pid')
+      expect(await plain.call('pid')).toMatch(/^n\d \d+$/)
+      expect(await problems()).toEqual([expect.stringMatching(/clients that can answer .* did not start/)])
+      await office.cluster.time.sleep(310_000)
+      expect(await problems()).toEqual([])
+    }))
+
+  it('warns if all calls fail because their process cannot start', () =>
+    scenario({ ...stateless, env: outage }, async (office) => {
+      await (await office.connect('cy', { capabilities: {} })).call('pid')
+      const ann = await office.connect('ann')
+      for (let count = 0; count < 20; count += 1) {
+        expect(await ann.call('pid')).toMatch(/^failed: /)
+        await office.cluster.time.sleep(6000)
+      }
+      const { alerts } = await office.cluster.admin('GET /status')
+      expect(alerts.map(({ rule }) => rule)).toContain('server_calls_failing')
+    }))
+})

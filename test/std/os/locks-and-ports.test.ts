@@ -1,0 +1,64 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { freePorts } from '../../../scripts/lib/free-ports.ts'
+import { looksGenerated, watchLocksAndPorts } from '../../../src/std/os/locks-and-ports.ts'
+
+/** Starts an interpreter in a new folder, below a launcher. `run` waits for the line that its input prints. */
+function start(command: string) {
+  const folder = mkdtempSync(`${tmpdir()}/quorate-lock-`)
+  const launcher = spawn('sh', ['-c', `${command}; true`], { cwd: folder })
+  onTestFinished(() => {
+    launcher.stdin.end()
+    rmSync(folder, { recursive: true })
+  })
+  const run = (line: string) => (launcher.stdin.write(`${line}\n`), once(launcher.stdout, 'data'))
+  return { pid: launcher.pid, run }
+}
+
+describe.runIf(process.platform === 'linux')('the locks and ports of a program', () => {
+  it('are told apart by when and how it took them', async () => {
+    const { pid, run } = start('sh')
+    await run('exec 3>first; flock 3; echo')
+    const held = watchLocksAndPorts(pid)
+    const names = (list) => list.map(({ name, isFixed }) => [name.split('/').at(-1).replace(/\d+/, 'PID'), isFixed])
+    expect([names(held.atStart), held.taken()]).toEqual([[['first', true]], []])
+    await run('exec 4>later 5>shared 6>own.$$; flock 4; flock --shared 5; flock 6; echo')
+    expect(names(held.taken())).toEqual([
+      ['later', true],
+      ['own.PID', false],
+    ])
+    await run(`exec 4>&- 6>&-; flock of-tool sh -c 'echo; exec cat >/dev/null'`)
+    expect(names(held.taken())).toContainEqual(['of-tool', false])
+  })
+
+  it('include a port that it has asked for, but not one that the kernel has picked', async () => {
+    const evaluate = `require('readline').createInterface(process.stdin).on('line', eval).on('close', process.exit)`
+    const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
+    const listen = (port: number) => run(`net.createServer().listen(${port}, '127.0.0.1', console.log)`)
+    await listen(0)
+    const held = watchLocksAndPorts(pid)
+    const [port] = await freePorts(1)
+    await listen(port)
+    expect([held.atStart, held.taken()]).toEqual([
+      [],
+      [{ kind: 'port', name: `${port}`, isWhole: true, isFixed: true }],
+    ])
+  })
+})
+
+it.each([
+  ['/data/sales.duckdb', '', false],
+  ['/home/app2/.cache/store/LOCK', '', false],
+  ['/data/v2.duckdb', '--db-path\0v2.duckdb', false],
+  ['/tmp/demo/a.db', 'DB=/tmp/demo/a.db', false],
+  ['/data/v2.duckdb', '', true],
+  ['/tmp/hsperfdata_app/4711', '', true],
+  ['/tmp/profile-aBcDeF/Default/Storage/LOCK', '', true],
+  ['/data/tmpabcdefgh', '', true],
+  ['/data/a.db (deleted)', '/data/a.db', true],
+])('takes %s, with the settings "%s", for a generated path: %s', (path, settings, isGenerated) => {
+  expect(looksGenerated(path, settings)).toBe(isGenerated)
+})
