@@ -37,10 +37,9 @@ it('takes the default back, with a warning, from a new server that allows only o
 
   const declared = { command: process.execPath, args: await locking(), state: 'stateless' }
   writeFileSync(`${folder}/cluster.json`, JSON.stringify({ mcpServers: { declared } }))
-  expect(await quorate('apply', `${folder}/cluster.json`)).toMatchObject({
-    code: 0,
-    stderr: expect.stringMatching(warning),
-  })
+  const applied = await quorate('apply', `${folder}/cluster.json`, '--json')
+  expect(applied).toMatchObject({ code: 0, stderr: expect.stringMatching(warning) })
+  expect(JSON.parse(applied.stdout).warnings).toContainEqual(expect.stringContaining('gets "questions: false"'))
   expect(await quorate('apply', `${folder}/cluster.json`, '--check')).toMatchObject({ code: 0 })
 })
 

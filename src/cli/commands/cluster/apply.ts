@@ -15,7 +15,7 @@ import { printJson } from '../../printers/printers.ts'
 import { harmless, say, warn, type Output, type Terminal } from '../../printers/terminal.ts'
 import { askYesOrNo, canAsk } from '../../question.ts'
 import { followRollout } from '../servers/server-rollout.ts'
-import { awaitStart } from '../servers/server.ts'
+import { awaitStart, type ServerInvocation } from '../servers/server.ts'
 import { withUploadedDocument } from '../servers/server-document.ts'
 import type { Declaration } from '../../apply/declarations.ts'
 import type { Client } from '../../apply/requests.ts'
@@ -108,7 +108,8 @@ async function apply(
     await confirmPruning(invocation, plan)
     await new Execution(plan, {
       client,
-      follow: (name, rolloutId, added) => follow(invocation, name, rolloutId, added?.value),
+      follow: (name, rolloutId, added) =>
+        follow(invocation, name, rolloutId, { newEntry: added?.value, onFallback: (text) => findings.warn(text) }),
       say: (text) => say(terminal, text),
       warn(text) {
         if (!findings.warnings.includes(text)) warn(terminal, text)
@@ -157,14 +158,14 @@ async function follow(
   { terminal, client, options }: Invocation<Options>,
   name: string,
   started: number | null,
-  newEntry: Declaration['value'] | undefined,
+  addition: Pick<ServerInvocation, 'newEntry' | 'onFallback'>,
 ): Promise<void> {
   const quiet = withStdout(terminal, { write: () => true })
   const invocation = { ...invocationOf(quiet, { ...options, json: false, wait: true }, () => client), name, target: [] }
   const server = await client.call(serverShow, { name })
   const { rollout } = server
   const rolloutId = started ?? (rollout.status === 'running' || rollout.status === 'paused' ? rollout.id : null)
-  if (rolloutId === null) return awaitStart({ ...invocation, newEntry }, 'stored', { ...server, warnings: [] })
+  if (rolloutId === null) return awaitStart({ ...invocation, ...addition }, 'stored', { ...server, warnings: [] })
   say(terminal, `rolling out version ${rollout.version} of server ${name}`)
   await followRollout(invocation, { rolloutId, version: server.version })
 }

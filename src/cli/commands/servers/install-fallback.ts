@@ -76,6 +76,8 @@ export async function startWithoutInstall(
   }
   printInstallOutput(terminal, failed)
   const effect = 'runs uv on each node, so a failover needs the package index and may change versions'
-  warn(terminal, oneLine(`server ${name} ${effect}; its install has failed: ${failed.error}; ${retry}`))
+  const warning = oneLine(`server ${name} ${effect}; its install has failed: ${failed.error}; ${retry}`)
+  warn(terminal, warning)
+  invocation.onFallback?.(warning)
   return server
 }

@@ -1,8 +1,8 @@
 /**
- * By default, a new stateless server has a further process for clients that can answer questions. If it allows only one
- * process, as with a fixed port, all calls of those clients would fail. So the CLI has a node try a second process,
- * and takes the default back if that does not start. A node never does so by itself, because the server may then act
- * without its confirmations, and somebody has to read that warning.
+ * By default, a new stateless server has a further process for clients that can answer questions. The CLI has a node try
+ * a second process, and takes the default back if that does not start. The server may then act without its
+ * confirmations. Here somebody reads that warning, so any failure counts; a node by itself needs a clearer sign
+ * (process-conflicts.ts).
  */
 import { serverProbe, serverUpdate, serves, type serverShow } from '../../../features/servers/management/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -33,7 +33,9 @@ export async function checkSecondProcess(invocation: ServerInvocation, server: S
     if (failure === null) return server
     await client.call(serverUpdate, { name, questions: false, force: true })
     const effect = 'gets "questions: false", because a second process does not start'
-    warn(terminal, oneLine(`server ${name} ${effect}: ${failure}; if it does allow several, run: ${setting(true)}`))
+    const warning = oneLine(`server ${name} ${effect}: ${failure}; if it does allow several, run: ${setting(true)}`)
+    warn(terminal, warning)
+    invocation.onFallback?.(warning)
   } catch (error) {
     // The server has been added and runs, so the command succeeds.
     if (!(error instanceof OperatingError) || terminal.interrupted.aborted) throw error

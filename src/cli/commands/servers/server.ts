@@ -155,6 +155,8 @@ export type ServerInvocation = Invocation<Options> & {
   readonly target: readonly string[]
   /** Set if the server is new: its entry as the user gave it, without defaults. */
   readonly newEntry?: Readonly<Record<string, unknown>> | undefined
+  /** Gets the printed warning that a new server has lost a default, for the JSON of `apply`. */
+  readonly onFallback?: (warning: string) => void
 }
 
 const healthStates = serverList.input.shape.health.unwrap().options
