@@ -267,6 +267,6 @@ function withKeysForFlags(note: string): string {
     .replace(/use --replicas.*/, 'set placement.replicas')
     .replace('--no-package', '"package: false"')
     .replace('--no-install', '"install: false" under package')
-    .replace('use --install', 'write "install: true" under package')
+    .replace(/ \(--install from .*\)/, '')
     .replace('--install', 'package.install')
 }

@@ -132,7 +132,9 @@ function installNotes(entry: Entry, featureLevel: number): string[] {
       ? [`runs uv on each node, because --install needs feature level ${levelOf.uploadInstalls}`]
       : []
   const more =
-    installing === true ? '; to install its dependencies once, use --install' : `, because --install ${installing}`
+    installing === true
+      ? '; to install its dependencies once, set package.install (--install from CLI 0.12.0)'
+      : `, because --install ${installing}`
   return [`runs uv on each node, so a failover needs the package index${more}`]
 }
 
@@ -144,7 +146,8 @@ export function leavesInstallOpen(entry: Entry): boolean {
 
 /** Whether the CLI would give a new server with this entry an install. */
 export function suitsDefaultInstall(entry: Entry): boolean {
-  return leavesInstallOpen(entry) && installDefaultOf(entry) === true
+  const isDigest = /^[\da-f]{64}$/.test(String(uploadKeysOf(entry)?.['upload']))
+  return isDigest && leavesInstallOpen(entry) && installDefaultOf(entry) === true
 }
 
 export function withInstallKey<Given extends Entry>(entry: Given, install: boolean): Given {

@@ -1,10 +1,11 @@
 /** Finds a program's exclusive file locks and listening TCP ports in Linux's /proc. Other systems show none. */
-import { readlinkSync } from 'node:fs'
+import { readlinkSync, statSync } from 'node:fs'
 import { readKernelFile } from './kernel-files.ts'
 import { namesIn, processTree, readProc } from './process-tree.ts'
 
 export type LockOrPort = {
-  readonly kind: 'lock' | 'port'
+  /** `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. */
+  readonly kind: 'lock' | 'database' | 'port'
   /** The file's path, or the port's number. */
   readonly name: string
   /** False for a lock on a part of a file, as SQLite takes for each transaction. */
@@ -17,6 +18,10 @@ export type LocksAndPorts = {
   readonly atStart: readonly LockOrPort[]
   /** Those that it has now, and did not have at the start. */
   taken(): LockOrPort[]
+}
+
+export function describeHeld({ kind, name }: LockOrPort): string {
+  return kind === 'port' ? `port ${name}` : `a lock on ${name}`
 }
 
 /** Covers the descendants too. One that appears later is a tool that the program runs, so nothing of it is fixed. */
@@ -38,14 +43,19 @@ function heldBy(pid: number, isOwn: boolean): LockOrPort[] {
     const name = linkOf(`${pid}/fd/${descriptor}`)
     if (name.startsWith('socket:[')) sockets.add(name.slice('socket:['.length, -1))
     if (!name.startsWith('/')) continue
-    const range = /^lock:.* WRITE .* (\d+ \w+)$/m.exec(readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`))?.[1]
+    const [, type, range] =
+      /^lock:\s+\d+: (\w+) .* WRITE .* (\d+ \w+)$/m.exec(readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)) ?? []
     if (range === undefined) continue
     const isWhole = range === '0 EOF'
-    held.push({ kind: 'lock', name, isWhole, isFixed: isOwn && isWhole && !looksGenerated(name, settingsOf(pid)) })
+    const isFixed = isOwn && isWhole && !looksGenerated(name, settingsOf(pid))
+    // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
+    const isDatabase =
+      isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
+    held.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
   }
   // A sandbox's ports are its own.
   const mayListen = isOwn && sockets.size > 0 && linkOf(`${pid}/ns/net`) === linkOf('self/ns/net')
-  return mayListen ? [...held, ...fixedPorts(sockets)] : held
+  return mayListen ? [...held, ...portsOf(sockets)] : held
 }
 
 /**
@@ -63,15 +73,14 @@ function settingsOf(pid: number): string {
   return [readProc(`${pid}/cmdline`), readProc(`${pid}/environ`), linkOf(`${pid}/cwd`)].join('\0')
 }
 
-/** Leaves out the range from which the kernel picks a port for a program that asks for any. */
-function fixedPorts(inodes: ReadonlySet<string>): LockOrPort[] {
+/** A port is not fixed if it lies in the range from which the kernel picks one for a program that asks for any. */
+function portsOf(inodes: ReadonlySet<string>): LockOrPort[] {
   const [low = 0, high = 0] = (readProc('sys/net/ipv4/ip_local_port_range').match(/\d+/g) ?? []).map(Number)
   return ['tcp', 'tcp6']
     .flatMap((table) => [...readKernelFile(`/proc/self/net/${table}`, hasConnection).matchAll(listening)])
     .filter(([, , inode = '']) => inodes.has(inode))
     .map(([, port = '']) => Number.parseInt(port, 16))
-    .filter((port) => port < low || port > high)
-    .map((port) => ({ kind: 'port', name: String(port), isWhole: true, isFixed: true }))
+    .map((port) => ({ kind: 'port', name: String(port), isWhole: true, isFixed: port < low || port > high }))
 }
 
 const listening = /:(\w{4}) \w+:0000 0A(?: +\S+){5} +(\d+)/g
@@ -84,5 +93,15 @@ function linkOf(file: string): string {
     return readlinkSync(`/proc/${file}`)
   } catch {
     return ''
+  }
+}
+
+const pageBytes = 4096
+
+function sizeOf(file: string): number {
+  try {
+    return statSync(`/proc/${file}`).size
+  } catch {
+    return 0
   }
 }

@@ -32,9 +32,13 @@ function files(deleted: string[]) {
     if (env.SECOND_FAILS && others().length > 0) throw new Error(startErrors[env.SECOND_FAILS])
     if (env.LOCKS && isTaken('8080')) throw new Error(startErrors[env.LOCKS])
     if (env.WAITS_FOR_LOCK) while (isTaken('8080')) await process.sleep(100)
+    if (env.KILLS_AFTER_MS) await process.sleep(Number(env.KILLS_AFTER_MS))
     if (env.SEIZES_PORT) for (const each of others()) each.exit(137)
     if (env.LOCKS || env.WAITS_FOR_LOCK || env.SEIZES_PORT) hold('8080')
-    if (env.SEEKS_PORT) hold(['8080', '8081', '8082', '8083'].find((port) => !isTaken(port)))
+    const seekPort = () => hold(['8080', '8081', '8082', '8083'].find((port) => !isTaken(port)))
+    if (env.SEEKS_PORT) seekPort()
+    if (env.SEEKS_LATER) void process.sleep(600).then(seekPort)
+    if (env.TRIES_PORT && !isTaken('8080')) hold('8080')
     starts += 1
     if (starts === Number(env.FAILING_START)) throw new Error('503 Service Unavailable')
     await process.sleep(Number(env.START_MS ?? 100))
@@ -77,10 +81,11 @@ function files(deleted: string[]) {
         void process.sleep(500).then(() => ['info', 'error'].forEach(log))
         return 'later'
       },
-      async query({ ms = 0, file = '/data/a.db', isFixed = true }) {
+      async query({ ms = 0 }) {
+        const [file, isFixed] = env.IS_GENERATED ? ['/data/v2.db', false] : ['/data/a.db', true]
         await process.sleep(50)
         if (isTaken(file)) throw new Error(`IO Error: Could not set lock on file "${file}"`)
-        if (!process.names.has(file)) hold(file, { isFixed })
+        if (!process.names.has(file)) hold(file, { isFixed, kind: isFixed ? 'database' : 'lock' })
         return process.sleep(ms).then(() => 'rows')
       },
       listen() {
@@ -92,6 +97,12 @@ function files(deleted: string[]) {
         while (isTaken('/data/notes.json')) await process.sleep(100)
         const release = hold('/data/notes.json', { isWhole, isFixed: isWhole })
         return process.sleep(ms).then(() => (release(), 'saved'))
+      },
+      saveLater: () => (void tools.save({ ms: 20_000 }), 'later'),
+      preview: () => (seekPort(), 'open'),
+      bridge() {
+        if (!process.names.has('8080')) throw new Error('Browser not connected')
+        return 'connected'
       },
       lockOwnFile: () => (hold(`/tmp/${process.pid}.lock`, { isFixed: false }), 'locked'),
       fail({ text }) {

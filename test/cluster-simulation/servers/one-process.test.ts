@@ -20,6 +20,8 @@ describe('a server that takes a port or a lock at its start', () => {
     { LOCKS: 'port', IS_HIDDEN: '1' },
     { SECOND_FAILS: 'pid' },
     { WAITS_FOR_LOCK: '1' },
+    { TRIES_PORT: '1' },
+    { SEIZES_PORT: '1' },
     { ...personal, LOCKS: 'port' },
   ])('serves everybody on its main process, and says so: %j', (env) =>
     scenario({ ...stateless, env }, async (office) => {
@@ -38,13 +40,21 @@ describe('a server that takes a port or a lock at its start', () => {
     }),
   )
 
-  it('settles on one process if a second one kills the first', () =>
-    scenario({ ...stateless, env: { SEIZES_PORT: '1' } }, async (office) => {
-      await office.cluster.time.sleep(10_000)
-      const [ann, plain] = await both(office)
-      const pid = await plain.call('pid')
-      expect([await ann.call('pid'), await plain.call('pid')]).toEqual([pid, pid])
+  it('loses no call, although a second process kills the first', () =>
+    scenario({ ...stateless, env: { SEIZES_PORT: '1', START_MS: '2000', KILLS_AFTER_MS: '2000' } }, async (office) => {
+      const [, plain] = await both(office)
+      const calls = Array.from({ length: 20 }, (_, index) =>
+        office.cluster.time.sleep(index * 400).then(() => plain.call('wait', { ms: 2000 })),
+      )
+      expect(new Set(await Promise.all(calls))).toEqual(new Set(['waited']))
       expect(await problemsOf(office)).toEqual(reported)
+    }))
+
+  it("names the key if a call fails in an account's process that lacks the port", () =>
+    scenario({ ...stateless, env: { ...personal, TRIES_PORT: '1' } }, async (office) => {
+      const [ann, plain] = await both(office)
+      expect(await plain.call('bridge')).toBe('connected')
+      expect(await ann.call('bridge')).toMatch(/^failed: Browser not connected.*questions=false --force/s)
     }))
 
   it.each([{}, { FAILING_START: '2' }, { START_MS: '15000' }])('still asks if each process finds a port: %j', (env) =>
@@ -81,7 +91,7 @@ describe('a server that takes a port or a lock in a call', () => {
   const orders = ['ap', 'pa', 'apa', 'ab', 'abp', 'pabpa']
   const cases = orders.flatMap((order) => [
     [order, 'query', 'legacy', {}],
-    [order, 'listen', 'modern', {}],
+    [order, 'query', 'modern', {}],
     [order, 'query', 'legacy', personal],
   ])
   it.each(cases)('fails no call in the order %s, of %s, with %s clients and %j', (order, tool, era, env) =>
@@ -109,7 +119,7 @@ describe('a server that takes a port or a lock in a call', () => {
         const pick = (values) => values[office.cluster.random.below(values.length)]
         const clients = [...(await both(office)), await office.connect('bob', { capabilities: { sampling: {} } })]
         const calls = Array.from({ length: 12 }, async () => {
-          const [client, tool] = [pick(clients), pick(['query', 'query', 'listen', 'wait'])]
+          const [client, tool] = [pick(clients), pick(['query', 'query', 'wait'])]
           const [afterMs, ms] = [office.cluster.random.below(pick([1, 100, 3000])), pick([0, 0, 400, 2000])]
           await office.cluster.time.sleep(afterMs)
           return client.call(tool, { ms })
@@ -131,13 +141,24 @@ describe('a server that takes a port or a lock in a call', () => {
     }),
   )
 
-  it('serves a caller that cannot answer while the process that has it may run a task', () =>
+  it("leaves an account's main process alone if the server has asked before", () =>
+    scenario({ ...stateless, env: personal }, async (office) => {
+      const [ann, plain] = await both(office)
+      expect([await ann.call('remove', { file: 'a' }), await plain.call('query')]).toEqual(['kept', 'rows'])
+      expect(await ann.call('query')).toMatch(/^failed: .*questions=false --force/s)
+      expect(await plain.call('query')).toBe('rows')
+    }))
+
+  it('takes turns if it has asked before, and goes on asking', () =>
     scenario(stateless, async (office) => {
       const [ann, plain] = await both(office)
-      await ann.call('query')
-      await ann.request('tools/call', { name: 'begin', task: {} })
-      expect(await plain.call('query')).toBe('rows')
-      expect(JSON.stringify(await ann.request('tasks/get', { taskId: 't1' }))).toContain('working')
+      const other = await office.connect('ann', { capabilities: { sampling: {} } })
+      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+      for (const client of [plain, ann, other, plain, other, ann]) expect(await client.call('query')).toBe('rows')
+      const calls = [plain, ann, other, plain, other].map((client) => client.call('query', { ms: 4000 }))
+      expect(new Set(await Promise.all(calls))).toEqual(new Set(['rows']))
+      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+      expect(await problemsOf(office)).toEqual([expect.stringMatching(/only one process.*take turns/)])
     }))
 
   it('serves a client that can answer while the main process is never idle', () =>
@@ -160,14 +181,17 @@ describe('a server that takes a port or a lock in a call', () => {
       expect(ann.received.filter(({ method }) => method === updated)).toHaveLength(1)
     }))
 
-  it('fails one call if the name of the file looks generated', () =>
-    scenario(stateless, async (office) => {
+  it.each([
+    ['listen', {}],
+    ['query', { IS_GENERATED: '1' }],
+  ])('fails one call of a client that can answer if nothing else shows the conflict: %s, %j', (tool, env) =>
+    scenario({ ...stateless, env }, async (office) => {
       const [ann, plain] = await both(office)
-      const file = { file: '/data/v2.db', isFixed: false }
-      expect(await plain.call('query', file)).toBe('rows')
-      expect(await ann.call('query', file)).toMatch(/^failed: .*set lock.*later calls all use that one/s)
-      expect([await ann.call('query', file), await problemsOf(office)]).toEqual(['rows', reported])
-    }))
+      expect([await ann.call(tool), await plain.call(tool)]).toEqual(['rows', 'rows'])
+      expect(await ann.call(tool)).toMatch(/^failed: .*later calls all use that one/s)
+      expect([await ann.call(tool), await problemsOf(office)]).toEqual(['rows', reported])
+    }),
+  )
 
   it('gives the main process a lock that the node cannot see after one failure, and names the key', () =>
     scenario({ ...stateless, env: { IS_HIDDEN: '1' } }, async (office) => {
@@ -264,27 +288,20 @@ describe('no tool skips its confirmation', () => {
     }),
   )
 
-  it('if the server has asked before', () =>
-    scenario(stateless, async (office) => {
-      const [ann, plain] = await both(office)
-      expect([await ann.call('remove', { file: 'a' }), await plain.call('query')]).toEqual(['kept', 'rows'])
-      expect(await ann.call('query')).toMatch(/^failed: .*questions=false --force/s)
-      expect(await ann.call('remove', { file: 'a' })).toBe('kept')
-      expect(await problemsOf(office)).toEqual([expect.stringMatching(/only one process.*may fail/)])
-    }))
-
   it.each([
     ['has a lock of its own', 'lockOwnFile', {}, null],
     ['has a lock for a short call', 'save', { ms: 3000 }, null],
     ['has a lock for a long call', 'save', { ms: 30_000 }, null],
     ['has a lock for a call that has timed out', 'save', { ms: 30_000 }, 200],
+    ['has a lock for a job in the background', 'saveLater', {}, null],
+    ['has opened a preview', 'preview', {}, null],
     ['is in a transaction', 'save', { ms: 30_000, isWhole: false }, null],
   ])('if the main process %s', (_what, tool, input, timeoutMs) =>
     scenario({ ...stateless, ...(timeoutMs && { tools: { save: { timeoutMs } } }) }, async (office) => {
       const [ann, plain] = await both(office)
       const running = plain.call(tool, input)
-      await office.cluster.time.sleep(500)
-      await ann.call('fail', { text: 'EADDRINUSE' })
+      await office.cluster.time.sleep(2000)
+      await ann.call('fail', { text: 'EADDRINUSE 8080 /data/notes.json' })
       expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
       await running
     }),
@@ -298,6 +315,18 @@ describe('no tool skips its confirmation', () => {
       expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
     }))
 })
+
+it.each([
+  ['has opened a port after its start', { SEEKS_LATER: '1' }, 'pid', {}],
+  ['has a lock for a long call', {}, 'save', { ms: 30_000 }],
+])('keeps a caller that cannot answer on the main process while another %s', (_what, env, tool, input) =>
+  scenario({ ...stateless, env }, async (office) => {
+    const running = (await office.connect('ann')).call(tool, input)
+    await office.cluster.time.sleep(2000)
+    expect(await (await office.connect('bob', { capabilities: {} })).call('remove', { file: 'a' })).toBe('deleted')
+    expect([await running, await problemsOf(office)]).toEqual([expect.not.stringMatching(/^failed/), []])
+  }),
+)
 
 describe('a server whose further processes do not start', () => {
   it('reports that clients which can answer get no process, while other calls succeed', () =>

@@ -30,7 +30,8 @@ it('installs nothing for a request that does not ask for it, as one of an older 
     const entry = { command: 'uv', args: ['run', 'app'], package: { upload: digest } }
     const added = await cluster.admin('POST /servers', { name: 'posted', state: 'unknown', ...entry })
     const put = await cluster.admin('PUT /servers/put', { entry })
-    for (const { defaults } of [added, put]) expect(defaults.join()).toMatch(/runs uv on each node.*use --install/)
+    for (const { defaults } of [added, put])
+      expect(defaults.join()).toMatch(/runs uv on each node.*set package.install/)
     for (const name of ['posted', 'put'])
       expect((await cluster.admin(`GET /servers/${name}`)).definition.package).toEqual({ upload: digest })
   }))

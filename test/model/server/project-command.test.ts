@@ -64,7 +64,7 @@ describe('package.install', () => {
 
   it("is advised, but is never among a node's defaults", () => {
     expect(defaults(entryOf('uv run a.py')).keys).not.toHaveProperty('package')
-    expect(defaults(entryOf('uv run a.py')).notes.join()).toMatch(/runs uv on each node.*use --install/)
+    expect(defaults(entryOf('uv run a.py')).notes.join()).toMatch(/runs uv on each node.*set package.install/)
     expect(defaults(entryOf('uv run a.py'), 11).notes.join()).toContain('--install needs feature level 12')
   })
 

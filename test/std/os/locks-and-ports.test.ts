@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
@@ -18,6 +19,9 @@ function start(command: string) {
   return { pid: launcher.pid, run }
 }
 
+/** A script that runs each line of its input. */
+const evaluate = `require('readline').createInterface(process.stdin).on('line', eval).on('close', process.exit)`
+
 describe.runIf(process.platform === 'linux')('the locks and ports of a program', () => {
   it('are told apart by when and how it took them', async () => {
     const { pid, run } = start('sh')
@@ -34,8 +38,7 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
     expect(names(held.taken())).toContainEqual(['of-tool', false])
   })
 
-  it('include a port that it has asked for, but not one that the kernel has picked', async () => {
-    const evaluate = `require('readline').createInterface(process.stdin).on('line', eval).on('close', process.exit)`
+  it('include a fixed port only if the program has chosen it', async () => {
     const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
     const listen = (port: number) => run(`net.createServer().listen(${port}, '127.0.0.1', console.log)`)
     await listen(0)
@@ -43,8 +46,19 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
     const [port] = await freePorts(1)
     await listen(port)
     expect([held.atStart, held.taken()]).toEqual([
-      [],
+      [expect.objectContaining({ kind: 'port', isFixed: false })],
       [{ kind: 'port', name: `${port}`, isWhole: true, isFixed: true }],
+    ])
+  })
+
+  it('include an open LevelDB as a database', async () => {
+    const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
+    await run('console.log()')
+    const held = watchLocksAndPorts(pid)
+    const level = JSON.stringify(createRequire(import.meta.url).resolve('level'))
+    await run(`(globalThis.db = new (require(${level}).Level)('store')).open().then(console.log)`)
+    expect(held.taken()).toEqual([
+      expect.objectContaining({ kind: 'database', name: expect.stringMatching(/store.LOCK$/) }),
     ])
   })
 })

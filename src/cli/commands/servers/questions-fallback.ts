@@ -32,7 +32,7 @@ export async function checkSecondProcess(invocation: ServerInvocation, server: S
     })
     if (failure === null) return server
     await client.call(serverUpdate, { name, questions: false, force: true })
-    const effect = 'gets "questions: false", because a second process does not start'
+    const effect = 'gets "questions: false", because it allows only one process'
     const warning = oneLine(`server ${name} ${effect}: ${failure}; if it does allow several, run: ${setting(true)}`)
     warn(terminal, warning)
     invocation.onFallback?.(warning)

@@ -50,7 +50,7 @@ export type MainOptions = HostOptions & {
   /** Whether a client's own connection has a process or a socket. */
   readonly hasSiblings: () => boolean
   readonly answering: Pick<AnsweringProcesses, 'end'> | null
-  readonly conflicts: Pick<ProcessConflicts, 'noteStart' | 'hasOneProcess'> | null
+  readonly conflicts: Pick<ProcessConflicts, 'noteStart' | 'hasOneProcess' | 'risksMain' | 'turns'> | null
   /** Whether the server's `allow` and `deny` patterns let an entry pass. */
   readonly isListed: (kind: ListKind, name: string) => boolean
   /** `offer` is not filtered yet. */
@@ -96,6 +96,7 @@ export class MainConnection {
       awaitedExits: () => [],
       restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
       prepare: (connection) => this.#prepare(connection),
+      admit: (call, cancelled) => options.conflicts?.turns.admit(this.loop, call, cancelled) ?? null,
       putOff: (reason, wait) => {
         if (this.status.status === 'starting') this.#report({ reason, wait })
       },
@@ -132,6 +133,12 @@ export class MainConnection {
     this.#stopped.abort()
     this.#disconnect()
     await this.loop.stop()
+  }
+
+  /** Replaces the process, which has no call, so that it gives up a lock. The server stays ready. */
+  restart(): void {
+    this.#disconnect()
+    void this.loop.open()
   }
 
   /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
@@ -301,7 +308,7 @@ export class MainConnection {
   #lost({ reason, cause, wait, isRenewable }: Loss): void {
     this.#detach()
     this.#options.log.warn('upstream-ended', { reason })
-    if (this.#isDispensable) return
+    if (this.#isDispensable || this.#options.conflicts?.risksMain) return
     this.#isOnStandby = false
     if (!isRenewable) this.#report({ status: 'failed', reason, cause, wait })
   }

@@ -100,7 +100,7 @@ export class ServerProcess extends PooledProcess {
           host.conflicts?.noteStart(this.loop)
         }
       },
-      admit: (call, cancelled) => host.conflicts?.admit(this.loop, call, cancelled) ?? null,
+      admit: (call, cancelled) => host.conflicts?.turns.admit(this.loop, call, cancelled) ?? null,
       lost: ({ reason, wasReady, wasSpawned }) => {
         if (!wasReady) this.startFailure = reason
         // A volume that could not be claimed says nothing about the server.

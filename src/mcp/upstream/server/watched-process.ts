@@ -1,4 +1,4 @@
-/** What process-conflicts.ts knows about one running process: its locks and ports, and the tools that have run in it. */
+/** What the node knows about one running process of a shared server: its locks and ports, and the tools that it has run. */
 import type { Clock } from '../../../std/clock.ts'
 import type { LockOrPort, LocksAndPorts } from '../../../std/os/locks-and-ports.ts'
 import { isBound } from '../../calls/affinity.ts'
@@ -9,21 +9,49 @@ import { failureTextOf } from '../connection/refused-questions.ts'
 import type { ConnectionLoop } from './connection-loop.ts'
 
 export class WatchedProcess {
-  readonly held: LocksAndPorts
-  readonly #loop: ConnectionLoop
+  readonly loop: ConnectionLoop
+  /** What it has taken since its start, as of the last `scan`. */
+  taken: readonly LockOrPort[] = []
+  readonly #held: LocksAndPorts
   readonly #clock: Clock
   /** The tools and other methods that have succeeded, so that the process has whatever they need. */
   readonly #succeeded = new Set<string>()
-  /** When it was first seen to have each fixed lock or port between calls. */
+  /** When it was first seen to have each of them between calls. */
   #idleSince = new Map<string, number>()
   #firstCallAt = -Infinity
   /** A task, or a call that was cancelled or has timed out, may be running until then. */
   #busyUntil = -Infinity
 
   constructor(loop: ConnectionLoop, held: LocksAndPorts, clock: Clock) {
-    this.#loop = loop
-    this.held = held
+    this.loop = loop
+    this.#held = held
     this.#clock = clock
+  }
+
+  get all(): LockOrPort[] {
+    return [...this.#held.atStart, ...this.taken]
+  }
+
+  get isIdle(): boolean {
+    return this.loop.callers === 0 && this.#clock.monotonic() >= this.#busyUntil
+  }
+
+  /** Whether a first call has only just begun, and so may be about to take a lock or a port. */
+  get isSettling(): boolean {
+    return this.loop.callers > 0 && this.#clock.monotonic() < this.#firstCallAt + settleMs
+  }
+
+  /** A database that stays open between calls. Any other may be one that processes open in turn. */
+  get keptDatabase(): LockOrPort | undefined {
+    const before = this.#clock.monotonic() - settleMs
+    return this.taken.find(({ kind, name }) => kind === 'database' && (this.#idleSince.get(name) ?? Infinity) <= before)
+  }
+
+  scan(): readonly LockOrPort[] {
+    const since = this.isIdle ? this.#clock.monotonic() : Infinity
+    this.taken = this.#held.taken()
+    this.#idleSince = new Map(this.taken.map(({ name }) => [name, Math.min(since, this.#idleSince.get(name) ?? since)]))
+    return this.taken
   }
 
   /** Whether the call may need a lock or a port that the process does not have yet. */
@@ -35,30 +63,14 @@ export class WatchedProcess {
     this.#firstCallAt = this.#clock.monotonic()
   }
 
-  /** Whether a first call has only just begun, and so may be about to take one. */
-  get isSettling(): boolean {
-    return this.#loop.callers > 0 && this.#clock.monotonic() < this.#firstCallAt + settleMs
-  }
-
-  /** Returns true for the first success of a tool. */
-  noteOutcome(call: Call, outcome: Outcome): boolean {
+  noteOutcome(call: Call, outcome: Outcome): void {
     if (outcome.kind === 'cancelled' || outcome.kind === 'unknown' || (call.method === 'tools/call' && isBound(call)))
       this.#busyUntil = this.#clock.monotonic() + unseenWorkMs
-    if (outcome.kind !== 'result' || !this.isFirst(call) || failureTextOf(outcome) !== '') return false
-    if (this.#loop.callers === 0) this.#firstCallAt = -Infinity
-    return this.#succeeded.size < succeededMax && Boolean(this.#succeeded.add(nameOf(call)))
-  }
-
-  /**
-   * The fixed locks and ports that it has taken since its start. One is `kept` if the process had it between calls too,
-   * a while ago. Any other may be a lock that processes take in turn.
-   */
-  sample(): { fixed: LockOrPort[]; kept: LockOrPort | undefined } {
-    const now = this.#clock.monotonic()
-    const fixed = this.held.taken().filter(({ isFixed }) => isFixed)
-    const since = this.#loop.callers === 0 && now >= this.#busyUntil ? now : Infinity
-    this.#idleSince = new Map(fixed.map(({ name }) => [name, Math.min(since, this.#idleSince.get(name) ?? since)]))
-    return { fixed, kept: fixed.find(({ name }) => (this.#idleSince.get(name) ?? now) <= now - settleMs) }
+    if (outcome.kind !== 'result' || !this.isFirst(call) || failureTextOf(outcome) !== '') return
+    if (this.loop.callers === 0) this.#firstCallAt = -Infinity
+    if (this.#succeeded.size >= succeededMax) return
+    this.#succeeded.add(nameOf(call))
+    this.scan()
   }
 }
 
