@@ -4,7 +4,7 @@ import { readKernelFile } from './kernel-files.ts'
 import { namesIn, processTree, readProc } from './process-tree.ts'
 
 export type LockOrPort = {
-  /** `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. */
+  /** `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or Qdrant. */
   readonly kind: 'lock' | 'database' | 'port'
   /** The file's path, or the port's number. */
   readonly name: string
@@ -14,11 +14,7 @@ export type LockOrPort = {
   readonly isFixed: boolean
 }
 
-export type LocksAndPorts = {
-  readonly atStart: readonly LockOrPort[]
-  /** Those that it has now, and did not have at the start. */
-  taken(): LockOrPort[]
-}
+export type LocksAndPorts = { read(options?: { readonly withPorts: boolean }): LockOrPort[] }
 
 export function describeHeld({ kind, name }: LockOrPort): string {
   return kind === 'port' ? `port ${name}` : `a lock on ${name}`
@@ -27,35 +23,40 @@ export function describeHeld({ kind, name }: LockOrPort): string {
 /** Covers the descendants too. One that appears later is a tool that the program runs, so nothing of it is fixed. */
 export function watchLocksAndPorts(root: number): LocksAndPorts {
   const own = new Set(processTree(root))
-  const read = (pids: readonly number[]): LockOrPort[] => pids.flatMap((pid) => heldBy(pid, own.has(pid)))
-  const atStart = read([...own])
+  let last = { sockets: '', ports: [] as LockOrPort[] }
   return {
-    atStart,
-    taken: () => read(processTree(root)).filter(({ name }) => !atStart.some((each) => each.name === name)),
+    read({ withPorts } = { withPorts: true }) {
+      const found = processTree(root).map((pid) => heldBy(pid, own.has(pid)))
+      const locks = found.flatMap((each) => each.locks)
+      if (!withPorts) return locks
+      const sockets = found.flatMap((each) => each.sockets)
+      if (sockets.join() !== last.sockets) last = { sockets: sockets.join(), ports: portsOf(sockets) }
+      return [...locks, ...last.ports]
+    },
   }
 }
 
 /** Reading /proc/locks instead would block for longer. */
-function heldBy(pid: number, isOwn: boolean): LockOrPort[] {
-  const held: LockOrPort[] = []
-  const sockets = new Set<string>()
+function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: string[] } {
+  const locks: LockOrPort[] = []
+  const sockets: string[] = []
   for (const descriptor of namesIn(`${pid}/fd`).filter((each) => Number(each) > 2)) {
     const name = linkOf(`${pid}/fd/${descriptor}`)
-    if (name.startsWith('socket:[')) sockets.add(name.slice('socket:['.length, -1))
+    if (name.startsWith('socket:[')) sockets.push(name.slice('socket:['.length, -1))
     if (!name.startsWith('/')) continue
     const [, type, range] =
       /^lock:\s+\d+: (\w+) .* WRITE .* (\d+ \w+)$/m.exec(readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)) ?? []
     if (range === undefined) continue
     const isWhole = range === '0 EOF'
     const isFixed = isOwn && isWhole && !looksGenerated(name, settingsOf(pid))
-    // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
-    const isDatabase =
-      isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
-    held.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
+    // A database locks its folder or its data. The lock of a job mostly has the job's name, and is empty or uses flock.
+    const isOfFolder = /\/(?:LOCK|\.lock)$/.test(name)
+    const isDatabase = isFixed && (isOfFolder || (type === 'POSIX' && sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes))
+    locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
   }
   // A sandbox's ports are its own.
-  const mayListen = isOwn && sockets.size > 0 && linkOf(`${pid}/ns/net`) === linkOf('self/ns/net')
-  return mayListen ? [...held, ...portsOf(sockets)] : held
+  const mayListen = isOwn && sockets.length > 0 && linkOf(`${pid}/ns/net`) === linkOf('self/ns/net')
+  return { locks, sockets: mayListen ? sockets : [] }
 }
 
 /**
@@ -74,13 +75,30 @@ function settingsOf(pid: number): string {
 }
 
 /** A port is not fixed if it lies in the range from which the kernel picks one for a program that asks for any. */
-function portsOf(inodes: ReadonlySet<string>): LockOrPort[] {
+function portsOf(sockets: readonly string[]): LockOrPort[] {
+  if (sockets.length === 0) return []
   const [low = 0, high = 0] = (readProc('sys/net/ipv4/ip_local_port_range').match(/\d+/g) ?? []).map(Number)
-  return ['tcp', 'tcp6']
-    .flatMap((table) => [...readKernelFile(`/proc/self/net/${table}`, hasConnection).matchAll(listening)])
-    .filter(([, , inode = '']) => inodes.has(inode))
-    .map(([, port = '']) => Number.parseInt(port, 16))
-    .map((port) => ({ kind: 'port', name: String(port), isWhole: true, isFixed: port < low || port > high }))
+  // A server may listen on one port with IPv4 and IPv6.
+  const ports = new Set(sockets.flatMap((inode) => listeners().get(inode) ?? []))
+  return [...ports].map((port) => ({
+    kind: 'port',
+    name: String(port),
+    isWhole: true,
+    isFixed: port < low || port > high,
+  }))
+}
+
+let portsByInode: Map<string, number> | null = null
+
+/** The kernel takes about 10 ms for these tables, so all processes that are scanned in one go share them. */
+function listeners(): ReadonlyMap<string, number> {
+  if (portsByInode !== null) return portsByInode
+  const rows = ['tcp', 'tcp6'].flatMap((table) => [
+    ...readKernelFile(`/proc/self/net/${table}`, hasConnection).matchAll(listening),
+  ])
+  queueMicrotask(() => (portsByInode = null))
+  portsByInode = new Map(rows.map(([, port = '', inode = '']) => [inode, Number.parseInt(port, 16)]))
+  return portsByInode
 }
 
 const listening = /:(\w{4}) \w+:0000 0A(?: +\S+){5} +(\d+)/g

@@ -38,6 +38,7 @@ function files(deleted: string[]) {
     const seekPort = () => hold(['8080', '8081', '8082', '8083'].find((port) => !isTaken(port)))
     if (env.SEEKS_PORT) seekPort()
     if (env.SEEKS_LATER) void process.sleep(600).then(seekPort)
+    if (env.INDEXES && others().length === 0) void process.sleep(Number(env.INDEXES)).then(hold('/data/index.lock'))
     if (env.TRIES_PORT && !isTaken('8080')) hold('8080')
     starts += 1
     if (starts === Number(env.FAILING_START)) throw new Error('503 Service Unavailable')
@@ -98,6 +99,14 @@ function files(deleted: string[]) {
         const release = hold('/data/notes.json', { isWhole, isFixed: isWhole })
         return process.sleep(ms).then(() => (release(), 'saved'))
       },
+      async queryOnce({ ms = 0, closeMs = 0 }) {
+        if (isTaken('/data/a.db')) throw new Error('IO Error: Could not set lock on file "/data/a.db"')
+        const release = hold('/data/a.db', { kind: 'database' })
+        await process.sleep(ms)
+        if (closeMs === 0) release()
+        else void process.sleep(closeMs).then(release)
+        return 'rows'
+      },
       saveLater: () => (void tools.save({ ms: 20_000 }), 'later'),
       preview: () => (seekPort(), 'open'),
       bridge() {
@@ -130,6 +139,7 @@ function files(deleted: string[]) {
         'resources/subscribe': ({ uri }) => (subscribed.add(uri), {}),
         'resources/unsubscribe': ({ uri }) => (subscribed.delete(uri), {}),
         'tasks/get': ({ taskId }) => ({ taskId, status: tasks.has(taskId) ? 'working' : 'failed' }),
+        'tasks/result': () => ({ content: [] }),
         'logging/setLevel': () => ({}),
         'completion/complete': () => process.sleep(1000).then(() => ({ completion: { values: [] } })),
       },

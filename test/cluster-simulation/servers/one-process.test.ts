@@ -50,6 +50,39 @@ describe('a server that takes a port or a lock at its start', () => {
       expect(await problemsOf(office)).toEqual(reported)
     }))
 
+  it('still asks if the main process crashes while the node tries a second', () =>
+    scenario({ ...stateless, env: { SEEKS_PORT: '1', START_MS: '3000' } }, async (office) => {
+      office.processes[0].exit(1)
+      await office.cluster.time.sleep(20_000)
+      const [ann, plain] = await both(office)
+      expect([await plain.call('wait', { ms: 1 }), await ann.call('remove', { file: 'a' })]).toEqual(['waited', 'kept'])
+    }))
+
+  it('tries again after the replica has slept through the first try', () =>
+    scenario({ ...stateless, placement: { idleMs: 1000 }, env: { WAITS_FOR_LOCK: '1' } }, async (office) => {
+      await office.cluster.time.sleep(30_000)
+      expect(await (await office.connect('ann')).call('wait', { ms: 1 })).toBe('waited')
+    }))
+
+  it.each([{ LOCKS: 'port' }, { WAITS_FOR_LOCK: '1' }, { SEIZES_PORT: '1' }])(
+    'refuses clients that can answer at once, and says so, if it has asked before an update to %j',
+    (env) =>
+      scenario(stateless, async (office) => {
+        const [ann, plain] = await both(office)
+        expect(await ann.call('remove', { file: 'a' })).toBe('kept')
+        await office.cluster.admin('PATCH /servers/files?force=true', { env })
+        await office.cluster.time.sleep(60_000)
+        const running = plain.call('wait', { ms: 3000 })
+        const began = office.cluster.time.elapsed
+        expect(await ann.call('remove', { file: 'a' })).toMatch(/^failed: .*questions=false --force/)
+        expect(office.cluster.time.elapsed - began).toBeLessThan(2000)
+        expect([await running, office.deleted]).toEqual(['waited', []])
+        expect(await problemsOf(office)).toContainEqual(
+          expect.stringMatching(/only one process.*can answer questions fail/),
+        )
+      }),
+  )
+
   it("names the key if a call fails in an account's process that lacks the port", () =>
     scenario({ ...stateless, env: { ...personal, TRIES_PORT: '1' } }, async (office) => {
       const [ann, plain] = await both(office)
@@ -57,13 +90,15 @@ describe('a server that takes a port or a lock at its start', () => {
       expect(await ann.call('bridge')).toMatch(/^failed: Browser not connected.*questions=false --force/s)
     }))
 
-  it.each([{}, { FAILING_START: '2' }, { START_MS: '15000' }])('still asks if each process finds a port: %j', (env) =>
-    scenario({ ...stateless, env: { SEEKS_PORT: '1', ...env } }, async (office) => {
-      await office.cluster.time.sleep(40_000)
-      const [ann, plain] = await both(office)
-      await plain.call('pid')
-      expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
-    }),
+  it.each([{}, { FAILING_START: '2' }, { START_MS: '15000' }, { INDEXES: '1000' }, { INDEXES: '60000' }])(
+    'still asks if each process finds a port: %j',
+    (env) =>
+      scenario({ ...stateless, env: { SEEKS_PORT: '1', ...env } }, async (office) => {
+        await office.cluster.time.sleep(40_000)
+        const [ann, plain] = await both(office)
+        await plain.call('pid')
+        expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+      }),
   )
 
   it.each([
@@ -103,12 +138,17 @@ describe('a server that takes a port or a lock in a call', () => {
     }),
   )
 
-  it.each([-200, -20, 0, 20, 200])('fails no call if both processes first need it %i ms apart', (gapMs) =>
+  const gaps = [-200, -20, 0, 20, 200].flatMap((ms) => [
+    [ms, false],
+    [ms, true],
+  ])
+  it.each(gaps)('fails no call if both processes first need it %i ms apart; it has asked: %s', (gapMs, hasAsked) =>
     scenario(stateless, async (office) => {
       const [ann, plain] = await both(office)
+      if (hasAsked) await ann.call('remove', { file: 'a' })
       await Promise.all([ann.call('pid'), plain.call('pid')])
       const after = (ms: number, client) => office.cluster.time.sleep(Math.max(0, ms)).then(() => client.call('query'))
-      expect(await Promise.all([after(gapMs, ann), after(-gapMs, plain)])).toEqual(['rows', 'rows'])
+      expect(await Promise.all([after(gapMs, ann), after(-Number(gapMs), plain)])).toEqual(['rows', 'rows'])
     }),
   )
 
@@ -167,6 +207,47 @@ describe('a server that takes a port or a lock in a call', () => {
       await plain.call('query')
       const running = plain.call('wait', { ms: 30_000 })
       expect([await ann.call('query'), await running]).toEqual(['rows', 'waited'])
+    }))
+
+  it('makes calls wait for each other if each opens the database, and goes on asking', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      for (const client of [plain, ann]) await client.call('queryOnce', { closeMs: 50 })
+      for (const [first, second] of [
+        [ann, plain],
+        [plain, ann],
+      ]) {
+        await office.cluster.time.sleep(2000)
+        const running = first.call('queryOnce', { ms: 12_000 })
+        await office.cluster.time.sleep(1500)
+        expect([await second.call('queryOnce'), await running]).toEqual(['rows', 'rows'])
+      }
+      await plain.call('queryOnce', { closeMs: 5000 })
+      expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+    }))
+
+  it('lets a task finish in the process that has the database, and then serves the caller that waits', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      await ann.call('query')
+      await ann.request('tools/call', { name: 'begin', task: {} })
+      const waiting = plain.call('query')
+      await office.cluster.time.sleep(20_000)
+      expect(JSON.stringify(await ann.request('tasks/get', { taskId: 't1' }))).toContain('working')
+      await ann.request('tasks/result', { taskId: 't1' })
+      expect([await waiting, await ann.call('query')]).toEqual(['rows', 'rows'])
+    }))
+
+  it('takes turns after a timeout, but not at the cost of a task', () =>
+    scenario({ ...stateless, tools: { wait: { timeoutMs: 200 } } }, async (office) => {
+      const [ann, plain] = await both(office)
+      expect([await ann.call('remove', { file: 'a' }), await plain.call('query')]).toEqual(['kept', 'rows'])
+      await plain.call('wait', { ms: 1000 })
+      expect([await ann.call('query'), await plain.call('query')]).toEqual(['rows', 'rows'])
+      await plain.request('tools/call', { name: 'begin', task: {} })
+      await office.cluster.time.sleep(700_000)
+      await ann.call('pid')
+      expect(JSON.stringify(await plain.request('tasks/get', { taskId: 't1' }))).toContain('working')
     }))
 
   it('moves subscriptions to the main process', () =>

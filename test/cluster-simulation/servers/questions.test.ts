@@ -346,8 +346,11 @@ describe('a server that cannot ask', () => {
     ['use --user-volumes', { state: 'unknown', volume: true }],
     ['remove placement.exclusive', { state: 'unknown', placement: { exclusive: true } }],
     ['remove placement.exclusive', { isolation: 'shared', questions: true, placement: { exclusive: true } }],
-    ['set questions: true', { state: 'unknown', isolation: 'shared' }],
-    ['set questions: true', { command: undefined, url: 'http://files.test/mcp', isolation: 'shared' }],
+    ['set questions: true if it allows several', { state: 'unknown', isolation: 'shared' }],
+    [
+      'set questions: true if it allows several',
+      { command: undefined, url: 'http://files.test/mcp', isolation: 'shared' },
+    ],
   ])('says so, and advises to %s: %j', (remedy, entry) =>
     scenario(entry, async (office) => {
       const note = new RegExp(`cannot ask its users .*; ${remedy}, or .* approval policy`)

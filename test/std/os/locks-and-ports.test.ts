@@ -19,6 +19,12 @@ function start(command: string) {
   return { pid: launcher.pid, run }
 }
 
+function watch(pid: number) {
+  const source = watchLocksAndPorts(pid)
+  const atStart = source.read()
+  return { atStart, taken: () => source.read().filter(({ name }) => !atStart.some((each) => each.name === name)) }
+}
+
 /** A script that runs each line of its input. */
 const evaluate = `require('readline').createInterface(process.stdin).on('line', eval).on('close', process.exit)`
 
@@ -26,7 +32,7 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
   it('are told apart by when and how it took them', async () => {
     const { pid, run } = start('sh')
     await run('exec 3>first; flock 3; echo')
-    const held = watchLocksAndPorts(pid)
+    const held = watch(pid)
     const names = (list) => list.map(({ name, isFixed }) => [name.split('/').at(-1).replace(/\d+/, 'PID'), isFixed])
     expect([names(held.atStart), held.taken()]).toEqual([[['first', true]], []])
     await run('exec 4>later 5>shared 6>own.$$; flock 4; flock --shared 5; flock 6; echo')
@@ -42,7 +48,7 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
     const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
     const listen = (port: number) => run(`net.createServer().listen(${port}, '127.0.0.1', console.log)`)
     await listen(0)
-    const held = watchLocksAndPorts(pid)
+    const held = watch(pid)
     const [port] = await freePorts(1)
     await listen(port)
     expect([held.atStart, held.taken()]).toEqual([
@@ -54,7 +60,7 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
   it('include an open LevelDB as a database', async () => {
     const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
     await run('console.log()')
-    const held = watchLocksAndPorts(pid)
+    const held = watch(pid)
     const level = JSON.stringify(createRequire(import.meta.url).resolve('level'))
     await run(`(globalThis.db = new (require(${level}).Level)('store')).open().then(console.log)`)
     expect(held.taken()).toEqual([

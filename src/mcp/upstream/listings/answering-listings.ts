@@ -35,7 +35,7 @@ export class AnsweringListings {
     if (session !== undefined && clients.find(session) === undefined) await ignoreRefusal(clients.seek(session))
     const client = call.client ?? (session && clients.find(session))
     const abilities = client && clients.answerAbilitiesOf(client)
-    if (!abilities || links.era === 'modern' || this.#host.conflicts?.hasOneProcess) return null
+    if (!abilities || links.era === 'modern' || this.#host.conflicts?.allowsNoSecond) return null
     const owner = answeringOwner(account ? callerKeyOf(call.context) : everybody, abilities, version)
     const list = (await this.#listsOf(owner))[kind] ?? null
     // The node that asked may have stopped waiting, and given its client the shared list.

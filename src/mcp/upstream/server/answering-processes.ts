@@ -75,7 +75,7 @@ export class AnsweringProcesses {
   adopt(session: SessionId, client: ClientSession): boolean {
     const { server, node, version, clients, table, links } = this.#host.options
     const abilities = links.era === 'modern' ? null : clients.answerAbilitiesOf(client)
-    if (abilities === null || this.#host.conflicts?.hasOneProcess) return false
+    if (abilities === null || this.#host.conflicts?.allowsNoSecond) return false
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return true
     const owner = table.usedBy(session, this.#host)?.owner ?? answeringOwner(everybody, abilities, version)
     table.adopt(this.#host, owner, session)

@@ -7,9 +7,9 @@
  * A wrong conclusion would let a tool skip its confirmation. That a process has a lock or a port is too little, because a
  * second one may not need it. So the node needs one of these signs:
  *
- * - A second process fails twice to start, or to get the lock or port with which the main one has started. If the main
- *   one has none, the error must blame one, so that an outage does not count.
- * - A process keeps an embedded database open between calls, and another one is about to run a tool.
+ * - A second process fails twice to start, or to get a port, and the main one has started with a fixed lock or port. If
+ *   that has none, the error must blame one, so that an outage does not count.
+ * - A process does not close an embedded database, although another one's call waits for that.
  * - A call fails on a lock or a port that its error names, and that another process has.
  */
 import path from 'node:path'
@@ -18,14 +18,17 @@ import { describeHeld, type LockOrPort } from '../../../std/os/locks-and-ports.t
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
+import { dependsOnState } from '../connection/lost-state.ts'
 import { failureTextOf, withFailureNote } from '../connection/refused-questions.ts'
+import { notSent } from '../connection/unanswered.ts'
 import type { AnsweringProcesses } from './answering-processes.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionLoop, Sending } from './connection-loop.ts'
 import { ProcessTurns } from './process-turns.ts'
-import { trySecondStart, type FixedStart } from './second-start.ts'
+import { trySecondStart } from './second-start.ts'
 import type { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
+import { isFixed } from './watched-process.ts'
 
 export class ProcessConflicts {
   readonly turns: ProcessTurns
@@ -33,7 +36,10 @@ export class ProcessConflicts {
   readonly #answering: AnsweringProcesses
   /** What has shown that the server allows only one process, masked. */
   #cause: string | null = null
-  #fixedStart: FixedStart | null = null
+  /** Whether a second process is of no use even while the main one is idle. */
+  #failsAtStart = false
+  /** Set once the main process has started with a fixed lock or port: how long a second may take to start. */
+  #secondStartMs: number | null = null
   #probing: Promise<string | null> | null = null
   /** The first start of a second process. Some servers kill whatever has their port, so calls wait for it. */
   #risk: Promise<unknown> | null = null
@@ -58,6 +64,11 @@ export class ProcessConflicts {
     return this.isKnown && !this.hasAsked
   }
 
+  /** Whether no answering process may start. */
+  get allowsNoSecond(): boolean {
+    return this.hasOneProcess || this.#failsAtStart
+  }
+
   /** Whether a loss of the main process would be the node's own doing. It is then started again here. */
   get risksMain(): boolean {
     return this.#risk !== null
@@ -65,8 +76,9 @@ export class ProcessConflicts {
 
   get problems(): string[] {
     if (this.#cause === null) return []
+    const ofAsking = this.#failsAtStart ? 'calls of clients that can answer questions fail' : 'its callers take turns'
     const effect = this.hasAsked
-      ? 'its callers take turns, and may have to wait; to serve all at once, without questions'
+      ? `${ofAsking}; to serve all at once, without questions`
       : `it ${cannotAskEffect}; to accept that`
     // The cause may quote an account's process.
     const cause = this.#host.options.account ? '' : ` (${this.#cause})`
@@ -83,19 +95,23 @@ export class ProcessConflicts {
   noteStart(loop: ConnectionLoop): void {
     const { main, options } = this.#host
     const held = this.turns.watch(loop)
-    const isSuspect = loop === main.loop && options.account === undefined && held.some(({ isFixed }) => isFixed)
-    if (!isSuspect || this.#fixedStart !== null) return
+    const isSuspect = loop === main.loop && options.account === undefined && held.some(isFixed)
+    if (!isSuspect || this.#secondStartMs !== null) return
     // The main process has just shown that nothing else keeps the server from starting.
-    this.#fixedStart = { held, limitMs: Math.max(secondStartMinMs, 5 * loop.ageMs) }
+    this.#secondStartMs = Math.max(secondStartMinMs, 5 * loop.ageMs)
     const first = this.#trySecond()
     const { connection } = loop
     this.#risk = first.then(async (failure) => {
       this.#risk = null
       if (loop.connection === connection || this.#host.isStopped || main.status.status !== 'ready') return
-      if (failure !== null) this.conclude(failure)
+      if (failure !== null) this.#concludeFromStart(failure)
       await loop.open()
     })
-    this.#probing = this.#tryTwice(first).finally(() => (this.#probing = null))
+    this.#probing = this.#tryTwice(first).finally(() => {
+      this.#probing = null
+      // A replica that has fallen asleep or failed meanwhile is checked after its next start.
+      if (main.status.status !== 'ready') this.#secondStartMs = null
+    })
     void this.#confirm()
   }
 
@@ -108,7 +124,7 @@ export class ProcessConflicts {
     const { log, mask } = this.#host.options
     this.#cause = mask(cause)
     log.warn('upstream-allows-one-process', { reason: this.#cause })
-    if (this.hasOneProcess) for (const process of this.#host.members) this.turns.end(process)
+    if (this.allowsNoSecond) for (const process of this.#host.members) this.turns.end(process)
   }
 
   async callMain(call: Call, { cancelled }: Sending, send: () => Promise<Outcome>): Promise<Outcome> {
@@ -120,9 +136,12 @@ export class ProcessConflicts {
   async callAnswering(process: ServerProcess, call: Call, sending: Sending): Promise<Outcome | null> {
     const { clock } = this.#host.options
     const began = clock.monotonic()
-    if (this.#fixedStart !== null && this.#probing !== null) {
+    if (this.#secondStartMs !== null && this.#probing !== null)
       await this.#await(this.#probing, this.#timeOf(call) / 2, sending.cancelled)
-      if (this.hasOneProcess) return null
+    if (this.allowsNoSecond && process.loop.connection === null) {
+      this.turns.end(process)
+      const refusal = `allows only one process, and has asked questions; to serve all without them, run: ${this.#command}`
+      return this.hasOneProcess || !dependsOnState(call) ? null : notSent(this.#host.options.server.name, refusal)
     }
     const outcome = await process.call(call, sending)
     if (outcome.kind !== 'not-sent') return this.#afterCall(process.loop, call, outcome)
@@ -140,7 +159,7 @@ export class ProcessConflicts {
     if (text === '') return outcome
     const isConflict = callConflict.test(text)
     const lacked = own && (isConflict || own.isFirst(call)) ? this.turns.lackedBy(own, { isSuspect: isConflict }) : []
-    if (!isConflict && !lacked.some(({ isFixed }) => isFixed)) return outcome
+    if (!isConflict && !lacked.some(isFixed)) return outcome
     // A tool may only be passing on the error of another program, or the caller's own text.
     const isNamed = (word: string): boolean => text.includes(word) && !call.params.includes(word)
     const named = isConflict ? lacked.find((each) => each.isWhole && wordsFor(each).some(isNamed)) : undefined
@@ -153,11 +172,7 @@ export class ProcessConflicts {
   }
 
   #trySecond(): Promise<string | null> {
-    return trySecondStart(this.#host, this.#fixedStart, (loop) => {
-      const watched = this.turns.watchOf(loop)
-      watched?.scan()
-      return watched?.all ?? []
-    })
+    return trySecondStart(this.#host, this.#secondStartMs, (loop) => this.turns.watchOf(loop))
   }
 
   async #tryTwice(first: Promise<string | null>): Promise<string | null> {
@@ -168,7 +183,13 @@ export class ProcessConflicts {
 
   async #confirm(): Promise<void> {
     const failure = await this.probe()
-    if (failure !== null) this.conclude(failure)
+    if (failure !== null) this.#concludeFromStart(failure)
+  }
+
+  #concludeFromStart(cause: string): void {
+    // A main process that has taken a lock in a call can give way.
+    this.#failsAtStart ||= !this.turns.watchOf(this.#host.main.loop)?.scan().some(isFixed)
+    this.conclude(cause)
   }
 
   get #command(): string {

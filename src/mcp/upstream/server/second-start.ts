@@ -9,19 +9,16 @@ import { formsOnly } from '../connection/answer-abilities.ts'
 import type { ConnectionLoop } from './connection-loop.ts'
 import { answeringOwner } from './owners.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
+import { isFixed, isPort, type WatchedProcess } from './watched-process.ts'
 
-/** The start of a main process that had a fixed lock or port. */
-export type FixedStart = {
-  readonly held: readonly LockOrPort[]
-  /** A second process that takes longer is waiting for that lock. */
-  readonly limitMs: number
-}
-
-/** Resolves with the cause of a failure. `heldBy` gives the present locks and ports of a process. */
+/**
+ * Resolves with the cause of a failure. `limitMs` is set if the main process has started with a fixed lock or port; a
+ * second one that takes longer is waiting for that.
+ */
 export async function trySecondStart(
   host: ServerUpstreams,
-  first: FixedStart | null,
-  heldBy: (loop: ConnectionLoop) => readonly LockOrPort[],
+  limitMs: number | null,
+  watchOf: (loop: ConnectionLoop) => WatchedProcess | undefined,
 ): Promise<string | null> {
   const { table, version, links, clock } = host.options
   const { connection } = host.main.loop
@@ -29,26 +26,44 @@ export async function trySecondStart(
   const process = table.use(host, answeringOwner('probe', formsOnly, version), false, 'free')
   if (process instanceof OperatingError) return null
   const { loop } = process
+  const first = watchOf(host.main.loop)
   const hasMain = (): boolean => host.main.loop.connection === connection
   try {
     const opened = process.during(() => loop.open())
-    if (first !== null && (await outlasts(loop, opened, first.limitMs, clock)))
-      return `a second one has not answered initialize within ${Math.round(first.limitMs / 1000)} s`
+    if (limitMs !== null && (await outlasts(loop, opened, limitMs, clock)))
+      return `a second one has not answered initialize within ${Math.round(limitMs / 1000)} s`
     // A server that is being stopped, or whose main process has failed too, has shown nothing.
     if ((await opened) !== null) return host.isStopped || !hasMain() ? null : causeOf(process.startFailure)
-    const wanted = first?.held.find(({ isFixed }) => isFixed)
-    if (first === null || wanted === undefined) return null
+    const second = watchOf(loop)
+    if (first === undefined || second === undefined) return null
     // It may listen only after its handshake, and the end of a process that it has killed takes a moment to show.
-    const hasOwn = (held: readonly LockOrPort[]): boolean =>
-      held.length >= first.held.length && held.every(({ name, isFixed }) => !isFixed || name !== wanted.name)
-    for (let waitedMs = 0; waitedMs < settleMs && hasMain() && !hasOwn(heldBy(loop)); waitedMs += pollMs)
+    for (let waitedMs = 0; waitedMs < settleMs && hasMain() && isInDoubt(first, second); waitedMs += pollMs)
       await pause(pollMs, { clock })
     if (loop.connection === null) return null
-    if (!hasMain()) return `a second one takes ${describeHeld(wanted)} from the first`
-    return heldBy(loop).length < first.held.length ? `a second one runs without ${describeHeld(wanted)}` : null
+    const wanted = hasMain() ? lackedPort(first, second) : sameIn(first, second)
+    if (wanted === undefined) return null
+    return hasMain()
+      ? `a second one runs without ${describeHeld(wanted)}`
+      : `a second one takes ${describeHeld(wanted)} from the first`
   } finally {
     await process.remove({ now: true })
   }
+}
+
+function isInDoubt(first: WatchedProcess, second: WatchedProcess): boolean {
+  return (lackedPort(first, second) ?? sameIn(first, second)) !== undefined
+}
+
+/** A process that runs without a lock has shown that it can. One without a port may only fail each call. */
+function lackedPort(first: WatchedProcess, second: WatchedProcess): LockOrPort | undefined {
+  for (const each of [first, second]) each.scan()
+  const ports = first.atStart.filter((port) => isPort(port) && first.held.some(({ name }) => name === port.name))
+  return second.held.filter(isPort).length < ports.length ? ports.find(isFixed) : undefined
+}
+
+function sameIn(first: WatchedProcess, second: WatchedProcess): LockOrPort | undefined {
+  second.scan()
+  return second.held.filter(isFixed).find(({ name }) => first.atStart.some((each) => each.name === name))
 }
 
 /** Any advice after the cause is for a server that does not start at all. */

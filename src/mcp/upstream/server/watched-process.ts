@@ -1,56 +1,71 @@
-/** What the node knows about one running process of a shared server: its locks and ports, and the tools that it has run. */
+/** What the node knows about one running process of a shared server: its locks and ports, and its work. */
 import type { Clock } from '../../../std/clock.ts'
+import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { LockOrPort, LocksAndPorts } from '../../../std/os/locks-and-ports.ts'
-import { isBound } from '../../calls/affinity.ts'
+import { isBound, isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import { failureTextOf } from '../connection/refused-questions.ts'
 import type { ConnectionLoop } from './connection-loop.ts'
 
+type Ports = { readonly clock: Clock; readonly latest: () => { readonly timeoutMaxMs: number } }
+
 export class WatchedProcess {
   readonly loop: ConnectionLoop
-  /** What it has taken since its start, as of the last `scan`. */
-  taken: readonly LockOrPort[] = []
-  readonly #held: LocksAndPorts
-  readonly #clock: Clock
-  /** The tools and other methods that have succeeded, so that the process has whatever they need. */
+  readonly atStart: readonly LockOrPort[]
+  /** What it had at the last `scan`. */
+  held: readonly LockOrPort[]
+  readonly #source: LocksAndPorts
+  readonly #ports: Ports
+  /** The tools and other methods that have succeeded, so that the process has whatever they keep. */
   readonly #succeeded = new Set<string>()
-  /** When it was first seen to have each of them between calls. */
-  #idleSince = new Map<string, number>()
+  /** The tasks whose results have not been fetched, and when the node stops waiting for that. */
+  readonly #tasks = new Map<unknown, number>()
   #firstCallAt = -Infinity
-  /** A task, or a call that was cancelled or has timed out, may be running until then. */
+  /** Until then it has worked, or may go on with a call that was cancelled or has timed out. */
   #busyUntil = -Infinity
+  #glance = { at: -Infinity, hasDatabase: false }
 
-  constructor(loop: ConnectionLoop, held: LocksAndPorts, clock: Clock) {
+  constructor(loop: ConnectionLoop, source: LocksAndPorts, ports: Ports) {
     this.loop = loop
-    this.#held = held
-    this.#clock = clock
+    this.#source = source
+    this.#ports = ports
+    this.atStart = source.read()
+    this.held = this.atStart
   }
 
-  get all(): LockOrPort[] {
-    return [...this.#held.atStart, ...this.taken]
+  /** What it has taken since its start, as of the last `scan`. */
+  get taken(): LockOrPort[] {
+    return this.held.filter(({ name }) => !this.atStart.some((each) => each.name === name))
   }
 
-  get isIdle(): boolean {
-    return this.loop.callers === 0 && this.#clock.monotonic() >= this.#busyUntil
+  get hasTask(): boolean {
+    for (const [task, until] of this.#tasks) if (until <= this.#now) this.#tasks.delete(task)
+    return this.#tasks.size > 0
+  }
+
+  /** How long it has had no work. Negative while it has some. */
+  get idleMs(): number {
+    return this.loop.callers > 0 || this.hasTask ? -1 : this.#now - this.#busyUntil
   }
 
   /** Whether a first call has only just begun, and so may be about to take a lock or a port. */
   get isSettling(): boolean {
-    return this.loop.callers > 0 && this.#clock.monotonic() < this.#firstCallAt + settleMs
+    return this.loop.callers > 0 && this.#now < this.#firstCallAt + settleMs
   }
 
-  /** A database that stays open between calls. Any other may be one that processes open in turn. */
-  get keptDatabase(): LockOrPort | undefined {
-    const before = this.#clock.monotonic() - settleMs
-    return this.taken.find(({ kind, name }) => kind === 'database' && (this.#idleSince.get(name) ?? Infinity) <= before)
+  /** Whether a running call has a database open. This is cheap enough for every call. */
+  get isQuerying(): boolean {
+    if (this.loop.callers === 0) return false
+    if (this.#now >= this.#glance.at + glanceMs)
+      this.#glance = { at: this.#now, hasDatabase: this.#source.read({ withPorts: false }).some(isDatabase) }
+    return this.#glance.hasDatabase
   }
 
-  scan(): readonly LockOrPort[] {
-    const since = this.isIdle ? this.#clock.monotonic() : Infinity
-    this.taken = this.#held.taken()
-    this.#idleSince = new Map(this.taken.map(({ name }) => [name, Math.min(since, this.#idleSince.get(name) ?? since)]))
+  /** Returns what it has taken. */
+  scan(): LockOrPort[] {
+    this.held = this.#source.read()
     return this.taken
   }
 
@@ -60,23 +75,38 @@ export class WatchedProcess {
   }
 
   noteFirstCall(): void {
-    this.#firstCallAt = this.#clock.monotonic()
+    this.#firstCallAt = this.#now
   }
 
   noteOutcome(call: Call, outcome: Outcome): void {
-    if (outcome.kind === 'cancelled' || outcome.kind === 'unknown' || (call.method === 'tools/call' && isBound(call)))
-      this.#busyUntil = this.#clock.monotonic() + unseenWorkMs
-    if (outcome.kind !== 'result' || !this.isFirst(call) || failureTextOf(outcome) !== '') return
+    const mayGoOn = outcome.kind === 'cancelled' || outcome.kind === 'unknown'
+    if (dependsOnState(call)) this.#busyUntil = Math.max(this.#busyUntil, this.#now + (mayGoOn ? unseenWorkMs : 0))
+    if (isOfTask(call) && call.method !== 'tasks/get' && !mayGoOn)
+      this.#tasks.delete(jsonScalarAt(call.params, 'taskId'))
+    if (outcome.kind !== 'result') return
+    const task = call.method === 'tools/call' && isBound(call) && jsonScalarAt(outcome.result, 'task', 'taskId')
+    if (task && (!this.hasTask || this.#tasks.size < keptMax))
+      this.#tasks.set(task, this.#now + this.#ports.latest().timeoutMaxMs)
+    if (!this.isFirst(call) || failureTextOf(outcome) !== '') return
     if (this.loop.callers === 0) this.#firstCallAt = -Infinity
-    if (this.#succeeded.size >= succeededMax) return
+    if (this.#succeeded.size >= keptMax) return
     this.#succeeded.add(nameOf(call))
     this.scan()
   }
+
+  get #now(): number {
+    return this.#ports.clock.monotonic()
+  }
 }
+
+export const isFixed = (held: LockOrPort): boolean => held.isFixed
+export const isDatabase = ({ kind }: LockOrPort): boolean => kind === 'database'
+export const isPort = ({ kind }: LockOrPort): boolean => kind === 'port'
 
 const nameOf = (call: Call): string => toolNameOf(call) ?? call.method
 
 const settleMs = 1000
-const unseenWorkMs = 600_000
+const glanceMs = 100
+const unseenWorkMs = 10_000
 /** Beyond that many tools, the node only looks for locks more often. */
-const succeededMax = 1000
+const keptMax = 1000
