@@ -4,7 +4,7 @@ import { readKernelFile } from './kernel-files.ts'
 import { namesIn, processTree, readProc } from './process-tree.ts'
 
 export type LockOrPort = {
-  /** `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or Qdrant. */
+  /** `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. */
   readonly kind: 'lock' | 'database' | 'port'
   /** The file's path, or the port's number. */
   readonly name: string
@@ -49,9 +49,9 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
     if (range === undefined) continue
     const isWhole = range === '0 EOF'
     const isFixed = isOwn && isWhole && !looksGenerated(name, settingsOf(pid))
-    // A database locks its folder or its data. The lock of a job mostly has the job's name, and is empty or uses flock.
-    const isOfFolder = /\/(?:LOCK|\.lock)$/.test(name)
-    const isDatabase = isFixed && (isOfFolder || (type === 'POSIX' && sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes))
+    // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
+    const isDatabase =
+      isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
     locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
   }
   // A sandbox's ports are its own.

@@ -94,17 +94,25 @@ function files(deleted: string[]) {
         if (!process.names.has('9000')) hold('9000')
         return 'rows'
       },
-      async save({ ms, isWhole = true }) {
-        while (isTaken('/data/notes.json')) await process.sleep(100)
-        const release = hold('/data/notes.json', { isWhole, isFixed: isWhole })
+      async save({ ms, isWhole = true, file = '/data/notes.json' }) {
+        while (isTaken(file)) await process.sleep(100)
+        const release = hold(file, { isWhole, isFixed: isWhole })
         return process.sleep(ms).then(() => (release(), 'saved'))
       },
-      async queryOnce({ ms = 0, closeMs = 0 }) {
+      async queryOnce({ ms = 20, closeMs = 0 }) {
+        await process.sleep(5)
         if (isTaken('/data/a.db')) throw new Error('IO Error: Could not set lock on file "/data/a.db"')
         const release = hold('/data/a.db', { kind: 'database' })
         await process.sleep(ms)
         if (closeMs === 0) release()
         else void process.sleep(closeMs).then(release)
+        return 'rows'
+      },
+      async search() {
+        if (!process.names.has('/data/store/.lock')) await process.sleep(Number(env.IMPORT_MS ?? 50))
+        if (isTaken('/data/store/.lock'))
+          throw new Error('Storage folder /data/store is already accessed by another instance')
+        if (!process.names.has('/data/store/.lock')) hold('/data/store/.lock')
         return 'rows'
       },
       saveLater: () => (void tools.save({ ms: 20_000 }), 'later'),

@@ -126,7 +126,7 @@ describe('a server that takes a port or a lock in a call', () => {
   const orders = ['ap', 'pa', 'apa', 'ab', 'abp', 'pabpa']
   const cases = orders.flatMap((order) => [
     [order, 'query', 'legacy', {}],
-    [order, 'query', 'modern', {}],
+    [order, 'search', 'modern', {}],
     [order, 'query', 'legacy', personal],
   ])
   it.each(cases)('fails no call in the order %s, of %s, with %s clients and %j', (order, tool, era, env) =>
@@ -169,6 +169,34 @@ describe('a server that takes a port or a lock in a call', () => {
       {},
       seed,
     ),
+  )
+
+  const loads = [
+    ['queryOnce', false],
+    ['queryOnce', true],
+    ['query', true],
+    ['search', true],
+  ]
+  it.each(seedsOf(bySuite(3, 60)).flatMap((seed) => loads.map((load) => [...load, seed])))(
+    'fails no call of %s under a steady load, and goes on asking; it has asked: %s; seed %i',
+    (tool, hasAsked, seed) => {
+      const play = async (office: Office) => {
+        const { time, random } = office.cluster
+        const [ann, plain] = await both(office)
+        const bob = await office.connect('bob')
+        if (hasAsked) await ann.call('remove', { file: 'a' })
+        // A folder's lock that is taken this late shows only between calls.
+        const results = new Set()
+        for (const client of tool === 'search' ? [plain, ann] : []) results.add(await client.call(tool))
+        const work = async (client) => {
+          for (let count = 0; count < 10; count += 1)
+            results.add(await time.sleep(random.below(300)).then(() => client.call(tool)))
+        }
+        await Promise.all([ann, plain, ...(hasAsked ? [bob] : [])].map(work))
+        expect([results, await ann.call('remove', { file: 'a' })]).toEqual([new Set(['rows']), 'kept'])
+      }
+      return scenario({ ...stateless, env: { IMPORT_MS: '2000' } }, play, {}, Number(seed))
+    },
   )
 
   it.each([3000, 40_000])('serves a caller that cannot answer while the process that has it is busy for %i ms', (ms) =>
@@ -375,6 +403,7 @@ describe('no tool skips its confirmation', () => {
     ['has a lock for a long call', 'save', { ms: 30_000 }, null],
     ['has a lock for a call that has timed out', 'save', { ms: 30_000 }, 200],
     ['has a lock for a job in the background', 'saveLater', {}, null],
+    ['has the lock of a folder for a long call', 'save', { ms: 50_000, file: '/data/.lock' }, null],
     ['has opened a preview', 'preview', {}, null],
     ['is in a transaction', 'save', { ms: 30_000, isWhole: false }, null],
   ])('if the main process %s', (_what, tool, input, timeoutMs) =>
@@ -400,6 +429,7 @@ describe('no tool skips its confirmation', () => {
 it.each([
   ['has opened a port after its start', { SEEKS_LATER: '1' }, 'pid', {}],
   ['has a lock for a long call', {}, 'save', { ms: 30_000 }],
+  ['has the lock of a folder for a long call', {}, 'save', { ms: 58_000, file: '/data/.lock' }],
 ])('keeps a caller that cannot answer on the main process while another %s', (_what, env, tool, input) =>
   scenario({ ...stateless, env }, async (office) => {
     const running = (await office.connect('ann')).call(tool, input)

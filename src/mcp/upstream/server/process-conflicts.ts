@@ -28,7 +28,7 @@ import { ProcessTurns } from './process-turns.ts'
 import { trySecondStart } from './second-start.ts'
 import type { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
-import { isFixed } from './watched-process.ts'
+import { isDatabase, isFixed } from './watched-process.ts'
 
 export class ProcessConflicts {
   readonly turns: ProcessTurns
@@ -163,8 +163,11 @@ export class ProcessConflicts {
     // A tool may only be passing on the error of another program, or the caller's own text.
     const isNamed = (word: string): boolean => text.includes(word) && !call.params.includes(word)
     const named = isConflict ? lacked.find((each) => each.isWhole && wordsFor(each).some(isNamed)) : undefined
-    if (named !== undefined) this.conclude(`a call has failed on ${describeHeld(named)}`)
-    else if (isConflict && loop === main.loop) void this.#answering.end({ sparesWork: true })
+    // A database that each call opens and closes only needs the calls to take turns.
+    const isBrief = named === undefined ? isConflict && /set lock on file/.test(text) : isDatabase(named)
+    const isNews = isBrief && this.turns.noteContention()
+    if (named !== undefined && !isNews) this.conclude(`a call has failed on ${describeHeld(named)}`)
+    else if (isConflict && named === undefined && loop === main.loop) void this.#answering.end({ sparesWork: true })
     const note = this.hasOneProcess
       ? 'this server allows only one process; later calls all use that one'
       : `this server has a further process for clients that can answer questions; if it allows only one, run: ${this.#command}`

@@ -16,16 +16,22 @@ export class WatchedProcess {
   readonly atStart: readonly LockOrPort[]
   /** What it had at the last `scan`. */
   held: readonly LockOrPort[]
+  /** Whether it still had a fixed lock or port from a call a while after that had ended, and has one since. */
+  keeps = false
+  /** Its calls that wait for their turn. */
+  waiting = 0
+  /** Whether the node is looking for a database during one of its calls. */
+  isWatched = false
   readonly #source: LocksAndPorts
   readonly #ports: Ports
   /** The tools and other methods that have succeeded, so that the process has whatever they keep. */
   readonly #succeeded = new Set<string>()
   /** The tasks whose results have not been fetched, and when the node stops waiting for that. */
   readonly #tasks = new Map<unknown, number>()
-  #firstCallAt = -Infinity
+  #sentAt = -Infinity
   /** Until then it has worked, or may go on with a call that was cancelled or has timed out. */
   #busyUntil = -Infinity
-  #glance = { at: -Infinity, hasDatabase: false }
+  #scannedAt = -Infinity
 
   constructor(loop: ConnectionLoop, source: LocksAndPorts, ports: Ports) {
     this.loop = loop
@@ -37,7 +43,7 @@ export class WatchedProcess {
 
   /** What it has taken since its start, as of the last `scan`. */
   get taken(): LockOrPort[] {
-    return this.held.filter(({ name }) => !this.atStart.some((each) => each.name === name))
+    return this.held.filter((each) => this.#isTaken(each))
   }
 
   get hasTask(): boolean {
@@ -45,27 +51,31 @@ export class WatchedProcess {
     return this.#tasks.size > 0
   }
 
+  get running(): number {
+    return this.loop.callers - this.waiting
+  }
+
   /** How long it has had no work. Negative while it has some. */
   get idleMs(): number {
-    return this.loop.callers > 0 || this.hasTask ? -1 : this.#now - this.#busyUntil
+    return this.running > 0 || this.hasTask ? -1 : this.#now - this.#busyUntil
   }
 
-  /** Whether a first call has only just begun, and so may be about to take a lock or a port. */
-  get isSettling(): boolean {
-    return this.loop.callers > 0 && this.#now < this.#firstCallAt + settleMs
+  /** Whether it is running a call that was noted less than `ms` ago, and so may be about to take a lock or a port. */
+  hasBegunWithin(ms: number): boolean {
+    return this.running > 0 && this.#now < this.#sentAt + ms
   }
 
-  /** Whether a running call has a database open. This is cheap enough for every call. */
-  get isQuerying(): boolean {
-    if (this.loop.callers === 0) return false
-    if (this.#now >= this.#glance.at + glanceMs)
-      this.#glance = { at: this.#now, hasDatabase: this.#source.read({ withPorts: false }).some(isDatabase) }
-    return this.#glance.hasDatabase
+  /** Unlike `scan`, this does not look for ports, which takes longer. */
+  hasDatabaseOpen(): boolean {
+    return this.#source.read({ withPorts: false }).some((each) => isDatabase(each) && this.#isTaken(each))
   }
 
   /** Returns what it has taken. */
   scan(): LockOrPort[] {
+    if (this.#now < this.#scannedAt + freshMs) return this.taken
+    this.#scannedAt = this.#now
     this.held = this.#source.read()
+    this.keeps = this.taken.some(isFixed) && (this.keeps || this.idleMs >= closeMs)
     return this.taken
   }
 
@@ -74,11 +84,13 @@ export class WatchedProcess {
     return dependsOnState(call) && !this.#succeeded.has(nameOf(call))
   }
 
-  noteFirstCall(): void {
-    this.#firstCallAt = this.#now
+  noteSent(): void {
+    this.#sentAt = this.#now
   }
 
   noteOutcome(call: Call, outcome: Outcome): void {
+    this.#scannedAt = -Infinity
+    if (this.running === 0) this.#sentAt = -Infinity
     const mayGoOn = outcome.kind === 'cancelled' || outcome.kind === 'unknown'
     if (dependsOnState(call)) this.#busyUntil = Math.max(this.#busyUntil, this.#now + (mayGoOn ? unseenWorkMs : 0))
     if (isOfTask(call) && call.method !== 'tasks/get' && !mayGoOn)
@@ -88,10 +100,13 @@ export class WatchedProcess {
     if (task && (!this.hasTask || this.#tasks.size < keptMax))
       this.#tasks.set(task, this.#now + this.#ports.latest().timeoutMaxMs)
     if (!this.isFirst(call) || failureTextOf(outcome) !== '') return
-    if (this.loop.callers === 0) this.#firstCallAt = -Infinity
     if (this.#succeeded.size >= keptMax) return
     this.#succeeded.add(nameOf(call))
     this.scan()
+  }
+
+  #isTaken({ name }: LockOrPort): boolean {
+    return !this.atStart.some((each) => each.name === name)
   }
 
   get #now(): number {
@@ -105,8 +120,9 @@ export const isPort = ({ kind }: LockOrPort): boolean => kind === 'port'
 
 const nameOf = (call: Call): string => toolNameOf(call) ?? call.method
 
-const settleMs = 1000
-const glanceMs = 100
+/** A process may close its database just after its reply. */
+const closeMs = 1000
+const freshMs = 40
 const unseenWorkMs = 10_000
 /** Beyond that many tools, the node only looks for locks more often. */
 const keptMax = 1000
