@@ -48,7 +48,7 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
       /^lock:\s+\d+: (\w+) .* WRITE .* (\d+ \w+)$/m.exec(readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)) ?? []
     if (range === undefined) continue
     const isWhole = range === '0 EOF'
-    const isFixed = isOwn && isWhole && !looksGenerated(name, settingsOf(pid))
+    const isFixed = isOwn && isWhole && !looksGenerated(name, pid, settingsOf(pid))
     // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
     const isDatabase =
       isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
@@ -61,12 +61,13 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
 
 /**
  * Whether a process has probably made the path up for itself. Such a path has a part that the process was not told:
- * a file or folder name with a number in it, or an entry of a folder for temporary files.
+ * a file or folder name with the pid or many digits, or an entry of a folder for temporary files.
  */
-export function looksGenerated(path: string, settings: string): boolean {
+export function looksGenerated(path: string, pid: number, settings: string): boolean {
   const parts = path.split('/')
+  const unique = new RegExp(String.raw`(?:\d\D*){5}|(?<!\d)${pid}(?!\d)|^\.?te?mp.`, 'i')
   const isSuspect = (part: string, index: number): boolean =>
-    /^(?:te?mp|shm)$/.test(parts[index - 1] ?? '') || (index >= parts.length - 2 && /\d|te?mp./i.test(part))
+    /^(?:te?mp|shm)$/.test(parts[index - 1] ?? '') || (index >= parts.length - 2 && unique.test(part))
   return path.endsWith(' (deleted)') || parts.some((part, index) => isSuspect(part, index) && !settings.includes(part))
 }
 

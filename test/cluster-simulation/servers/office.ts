@@ -83,7 +83,7 @@ function files(deleted: string[]) {
         return 'later'
       },
       async query({ ms = 0 }) {
-        const [file, isFixed] = env.IS_GENERATED ? ['/data/v2.db', false] : ['/data/a.db', true]
+        const [file, isFixed] = env.IS_GENERATED ? ['/data/20270105.db', false] : ['/data/a.db', true]
         await process.sleep(50)
         if (isTaken(file)) throw new Error(`IO Error: Could not set lock on file "${file}"`)
         if (!process.names.has(file)) hold(file, { isFixed, kind: isFixed ? 'database' : 'lock' })

@@ -72,13 +72,16 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
 it.each([
   ['/data/sales.duckdb', '', false],
   ['/home/app2/.cache/store/LOCK', '', false],
-  ['/data/v2.duckdb', '--db-path\0v2.duckdb', false],
+  ['/data/20270105.duckdb', '--db-path\0/data/20270105.duckdb', false],
+  ['/data/sales2027.duckdb', '', false],
+  ['/data/attempts.db', '', false],
   ['/tmp/demo/a.db', 'DB=/tmp/demo/a.db', false],
-  ['/data/v2.duckdb', '', true],
+  ['/data/run-4711/LOCK', '', true],
+  ['/data/3f9a17c2-55be.duckdb', '', true],
   ['/tmp/hsperfdata_app/4711', '', true],
   ['/tmp/profile-aBcDeF/Default/Storage/LOCK', '', true],
   ['/data/tmpabcdefgh', '', true],
   ['/data/a.db (deleted)', '/data/a.db', true],
 ])('takes %s, with the settings "%s", for a generated path: %s', (path, settings, isGenerated) => {
-  expect(looksGenerated(path, settings)).toBe(isGenerated)
+  expect(looksGenerated(path, 4711, settings)).toBe(isGenerated)
 })
