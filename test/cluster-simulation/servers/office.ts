@@ -116,6 +116,7 @@ function files(deleted: string[]) {
         return 'rows'
       },
       saveLater: () => (void tools.save({ ms: 20_000 }), 'later'),
+      queryLater: () => (void process.sleep(500).then(() => tools.query({})), 'later'),
       preview: () => (seekPort(), 'open'),
       bridge() {
         if (!process.names.has('8080')) throw new Error('Browser not connected')

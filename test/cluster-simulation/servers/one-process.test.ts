@@ -387,6 +387,58 @@ describe('a server that takes a port or a lock in a call', () => {
     }))
 })
 
+describe('a server that has a process for each of many users', () => {
+  async function manyUsers(office: Office) {
+    const users = []
+    for (let index = 0; index < 20; index++) {
+      users.push(await office.connect(`user${index}`))
+      expect(await users[index].call('remove', { file: 'a' })).toBe('kept')
+    }
+    await office.cluster.time.sleep(2000)
+    return { users, plain: await office.connect('cy', { capabilities: {} }) }
+  }
+
+  // A scan blocks the node for a quarter of a millisecond or more.
+  it.each(['connect ECONNREFUSED', 'address already in use'])(
+    'scans no idle one again if calls fail with "%s"',
+    (text) =>
+      scenario(stateless, async (office) => {
+        const { users, plain } = await manyUsers(office)
+        const caller = text.startsWith('connect') ? plain : users[0]
+        const busy = [await plain.call('pid'), await caller.call('pid')]
+        await caller.call('fail', { text })
+        const scanned = new Set<string>()
+        for (const { machine, pid, locksAndPorts } of office.processes)
+          locksAndPorts[Symbol.iterator] = () => (scanned.add(`${machine.id} ${pid}`), [].values())
+        for (let round = 0; round < 10; round++) {
+          await office.cluster.time.sleep(100)
+          expect(await caller.call('fail', { text })).toContain(text)
+        }
+        expect(office.processes).toHaveLength(21)
+        expect([...scanned].filter((each) => !busy.includes(each))).toEqual([])
+      }),
+  )
+
+  it.each([0, 500, 5000])('gives the main process a database that one has taken %i ms before', (ms) =>
+    scenario(stateless, async (office) => {
+      const { users, plain } = await manyUsers(office)
+      await plain.call('pid')
+      expect(await users[7].call('query')).toBe('rows')
+      await office.cluster.time.sleep(ms)
+      expect(await plain.call('query')).toBe('rows')
+    }),
+  )
+
+  it('gives the main process a database that one takes just after its reply', () =>
+    scenario(stateless, async (office) => {
+      const { users, plain } = await manyUsers(office)
+      await users[7].call('queryLater')
+      await plain.call('pid')
+      await office.cluster.time.sleep(5000)
+      expect(await plain.call('query')).toBe('rows')
+    }))
+})
+
 describe('no tool skips its confirmation', () => {
   it.each([outage, { SECOND_FAILS: 'busy' }])('if a process fails to start with %j', (env) =>
     scenario({ ...stateless, env }, async (office) => {

@@ -57,10 +57,12 @@ export class ProcessTurns {
 
   /** The process has started. Returns the locks and ports that it has. */
   watch(loop: ConnectionLoop): readonly LockOrPort[] {
-    const { options } = this.#host
+    const { clock, latest, programs } = this.#host.options
     const { connection } = loop
     if (typeof connection?.pid !== 'number') return []
-    const watched = new WatchedProcess(loop, options.programs.watchLocksAndPorts(connection.pid), options)
+    const isOneOfMany = (): boolean => loop !== this.#host.main.loop && this.#host.members.size > watchedMax
+    const source = programs.watchLocksAndPorts(connection.pid)
+    const watched = new WatchedProcess(loop, source, { clock, latest, isOneOfMany })
     this.#watched.set(connection, watched)
     return watched.atStart
   }

@@ -9,7 +9,11 @@ import { dependsOnState } from '../connection/lost-state.ts'
 import { failureTextOf } from '../connection/refused-questions.ts'
 import type { ConnectionLoop } from './connection-loop.ts'
 
-type Ports = { readonly clock: Clock; readonly latest: () => { readonly timeoutMaxMs: number } }
+type Ports = {
+  readonly clock: Clock
+  readonly latest: () => { readonly timeoutMaxMs: number }
+  readonly isOneOfMany: () => boolean
+}
 
 export class WatchedProcess {
   readonly loop: ConnectionLoop
@@ -70,9 +74,9 @@ export class WatchedProcess {
     return this.#source.read({ withPorts: false }).some((each) => isDatabase(each) && this.#isTaken(each))
   }
 
-  /** Returns what it has taken. */
+  /** Returns what it has taken. A scan blocks the node, so one of many processes is left alone until it works again. */
   scan(): LockOrPort[] {
-    if (this.#now < this.#scannedAt + freshMs) return this.taken
+    if (this.#now < this.#scannedAt + freshMs || (this.#ports.isOneOfMany() && this.#hasLeftNothing)) return this.taken
     this.#scannedAt = this.#now
     this.held = this.#source.read()
     this.keeps = this.taken.some(isFixed) && (this.keeps || this.idleMs >= closeMs)
@@ -103,6 +107,12 @@ export class WatchedProcess {
     if (this.#succeeded.size >= keptMax) return
     this.#succeeded.add(nameOf(call))
     this.scan()
+  }
+
+  /** Whether it had no fixed lock or port from a call a while after its last work. */
+  get #hasLeftNothing(): boolean {
+    const isScanned = Number.isFinite(this.#busyUntil) && this.#scannedAt >= this.#busyUntil + closeMs
+    return isScanned && this.idleMs >= 0 && !this.taken.some(isFixed)
   }
 
   #isTaken({ name }: LockOrPort): boolean {
