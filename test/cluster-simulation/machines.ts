@@ -1,5 +1,6 @@
 /** The events that befall machines: faults, drains and changes of the members. */
 import type { EventContext } from './events.ts'
+import { relayFoundMs } from './options.ts'
 import type { Stage } from './stage.ts'
 import { outages } from './troubles.ts'
 import { adminKey } from './world/cluster.ts'
@@ -100,7 +101,6 @@ export async function relayOneLink(stage: Stage): Promise<{ readonly repaired: P
   return { repaired: wait().then(repair) }
 }
 
-const relayFoundMs = 10_000
 /** Until the replicas that the cut has displaced are back. */
 const relaySettlesMs = 20_000
 

@@ -2,6 +2,8 @@
 import { levelOf } from '../../src/model/cluster/feature-level.ts'
 
 export const slowStartMs = 4000
+/** Two nodes without a wire between them have found a relay after this long. */
+export const relayFoundMs = 10_000
 /** A server with the option `sleep` falls asleep after this long. */
 export const idleMs = 5000
 export const drainTimeoutMs = 8000
@@ -80,7 +82,8 @@ export function allowed(given, heldAt: number | null) {
   if (beginsBelow({ heldAt }, levelOf.userVolumes) || options.isolation !== 'principal') plain('userVolumes')
   if (options.lostState === 'unset' || options.userVolumes) plain('hint')
   // A stand-in must have the same state, or none that is promised.
-  options.fallback &&= options.transport === 'http' || stateOf(options, 'editor') === 'shared'
+  options.fallback &&=
+    options.transport === 'http' || ['editor', 'http'].every((kind) => stateOf(options, kind) === 'shared')
   return options
 }
 
