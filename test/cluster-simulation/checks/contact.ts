@@ -4,6 +4,7 @@
  * write began.
  */
 import type { History, StoreWrite } from '../history.ts'
+import { relayFoundMs } from '../options.ts'
 import { outages } from '../troubles.ts'
 
 const proofsOf = ({ writes }: History, node: string): StoreWrite[] =>
@@ -61,6 +62,14 @@ export function hadExchangedNews(history: History, nodes: readonly string[], fro
   if (changedAt === undefined || to < history.faultsBeganAt) return true
   const toldAt = Math.max(...nodes.map((node) => nextContact(history, node, changedAt)))
   return nodes.every((node) => hadCaughtUp(history, node, toldAt, from))
+}
+
+/** Whether the wire between two nodes was cut, and another node, which may be their relay, had only just come back. */
+export function lackedRelay({ troubles }: History, pair: readonly string[], at: number): boolean {
+  const isOfPair = ({ nodes }): boolean => nodes.length === 2 && pair.every((node) => nodes.includes(node))
+  const isCut = troubles.all(['cut']).some((cut) => isOfPair(cut) && cut.from <= at && cut.to >= at)
+  const isRecent = ({ from, to }): boolean => from <= at && to + relayFoundMs >= at
+  return isCut && troubles.all(outages).some((outage) => !isOfPair(outage) && isRecent(outage))
 }
 
 /** Whether these nodes may have disagreed. Two that both reach a majority can still lack the wire between them. */

@@ -19,6 +19,7 @@ import { changes, moves, outages, replacements } from '../troubles.ts'
 import {
   hadCaughtUp,
   hadExchangedNews,
+  lackedRelay,
   nodesOf,
   recordedAt,
   stoppedBeforeContact,
@@ -209,15 +210,17 @@ export const exemptions = {
         ),
     },
     'fenced-volume': {
-      // On a node that was cut off, a volume's process can run beside its successor, but it can store nothing.
+      // On a node that was cut off from the majority or from the next node, a volume's process can run beside its
+      // successor, but it can store nothing.
       statedIn: 'reference/guarantees.md#versions-processes-and-drains',
       applies: (history, { older, newer }) =>
         newer.volume !== undefined &&
         older.node !== newer.node &&
-        [older, newer].some(
+        ([older, newer].some(
           ({ node, openedAt }) =>
             !wasInTouch(history, node, isEnding(older, newer) ? openedAt : newer.openedAt, newer.startedAt),
-        ),
+        ) ||
+          lackedRelay(history, [older.node, newer.node], newer.openedAt)),
     },
   },
 
