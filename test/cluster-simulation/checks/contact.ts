@@ -64,12 +64,13 @@ export function hadExchangedNews(history: History, nodes: readonly string[], fro
   return nodes.every((node) => hadCaughtUp(history, node, toldAt, from))
 }
 
-/** Whether the wire between two nodes was cut, and another node, which may be their relay, had only just come back. */
+/** Whether the wire between two nodes was cut, and they had had too little time since then or an outage to find a relay. */
 export function lackedRelay({ troubles }: History, pair: readonly string[], at: number): boolean {
   const isOfPair = ({ nodes }): boolean => nodes.length === 2 && pair.every((node) => nodes.includes(node))
   const isCut = troubles.all(['cut']).some((cut) => isOfPair(cut) && cut.from <= at && cut.to >= at)
-  const isRecent = ({ from, to }): boolean => from <= at && to + relayFoundMs >= at
-  return isCut && troubles.all(outages).some((outage) => !isOfPair(outage) && isRecent(outage))
+  const isRecent = (outage): boolean =>
+    outage.from <= at && at <= (isOfPair(outage) ? outage.from : outage.to) + relayFoundMs
+  return isCut && troubles.all(outages).some(isRecent)
 }
 
 /** Whether these nodes may have disagreed. Two that both reach a majority can still lack the wire between them. */

@@ -218,10 +218,18 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
       else story.trouble('unrelayed', 'n1', 'n2')
       story.start('n2', { volume: 'a' })
     },
+    'two processes of a volume just after the wire between their nodes is cut'(story, isWrong) {
+      story.server.volume = true
+      story.start('n1', { volume: 'a' })
+      story.trouble('cut', 'n1', 'n2')
+      if (isWrong) story.now += 20_000
+      story.start('n2', { volume: 'a' })
+    },
     'two processes of a volume just after the relay between their nodes has restarted'(story, isWrong) {
       story.server.volume = true
       story.start('n1', { volume: 'a' })
       story.trouble('cut', 'n1', 'n2')
+      story.now += 20_000
       story.pastTrouble('down', 'n3')
       if (isWrong) story.now += 20_000
       story.start('n2', { volume: 'a' })
