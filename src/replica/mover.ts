@@ -197,6 +197,7 @@ export class Mover {
       isSession: user?.owner?.kind === 'session',
       keptUntil: this.#keptUntil(owner, instance),
       route,
+      parent: user?.owner?.kind === 'answering' ? callerKeyOf(user.context) : null,
       refusedBy,
     }))
   }

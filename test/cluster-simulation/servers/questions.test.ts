@@ -1,7 +1,7 @@
 /** A server's questions and log messages reach the right user, with each form that `server add` writes. */
 import { describe, expect, it } from 'vitest'
 import { McpClient } from '../world/mcp-client.ts'
-import { elicitation, logMessage, question, scenario, stateless, updated, type Office } from './office.ts'
+import { elicitation, logMessage, personal, question, scenario, stateless, updated, type Office } from './office.ts'
 
 describe.each(['legacy', 'modern'])('a stateless server, with %s clients', (era) => {
   it('asks its only user, who keeps the process', () =>
@@ -313,24 +313,33 @@ describe('a stateless server', () => {
       expect(ann.texts(question)).toEqual(['Delete a?', 'Delete a?'])
     }))
 
-  it.each(['an update', 'a drain'])('makes no call wait for a start during %s', (change) =>
-    scenario({ ...stateless, env: { START_MS: '3000' } }, async (office) => {
-      const { cluster } = office
-      const [{ machine: host }] = office.processes
-      const ann = await office.connect('ann', { machine: cluster.machines.find((each) => each !== host) })
-      await ann.call('remove', { file: 'a' })
-      const pids = new Set([await ann.call('pid')])
-      if (change === 'a drain') await cluster.admin(`POST /nodes/${host.id}/drain`, {})
-      else await cluster.admin('PATCH /servers/files', { env: { TAG: '2' } })
-      for (let count = 0; count < 400 && pids.size < 2; count += 1) {
-        const began = cluster.time.elapsed
+  describe.each([
+    ['with one credential', {}],
+    ['with personal credentials', { env: personal }],
+    ['with personal credentials on every node', { env: personal, placement: { replicas: 3 } }],
+    ['with affinity by principal on every node', { affinity: 'principal', placement: { replicas: 3 } }],
+  ])('%s', (_, entry) => {
+    it.each(['an update', 'a drain'])('makes no call wait for a start during %s', (change) =>
+      scenario({ ...stateless, ...entry, env: { ...entry.env, START_MS: '3000' } }, async (office) => {
+        const { cluster } = office
+        const first = await office.connect('ann')
+        await first.call('remove', { file: 'a' })
+        const pids = new Set([await first.call('pid')])
+        const host = cluster.machines.find(({ id }) => [...pids][0].startsWith(`${id} `))
+        const ann = await office.connect('ann', { machine: cluster.machines.find((each) => each !== host) })
         pids.add(await ann.call('pid'))
-        expect(cluster.time.elapsed - began).toBeLessThan(3000)
-        await cluster.time.sleep(1000)
-      }
-      expect([...pids]).toEqual([expect.stringMatching(/^n\d \d+$/), expect.stringMatching(/^n\d \d+$/)])
-    }),
-  )
+        if (change === 'a drain') await cluster.admin(`POST /nodes/${host.id}/drain`, {})
+        else await cluster.admin('PATCH /servers/files', { env: { TAG: '2' } })
+        for (let count = 0; count < 1600 && pids.size < 2; count += 1) {
+          const began = cluster.time.elapsed
+          pids.add(await ann.call('pid'))
+          expect(cluster.time.elapsed - began).toBeLessThan(1000)
+          await cluster.time.sleep(250)
+        }
+        expect([...pids]).toEqual([expect.stringMatching(/^n\d \d+$/), expect.stringMatching(/^n\d \d+$/)])
+      }),
+    )
+  })
 })
 
 it('lets a shared URL ask if its entry has the key', () =>

@@ -124,7 +124,7 @@ export function answeringOwner(user: string, abilities: AnswerAbilities, version
 const answeringIdentities = new WeakMap<AnswerAbilities, Identity>()
 
 /** Whether the calls of several users may reach this owner's process. */
-export function isOfSeveralUsers({ key }: Owner): boolean {
+export function isOfSeveralUsers({ key }: Pick<Owner, 'key'>): boolean {
   return key === anonymous || key.startsWith(everybody)
 }
 
