@@ -340,6 +340,22 @@ describe('a stateless server', () => {
       }),
     )
   })
+
+  it('hands over an account whose answering process has only listed the tools', () =>
+    scenario({ ...stateless, env: { ...personal, START_MS: '3000' }, placement: { replicas: 3 } }, async (office) => {
+      const { cluster } = office
+      await (await office.connect('ann', { capabilities: {} })).call('pid')
+      await (await office.connect('ann')).request('tools/list', {})
+      await cluster.waitFor('the second process', () => office.processes.length === 2)
+      await cluster.time.sleep(5000)
+      const [{ machine: host }] = office.processes
+      await cluster.admin(`POST /nodes/${host.id}/drain`, {})
+      await cluster.time.sleep(20_000)
+      const next = await office.connect('ann', { machine: cluster.machines.find((each) => each !== host) })
+      const began = cluster.time.elapsed
+      expect(await next.call('pid')).toMatch(/^n\d \d+$/)
+      expect(cluster.time.elapsed - began).toBeLessThan(1000)
+    }))
 })
 
 it('lets a shared URL ask if its entry has the key', () =>

@@ -151,8 +151,9 @@ export class ServerProcess extends PooledProcess {
     if (!this.isActive || kind === 'spare') return null
     const { protocolVersion, capabilities, clientInfo } = identity
     const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
-    const user = { key, principal: this.principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
     const { options, main } = this.host
+    const principal = this.principal ?? options.account?.account.principal
+    const user = { key, principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
     if (options.server.isolation === 'principal') return user
     return { ...user, owner, ...(options.account && main.isUsed && { isBesideShared: true }) }
   }
