@@ -162,6 +162,12 @@ const tales: Partial<Record<keyof typeof checks, Record<string, Tale>>> = {
       story.get(shared)
       story.get(story.start(), { ms: 4000 })
     },
+    'a wait for a start on the node that has taken over the only replica'(story, isWrong) {
+      Object.assign(story.server, { isolation: 'shared', questions: true, start: 'slow', replicas: isWrong ? 1 : 2 })
+      Object.assign(story.client, { kind: 'editor', state: 'shared' })
+      story.get(story.start('n1'))
+      story.get(story.start('n2'), { ms: 4000 })
+    },
     'a repeat that fails in another way than its first call'(story, isWrong) {
       story.trouble('drain', 'n1')
       const first = story.call({ error: { code: 'approval-pending' } })

@@ -418,6 +418,15 @@ export const exemptions = {
         return server.questions === 'asks' && usesAnsweringProcess(server, client.kind) && history.calls.some(isOfOther)
       },
     },
+    'other-replica': {
+      // If a shared server has several replicas, a client that can answer may reach one that has no process for it yet.
+      statedIn: 'reference/guarantees.md#planned-changes',
+      applies(history, { call: { client, process }, previous }) {
+        const server = history.server(client.server)
+        const hasChoice = server.replicas !== 1 && server.credential !== 'personal'
+        return hasChoice && usesAnsweringProcess(server, client.kind) && process?.node !== previous.process?.node
+      },
+    },
     'no-successor': {
       // A process that is still starting during a change gets no replacement in advance, so its next call waits again.
       statedIn: 'reference/guarantees.md#planned-changes',
