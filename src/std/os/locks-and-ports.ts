@@ -1,11 +1,14 @@
-/** Finds a program's exclusive file locks and listening TCP ports in Linux's /proc. Other systems show none. */
+/** Finds a program's file locks and listening TCP ports in Linux's /proc. Other systems show none. */
 import { readlinkSync, statSync } from 'node:fs'
 import { readKernelFile } from './kernel-files.ts'
 import { namesIn, processTree, readProc } from './process-tree.ts'
 
 export type LockOrPort = {
-  /** `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. */
-  readonly kind: 'lock' | 'database' | 'port'
+  /**
+   * `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. `reader` is its shared
+   * lock, which keeps only writers out. Other shared locks are left out.
+   */
+  readonly kind: 'lock' | 'database' | 'reader' | 'port'
   /** The file's path, or the port's number. */
   readonly name: string
   /** False for a lock on a part of a file, as SQLite takes for each transaction. */
@@ -44,20 +47,24 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
     const name = linkOf(`${pid}/fd/${descriptor}`)
     if (name.startsWith('socket:[')) sockets.push(name.slice('socket:['.length, -1))
     if (!name.startsWith('/')) continue
-    const [, type, range] =
-      /^lock:\s+\d+: (\w+) .* WRITE .* (\d+ \w+)$/m.exec(readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)) ?? []
+    const info = readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)
+    const [, type, mode, range] = exclusiveLock.exec(info) ?? sharedLock.exec(info) ?? []
     if (range === undefined) continue
     const isWhole = range === '0 EOF'
     const isFixed = isOwn && isWhole && !looksGenerated(name, pid, settingsOf(pid))
     // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
     const isDatabase =
       isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
-    locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
+    if (mode === 'WRITE') locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
+    else if (isDatabase) locks.push({ kind: 'reader', name, isWhole, isFixed })
   }
   // A sandbox's ports are its own.
   const mayListen = isOwn && sockets.length > 0 && linkOf(`${pid}/ns/net`) === linkOf('self/ns/net')
   return { locks, sockets: mayListen ? sockets : [] }
 }
+
+const exclusiveLock = /^lock:\s+\d+: (\w+) .* (WRITE) .* (\d+ \w+)$/m
+const sharedLock = /^lock:\s+\d+: (\w+) .* (READ) .* (\d+ \w+)$/m
 
 /**
  * Whether a process has probably made the path up for itself. Such a path has a part that the process was not told:

@@ -40,6 +40,15 @@ function files(deleted: string[]) {
     if (env.SEEKS_LATER) void process.sleep(600).then(seekPort)
     if (env.INDEXES && others().length === 0) void process.sleep(Number(env.INDEXES)).then(hold('/data/index.lock'))
     if (env.TRIES_PORT && !isTaken('8080')) hold('8080')
+    const openFor = async (ms: number, kind = 'database') => {
+      const isInTheWay = (held) => held.name === '/data/a.db' && (kind !== 'reader' || held.kind !== 'reader')
+      if (others().some((each) => [...(each.locksAndPorts ?? [])].some(isInTheWay)))
+        throw new Error('IO Error: Could not set lock on file "/data/a.db"')
+      const release = hold('/data/a.db', { kind })
+      await process.sleep(ms).then(release)
+    }
+    if (env.PREPARES_MS) await openFor(Number(env.PREPARES_MS))
+    if (env.KEEPS_READING) hold('/data/a.db', { kind: 'reader' })
     starts += 1
     if (starts === Number(env.FAILING_START)) throw new Error('503 Service Unavailable')
     await process.sleep(Number(env.START_MS ?? 100))
@@ -108,6 +117,7 @@ function files(deleted: string[]) {
         else void process.sleep(closeMs).then(release)
         return 'rows'
       },
+      read: ({ ms = 20 }) => openFor(ms, 'reader').then(() => 'rows'),
       async search() {
         if (!process.names.has('/data/store/.lock')) await process.sleep(Number(env.IMPORT_MS ?? 50))
         if (isTaken('/data/store/.lock'))

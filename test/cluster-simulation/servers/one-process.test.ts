@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
 import { bySuite } from '../../suite.ts'
-import { personal, scenario, stateless, updated, type Office } from './office.ts'
+import { elicitation, personal, scenario, stateless, updated, type Office } from './office.ts'
 
 const outage = { SECOND_FAILS: 'down' }
 const problemsOf = async (office: Office) => (await office.show()).problems.map(({ message }) => message)
@@ -385,6 +385,105 @@ describe('a server that takes a port or a lock in a call', () => {
       expect(await (await office.connect('ann', { capabilities: {} })).call('pid')).toMatch(/^n\d \d+$/)
       expect([await ann.call('pid'), await bob.call('pid')]).toEqual(pids)
     }))
+})
+
+describe('a server that opens its database for each call', () => {
+  const preparing = { ...stateless, env: { PREPARES_MS: '1000' } }
+  const removal = async (office: Office, client) => [
+    await client.call('remove', { file: 'a' }),
+    await problemsOf(office),
+  ]
+
+  it.each([false, true])(
+    'starts a process after a long query, if the start opens it too; it has asked: %s',
+    (hasAsked) =>
+      scenario(preparing, async (office) => {
+        const first = await office.connect('ann', hasAsked ? {} : { capabilities: {} })
+        if (hasAsked) await first.call('remove', { file: 'a' })
+        const running = first.call('queryOnce', { ms: 20_000 })
+        await office.cluster.time.sleep(300)
+        expect(await removal(office, await office.connect('bob'))).toEqual(['kept', []])
+        expect(await running).toBe('rows')
+      }),
+  )
+
+  it('fails no call while further processes open it at their start', () =>
+    scenario(preparing, async (office) => {
+      const plain = await office.connect('cy', { capabilities: {} })
+      const results = new Set([await plain.call('queryOnce')])
+      const work = async () => {
+        for (let count = 0; count < 50; count += 1)
+          results.add(await office.cluster.time.sleep(200).then(() => plain.call('queryOnce')))
+      }
+      const join = async (name: string) => {
+        const client = await office.connect(name, { capabilities: name === 'ann' ? elicitation : { sampling: {} } })
+        results.add(await client.call('queryOnce'))
+      }
+      await Promise.all([work(), join('ann'), join('bob')])
+      expect([results, await problemsOf(office)]).toEqual([new Set(['rows']), []])
+    }))
+
+  it('goes on asking if two processes open it at their start together', () =>
+    scenario({ ...stateless, env: { PREPARES_MS: '5000' } }, async (office) => {
+      const clients = [await office.connect('ann'), await office.connect('bob', { capabilities: { sampling: {} } })]
+      await Promise.all(clients.map((client) => client.call('pid')))
+      await office.cluster.time.sleep(20_000)
+      expect(await removal(office, clients[0])).toEqual(['kept', []])
+    }))
+
+  it.each([{}, { PREPARES_MS: '1000' }])('goes on asking if a call gives up waiting for a query: %j', (env) =>
+    scenario({ ...stateless, env, timeoutMs: 5000, tools: { queryOnce: { timeoutMs: 60_000 } } }, async (office) => {
+      const [ann, plain] = await both(office)
+      const running = plain.call('queryOnce', { ms: 50_000 })
+      await office.cluster.time.sleep(300)
+      expect(await ann.call('read')).toMatch(/^failed/)
+      await running
+      expect(await removal(office, ann)).toEqual(['kept', []])
+    }),
+  )
+
+  it.each(['main', 'answering'])(
+    'serves the others while a query that has timed out goes on in the %s process',
+    (kind) =>
+      scenario({ ...stateless, tools: { queryOnce: { timeoutMs: 2000 } } }, async (office) => {
+        const [ann, plain] = await both(office)
+        const [first, second] = kind === 'main' ? [plain, ann] : [ann, plain]
+        for (const client of [first, second]) await client.call('read')
+        expect(await first.call('queryOnce', { ms: 40_000 })).toMatch(/^failed/)
+        await office.cluster.time.sleep(2000)
+        expect(await second.call('read')).toBe('rows')
+        expect(await removal(office, ann)).toEqual(['kept', []])
+      }),
+  )
+
+  it('makes a write wait for a query that only reads', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      for (const client of [ann, plain]) await client.call('read')
+      for (const ms of [6000, 6000, 30_000]) {
+        const running = ann.call('read', { ms })
+        await office.cluster.time.sleep(1500)
+        expect([await plain.call('queryOnce'), await running]).toEqual(['rows', 'rows'])
+      }
+      expect(await removal(office, ann)).toEqual(['kept', []])
+    }))
+
+  it.each([
+    ['read', {}],
+    ['wait', { KEEPS_READING: '1' }],
+  ])('runs calls of %s side by side if the server only reads: %j', (tool, env) =>
+    scenario({ ...stateless, env }, async (office) => {
+      const [ann, plain] = await both(office)
+      for (const client of [ann, plain]) await client.call(tool, { ms: 20 })
+      const running = ann.call(tool, { ms: 30_000 })
+      await office.cluster.time.sleep(1500)
+      const began = office.cluster.time.elapsed
+      await plain.call(tool === 'read' ? 'read' : 'pid')
+      expect(office.cluster.time.elapsed - began).toBeLessThan(1000)
+      await running
+      expect(await removal(office, ann)).toEqual(['kept', []])
+    }),
+  )
 })
 
 describe('a server that has a process for each of many users', () => {

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -55,6 +55,14 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
       [expect.objectContaining({ kind: 'port', isFixed: false })],
       [{ kind: 'port', name: `${port}`, isWhole: true, isFixed: true }],
     ])
+  })
+
+  it.runIf(spawnSync('perl', ['-v']).status === 0)('include a database that is open for reading', async () => {
+    const { pid, run } = start(`perl -MFcntl -e '$| = 1; eval while <STDIN>'`)
+    await run(String.raw`open DB, '+>a.db'; syswrite DB, 'x' x 4096; print "\n"`)
+    const held = watch(pid)
+    await run(String.raw`$lock = pack 's x30', F_RDLCK; fcntl DB, F_SETLK, $lock; print "\n"`)
+    expect(held.taken()).toEqual([expect.objectContaining({ kind: 'reader', name: expect.stringMatching(/a.db$/) })])
   })
 
   it('include an open LevelDB as a database', async () => {

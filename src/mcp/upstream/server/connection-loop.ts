@@ -61,7 +61,7 @@ export type LoopOptions = LoopSettings &
     readonly title: string
     /** Null turns health checks off. */
     readonly health: Pick<MonitorOptions, 'otherCalls' | 'changed'> | null
-    /** The exits that a new process must wait for. */
+    /** What a new process must wait for: the exits of others, and its turn. */
     awaitedExits(): readonly Promise<void>[]
     readonly restart: () => Restart
     /** Whether another connection to the server is open on this node. */

@@ -11,6 +11,8 @@
  *   that has none, the error must blame one, so that an outage does not count.
  * - A process does not close an embedded database, although another one's call waits for that.
  * - A call fails on a lock or a port that its error names, and that another process has.
+ *
+ * No failure counts while a call has a database open that it may still close.
  */
 import path from 'node:path'
 import { cannotAskEffect } from '../../../model/server/questions.ts'
@@ -116,7 +118,9 @@ export class ProcessConflicts {
   }
 
   noteFailedStart(reason: string): void {
-    if (startConflict.test(reason) && this.#probing === null) void this.#confirm()
+    if (!startConflict.test(reason) || this.#probing !== null) return
+    if (databaseConflict.test(reason)) this.turns.noteContention()
+    void this.#confirm()
   }
 
   conclude(cause: string): void {
@@ -164,9 +168,10 @@ export class ProcessConflicts {
     const isNamed = (word: string): boolean => text.includes(word) && !call.params.includes(word)
     const named = isConflict ? lacked.find((each) => each.isWhole && wordsFor(each).some(isNamed)) : undefined
     // A database that each call opens and closes only needs the calls to take turns.
-    const isBrief = named === undefined ? isConflict && /set lock on file/.test(text) : isDatabase(named)
+    const isBrief = named === undefined ? isConflict && databaseConflict.test(text) : isDatabase(named)
     const isNews = isBrief && this.turns.noteContention()
-    if (named !== undefined && !isNews) this.conclude(`a call has failed on ${describeHeld(named)}`)
+    if (named !== undefined && !isNews && !(isBrief && this.turns.isDatabaseInUse()))
+      this.conclude(`a call has failed on ${describeHeld(named)}`)
     else if (isConflict && named === undefined && loop === main.loop) void this.#answering.end({ sparesWork: true })
     const note = this.hasOneProcess
       ? 'this server allows only one process; later calls all use that one'
@@ -186,7 +191,7 @@ export class ProcessConflicts {
 
   async #confirm(): Promise<void> {
     const failure = await this.probe()
-    if (failure !== null) this.#concludeFromStart(failure)
+    if (failure !== null && !this.turns.isDatabaseInUse()) this.#concludeFromStart(failure)
   }
 
   #concludeFromStart(cause: string): void {
@@ -218,5 +223,7 @@ const secondStartMinMs = 10_000
 
 /** A port, and the locks of DuckDB, LevelDB, RocksDB, Qdrant and Chromium. Those of SQLite or a database server pass. */
 const callConflict = /EADDRINUSE|address already in use|set lock on file|\/LOCK: |another instance|ProcessSingleton/i
+/** DuckDB, which many servers open only for a moment. */
+const databaseConflict = /set lock on file/
 /** No caller chooses these words, so they may be more general. Docker's are among them. */
 const startConflict = new RegExp(`${callConflict.source}|already (?:in use|running|allocated)`, 'i')

@@ -8,7 +8,8 @@
  *   holder ends too. If that is the main process, it starts again, without the lock.
  *
  * Some servers open a database for each call, which is too brief to look for. So the node watches each first call. Once
- * it has seen a database or a conflict, the processes run their calls one after another, in the order of arrival.
+ * it has seen a database or a conflict, the processes run their calls one after another, in the order of arrival. A start
+ * takes its turn like a call, because it may open the database too.
  *
  * A call may not need the lock, so it is sent when its wait is over in any case.
  */
@@ -36,7 +37,11 @@ type Conflicts = {
 /** How long a call waits: for another's first call, for an exit, or as long as it can, because it would fail otherwise. */
 type Wait = 'none' | 'brief' | 'short' | 'long'
 
-type Ticket = { readonly own: WatchedProcess; readonly call: Call }
+/** A place in the queue, for a call or a start. */
+type Place = { readonly loop: ConnectionLoop }
+
+/** `followsCancelled`: another process may still have a database open for a call that was cancelled. */
+type Ticket = Place & { readonly own: WatchedProcess; readonly call: Call; readonly followsCancelled: boolean }
 
 export class ProcessTurns {
   readonly #host: ServerUpstreams
@@ -45,8 +50,8 @@ export class ProcessTurns {
   readonly #watched = new WeakMap<McpConnection, WatchedProcess>()
   /** A process that is being ended keeps its lock until it has exited. */
   readonly #ending = new Map<ServerProcess, Wait>()
-  /** The calls that wait, in the order of their arrival. */
-  readonly #queue = new Set<Ticket>()
+  /** The calls that wait, and the starts that wait or are under way, in the order of their arrival. */
+  readonly #queue = new Set<Place>()
   #isContended = false
 
   constructor(host: ServerUpstreams, answering: AnsweringProcesses, conflicts: Conflicts) {
@@ -82,10 +87,27 @@ export class ProcessTurns {
   admit(loop: ConnectionLoop, call: Call, cancelled: Signal): Promise<Outcome | null> | null {
     const own = this.watchOf(loop)
     if (own === undefined || !dependsOnState(call)) return null
-    if (own.isFirst(call) || (this.#takesTurns && this.#othersThan(own).some(({ loop }) => loop.callers > 0)))
-      return this.#admitAfterWait({ own, call }, cancelled)
+    const others = this.#takesTurns ? this.#othersThan(own) : []
+    const followsCancelled = others.some(({ isFinishing }) => isFinishing)
+    const isBusy = followsCancelled || (this.#takesTurns && this.#queue.size > 0)
+    if (own.isFirst(call) || isBusy || others.some(({ loop }) => loop.callers > 0))
+      return this.#admitAfterWait({ loop, own, call, followsCancelled }, cancelled)
     if (this.#takesTurns) own.noteSent()
     return null
+  }
+
+  /** What a further process must wait for before it starts. */
+  admitStart(loop: ConnectionLoop): Promise<void>[] {
+    if (this.#host.members.size <= watchedMax)
+      this.#isContended ||= this.#othersThan({ loop }).some((each) => each.running > 0 && each.hasDatabaseOpen())
+    return this.#isContended && !this.#conflicts.isKnown ? [this.#awaitStartTurn({ loop })] : []
+  }
+
+  /** Whether a call has a database open that it may still close. A failure on that lock then shows nothing. */
+  isDatabaseInUse(): boolean {
+    return this.#othersThan(null).some(
+      (each) => (each.running > 0 || each.isFinishing) && each.scan().some(isDatabase) && !each.keeps,
+    )
   }
 
   /** A call has failed on another process's database. Returns false if calls were taking turns already. */
@@ -138,25 +160,41 @@ export class ProcessTurns {
     return null
   }
 
+  async #awaitStartTurn(place: Place): Promise<void> {
+    const { members, options } = this.#host
+    const { clock, latest } = options
+    const { loop } = place
+    const waitWhile = async (isWaiting: () => boolean, ms: number): Promise<void> => {
+      const until = clock.monotonic() + ms
+      while (loop.isActive && clock.monotonic() < until && isWaiting()) await pause(pollMs, { clock })
+    }
+    // A start that began before the calls took turns is not in the queue.
+    const isStarting = ({ loop: other }: Place): boolean => other.ageMs > 0 && other.connection === null
+    this.#queue.add(place)
+    await waitWhile(() => this.#isBehind(place) || [...members].some(isStarting), latest().timeoutMs * longWaitShare)
+    void waitWhile(() => loop.connection === null, shortWaitMs).then(() => this.#queue.delete(place))
+  }
+
   /** Whether it is another process's turn. One that keeps the lock goes on, because the others wait for its end. */
-  #isBehind(ticket: Ticket): boolean {
+  #isBehind(place: Place): boolean {
     if (!this.#takesTurns) return false
-    const { own } = ticket
-    own.scan()
-    if (own.keeps) return false
+    const own = this.watchOf(place.loop)
+    own?.scan()
+    if (own?.keeps || own?.isFinishing) return false
     for (const earlier of this.#queue) {
-      if (earlier === ticket) break
-      if (earlier.own !== own) return true
+      if (earlier === place) break
+      if (earlier.loop !== place.loop) return true
     }
     // A longer call, such as one with an open question, is in the way only while it has the lock.
     const isInTheWay = (other: WatchedProcess): boolean =>
-      other.hasBegunWithin(shortWaitMs) || (other.running > 0 && other.scan().some(isDatabase))
-    return this.#othersThan(own).some((other) => !other.keeps && isInTheWay(other))
+      other.hasBegunWithin(shortWaitMs) || (other.running > 0 && other.scan().some(isDatabase)) || other.isReading()
+    return this.#othersThan(place).some((other) => !other.keeps && isInTheWay(other))
   }
 
-  #clearForMain({ own: main, call }: Ticket): Wait {
+  #clearForMain({ own: main, call, followsCancelled }: Ticket): Wait {
+    if (!main.isFirst(call) && !followsCancelled) return 'none'
     let hasTask = false
-    for (const process of main.isFirst(call) ? this.#host.members : []) {
+    for (const process of this.#host.members) {
       const watched = process.wasCalled && !this.#ending.has(process) ? this.watchOf(process.loop) : undefined
       const taken = watched?.scan() ?? []
       // A lock that is not fixed is a process's own if the main one has taken one too.
@@ -165,11 +203,9 @@ export class ProcessTurns {
       hasTask ||= isCertain && watched?.hasTask === true
       this.end(process, isCertain ? 'long' : 'short')
     }
-    if (!main.isFirst(call)) return 'none'
     const waits = new Set(this.#ending.values())
     if (hasTask || waits.has('long')) return 'long'
-    if (waits.size > 0) return 'short'
-    return this.#othersThan(main).some(isSettling) ? 'brief' : 'none'
+    return waits.size > 0 ? 'short' : waitForCallsOf(this.#othersThan(main))
   }
 
   /** `hasWaited`: long enough for a job in the background to close its database. */
@@ -190,7 +226,7 @@ export class ProcessTurns {
     if (store && holder?.keeps && hasWaited) conflicts.conclude(`it keeps ${describeHeld(store)}`)
     const isLeaving =
       this.#takesTurns && (main.loop.exits.length > 0 || [...this.#ending.keys()].some(({ loop }) => loop !== own.loop))
-    if (!conflicts.isKnown) return holder || isLeaving ? 'long' : others.some(isSettling) ? 'brief' : 'none'
+    if (!conflicts.isKnown) return holder || isLeaving ? 'long' : waitForCallsOf(others)
     if (conflicts.hasOneProcess) return 'none'
     // The end of an account's main process would be reported as lost state.
     const mayYield = (loop: ConnectionLoop): boolean => loop !== main.loop || options.account === undefined
@@ -216,16 +252,21 @@ export class ProcessTurns {
     return this.#isContended || this.#conflicts.isKnown
   }
 
-  #othersThan(own: WatchedProcess): WatchedProcess[] {
+  #othersThan(own: Place | null): WatchedProcess[] {
     const { main, members } = this.#host
-    return [main, ...members].flatMap(({ loop }) => (loop === own.loop ? [] : (this.watchOf(loop) ?? [])))
+    return [main, ...members].flatMap(({ loop }) => (loop === own?.loop ? [] : (this.watchOf(loop) ?? [])))
   }
+}
+
+/** Their calls may be reading a database that this one would write, or be about to take a lock. */
+function waitForCallsOf(others: readonly WatchedProcess[]): Wait {
+  if (others.some((each) => each.isReading())) return 'short'
+  return others.some((each) => each.hasBegunWithin(settleMs)) ? 'brief' : 'none'
 }
 
 /** A database, or the lock of a whole folder. The latter may also be a job's, so it counts only between calls. */
 const isStore = (held: LockOrPort): boolean =>
   isDatabase(held) || (held.isFixed && /\/(?:LOCK|\.lock)$/.test(held.name))
-const isSettling = (process: WatchedProcess): boolean => process.hasBegunWithin(settleMs)
 const lookAfter = (ms: number): number => Math.max(4, ms / 50)
 
 const settleMs = 1000

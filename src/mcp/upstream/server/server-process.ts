@@ -88,7 +88,10 @@ export class ServerProcess extends PooledProcess {
       restart: () => (this.hasSubscribers ? 'always' : 'never'),
       // A process can freeze by itself. An HTTP server is checked once, on its main connection.
       health: server.link.kind === 'stdio' ? {} : null,
-      awaitedExits: () => pool.awaitedExits(this, main.standBy()),
+      awaitedExits: () => [
+        ...pool.awaitedExits(this, main.standBy()),
+        ...(host.conflicts?.turns.admitStart(this.loop) ?? []),
+      ],
       hasSiblings: () => main.isActive || host.openProcesses.some((other) => other !== this && other.isActive),
       prepare: async (connection) => {
         // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.

@@ -36,12 +36,20 @@ export class WatchedProcess {
   /** Until then it has worked, or may go on with a call that was cancelled or has timed out. */
   #busyUntil = -Infinity
   #scannedAt = -Infinity
+  /** See `isFinishing`. */
+  #finishingUntil = -Infinity
+  /** Whether a call that has returned has left it with a fixed lock or port. */
+  #hasLeftLock = false
+  /** Whether it had a database open for reading at the last `scan`, and whether it has had one between calls. */
+  #isReader = false
+  #staysReader = false
 
   constructor(loop: ConnectionLoop, source: LocksAndPorts, ports: Ports) {
     this.loop = loop
     this.#source = source
     this.#ports = ports
-    this.atStart = source.read()
+    this.atStart = this.#read()
+    this.#staysReader = this.#isReader
     this.held = this.atStart
   }
 
@@ -64,6 +72,18 @@ export class WatchedProcess {
     return this.running > 0 || this.hasTask ? -1 : this.#now - this.#busyUntil
   }
 
+  /** Whether a call that was cancelled or has timed out has taken a database, which it may still close. */
+  get isFinishing(): boolean {
+    return this.#now < this.#finishingUntil
+  }
+
+  /** Whether a running call has opened a database for reading, which keeps writers out. */
+  isReading(): boolean {
+    if (this.running === 0) return false
+    this.scan()
+    return this.#isReader && !this.#staysReader
+  }
+
   /** Whether it is running a call that was noted less than `ms` ago, and so may be about to take a lock or a port. */
   hasBegunWithin(ms: number): boolean {
     return this.running > 0 && this.#now < this.#sentAt + ms
@@ -78,8 +98,9 @@ export class WatchedProcess {
   scan(): LockOrPort[] {
     if (this.#now < this.#scannedAt + freshMs || (this.#ports.isOneOfMany() && this.#hasLeftNothing)) return this.taken
     this.#scannedAt = this.#now
-    this.held = this.#source.read()
-    this.keeps = this.taken.some(isFixed) && (this.keeps || this.idleMs >= closeMs)
+    this.held = this.#read()
+    if (!this.taken.some(isDatabase)) this.#finishingUntil = -Infinity
+    this.keeps = this.taken.some(isFixed) && (this.keeps || (this.idleMs >= closeMs && !this.isFinishing))
     return this.taken
   }
 
@@ -97,6 +118,8 @@ export class WatchedProcess {
     if (this.running === 0) this.#sentAt = -Infinity
     const mayGoOn = outcome.kind === 'cancelled' || outcome.kind === 'unknown'
     if (dependsOnState(call)) this.#busyUntil = Math.max(this.#busyUntil, this.#now + (mayGoOn ? unseenWorkMs : 0))
+    if (mayGoOn && !this.#hasLeftLock && this.scan().some(isDatabase))
+      this.#finishingUntil = this.#now + this.#ports.latest().timeoutMaxMs
     if (isOfTask(call) && call.method !== 'tasks/get' && !mayGoOn)
       this.#tasks.delete(jsonScalarAt(call.params, 'taskId'))
     if (outcome.kind !== 'result') return
@@ -106,7 +129,16 @@ export class WatchedProcess {
     if (!this.isFirst(call) || failureTextOf(outcome) !== '') return
     if (this.#succeeded.size >= keptMax) return
     this.#succeeded.add(nameOf(call))
-    this.scan()
+    const hasLock = this.scan().some(isFixed)
+    this.#hasLeftLock ||= hasLock && this.running === 0 && !this.isFinishing
+  }
+
+  /** Leaves the shared locks out, because any number of processes can have them. */
+  #read(): LockOrPort[] {
+    const found = this.#source.read()
+    this.#isReader = found.some(({ kind }) => kind === 'reader')
+    this.#staysReader = this.#isReader && (this.#staysReader || this.running === 0)
+    return found.filter(({ kind }) => kind !== 'reader')
   }
 
   /** Whether it had no fixed lock or port from a call a while after its last work. */
