@@ -341,6 +341,20 @@ describe('a stateless server', () => {
     )
   })
 
+  it('counts a user with several processes once in an update', () =>
+    scenario({ ...stateless, env: { ...personal, START_MS: '3000' } }, async (office) => {
+      const { cluster } = office
+      await office.two()
+      await cluster.admin('PATCH /servers/files', { env: { TAG: '2' } })
+      const totals = new Set()
+      for (let count = 0; count < 60; count += 1) {
+        const [, total] = /of (\d+) users? moved/.exec((await office.show()).rollout.reason) ?? []
+        if (total !== undefined) totals.add(total)
+        await cluster.time.sleep(250)
+      }
+      expect(totals).toEqual(new Set(['2']))
+    }))
+
   it('hands over an account whose answering process has only listed the tools', () =>
     scenario({ ...stateless, env: { ...personal, START_MS: '3000' }, placement: { replicas: 3 } }, async (office) => {
       const { cluster } = office
