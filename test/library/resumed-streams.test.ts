@@ -35,7 +35,11 @@ async function openSession(url, user) {
       const reader = body.pipeThrough(new TextDecoderStream()).getReader()
       let received = ''
       return async (text) => {
-        while (!received.includes(text)) received += (await reader.read()).value ?? expect.fail(received)
+        while (!received.includes(text)) {
+          const { done, value } = await reader.read()
+          expect(done, received).toBe(false)
+          received += value
+        }
         return received
       }
     },
