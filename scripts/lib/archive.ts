@@ -39,7 +39,7 @@ const fileTime = '2000-01-01T00:00:00Z'
 /** Writes an unpacked archive into `folder`, and returns its root. */
 export function stageArchive(folder: string, options: StageOptions = {}): string {
   const problem = runtimeProblem()
-  if (problem !== null) throw new Error(`${problem}; run this with a Linux build of Node.js 24 from nodejs.org`)
+  if (problem !== null) throw new Error(`${problem}; run this with a Linux build of Node.js 26 from nodejs.org`)
   const own = JSON.parse(readFileSync(path.join(repositoryRoot, 'package.json'), 'utf8')) as { version: string }
   const about = { version: options.version ?? own.version, arch: process.arch, node: process.versions.node }
   const root = path.resolve(folder, archiveName(about))

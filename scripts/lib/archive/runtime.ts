@@ -3,8 +3,11 @@ import { execFileSync } from 'node:child_process'
 import { copyFileSync, cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 
-/** Every distribution with the GNU C library has these, even in its smallest installation. */
-const systemLibrary = /^(?:linux-vdso|ld-linux[\w-]*|lib(?:c|m|dl|rt|pthread|gcc_s|stdc\+\+))\.so\b/
+/**
+ * Every distribution with the GNU C library has these. Its smallest installation may lack only libatomic, which Node.js 26
+ * needs; the launcher then names the package.
+ */
+const systemLibrary = /^(?:linux-vdso|ld-linux[\w-]*|lib(?:c|m|dl|rt|pthread|atomic|gcc_s|stdc\+\+))\.so\b/
 const npmFolder = 'lib/node_modules/npm'
 const licenceFiles = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/licenses/nodejs/LICENSE']
 

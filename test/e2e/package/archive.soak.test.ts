@@ -35,7 +35,8 @@ function folderWith(name: string, script: string): string {
 }
 
 it.skipIf(process.platform !== 'linux')('refuses a Node.js that needs more than the libraries of the system', () => {
-  const listed = '\tlibc.so.6 => /lib/libc.so.6\n\tlibnode.so.137 => /opt/libnode.so.137\n\tlibuv.so.1 => not found'
+  const listed =
+    '\tlibatomic.so.1 => /lib/libatomic.so.1\n\tlibnode.so.137 => /opt/libnode.so.137\n\tlibuv.so.1 => not found'
   vi.stubEnv('PATH', folderWith('ldd', `echo '${listed}'`))
   onTestFinished(() => void vi.unstubAllEnvs())
   expect(() => stageArchive(at('refused'))).toThrow('other machines may lack: libnode.so.137, libuv.so.1;')
@@ -87,6 +88,13 @@ describe.skipIf(runtimeProblem() !== null)('an unpacked archive', () => {
     const [machine, arch] = process.arch === 'x64' ? ['aarch64', 'arm64'] : ['x86_64', 'x64']
     const PATH = folderWith('uname', `echo Linux ${machine}`)
     await expect(run(at('bin/quorate'), ['version'], { PATH })).rejects.toThrow(`the archive for linux-${arch}`)
+  })
+
+  it('names a library that the machine lacks', async () => {
+    const program = readFileSync('/bin/sh', 'latin1').replace('libc.so.6', 'libq.so.6')
+    const change = (staged: string) => writeFileSync(path.join(staged, 'node/bin/node'), program, 'latin1')
+    const launcher = path.join(stageArchive(at('lacking'), { change }), 'bin/quorate')
+    await expect(run(launcher, ['version'])).rejects.toThrow(/cannot run here .*libq\.so\.6.*install the package/)
   })
 
   it('runs a node whose hints say "quorate", and whose servers find its Node.js last in PATH', async () => {
