@@ -41,7 +41,7 @@ const featureShards = 40
 
 export const releaseParts: readonly Part[] = [
   { name: 'ci', command: ['bash', '.ci/run'] },
-  ...['24', '26'].map((major) => ({
+  ...['20', '24'].map((major) => ({
     name: `node-${major}`,
     command: ['bash', 'scripts/with-node.sh', major, 'npm', 'test'],
   })),

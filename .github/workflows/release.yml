@@ -18,7 +18,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm test
       - run: npm pack
@@ -46,6 +46,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
+          # Node.js 26 needs libatomic, and a published archive must run on a machine with nothing installed.
           node-version: 24
       - run: npm ci
       - run: npm run archive

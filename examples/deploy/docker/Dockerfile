@@ -1,5 +1,5 @@
 # In a clone, or in the folder of the npm package: docker build -f examples/deploy/docker/Dockerfile -t quorate:local .
-FROM node:24-trixie-slim AS system
+FROM node:26-trixie-slim AS system
 # Sandboxes need bubblewrap, and iproute2 if an entry allows an IP address. uvx needs Python, and both launchers use git.
 RUN apt-get update \
   && apt-get install -y --no-install-recommends bubblewrap ca-certificates git iproute2 python3 tini \
@@ -12,7 +12,7 @@ RUN apt-get update \
   && pip install --only-binary :all: --target /opt/uv "uv==$UV_VERSION"
 
 # A clone has a lock file and sources. The package has neither, and is already built.
-FROM node:24-trixie-slim AS build
+FROM node:26-trixie-slim AS build
 WORKDIR /opt/quorate
 COPY package*.json ./
 RUN if [ -f package-lock.json ]; then npm ci --ignore-scripts; \

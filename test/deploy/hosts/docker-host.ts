@@ -4,7 +4,7 @@ import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { bootHost, forContainers, type Host } from './host.ts'
 import { cache } from './places.ts'
 
-const baseImage = 'node:24-trixie-slim'
+const baseImage = 'node:26-trixie-slim'
 
 export async function bootDockerHost(address: string): Promise<Host> {
   // Docker's layers are kept for as long as the base image is.

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Downloads and builds what the hosts need into the folder $1. A finished step is kept until its recipe changes.
 #
-#   tools/  Kubernetes, etcd and Helm       base/  the stand-in for node:24-trixie-slim, and what the Dockerfile installs
-#   node/   Node.js 24                      host/  the root file system of a machine with systemd and Docker
+#   tools/  Kubernetes, etcd and Helm       base/  the stand-in for node:26-trixie-slim, and what the Dockerfile installs
+#   node/   Node.js 26                      host/  the root file system of a machine with systemd and Docker
 #   wheels/ uv, and a published Python server
 set -euo pipefail
 dockerfile=$PWD/examples/deploy/docker/Dockerfile
@@ -31,7 +31,7 @@ make_tools() {
 }
 
 make_node() {
-  micromamba create -y -q -p "$PWD/node" --relocate-prefix /usr/local -c conda-forge nodejs=24
+  micromamba create -y -q -p "$PWD/node" --relocate-prefix /usr/local -c conda-forge nodejs=26
 }
 
 # Debian 13 with Node.js, whose package managers use the mirror.
@@ -68,7 +68,7 @@ make_base() {
 }
 
 make_host() {
-  debian host --include=systemd,systemd-sysv,dbus,procps,iproute2,iptables,curl,ca-certificates,sudo \
+  debian host --include=systemd,systemd-sysv,dbus,procps,iproute2,iptables,curl,ca-certificates,sudo,libatomic1 \
     --include=docker.io,docker-cli,docker-compose,docker-buildx
   # These would change settings of the kernel, which the hosts share with the machine.
   systemctl --root=host mask systemd-sysctl systemd-binfmt systemd-modules-load
