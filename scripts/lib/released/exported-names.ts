@@ -1,5 +1,5 @@
 /** The values and types that the package exports, with their members, as the compiler sees them. */
-import { API, SymbolFlags, type Checker, type Symbol, type Type } from 'typescript/unstable/sync'
+import { API, SymbolFlags, type Checker, type Symbol, type Type } from 'typescript/sync'
 import type { Checkout } from './checkout.ts'
 
 export function exportedNames(checkout: Checkout): string[] {
@@ -7,7 +7,7 @@ export function exportedNames(checkout: Checkout): string[] {
   const api = new API({ cwd: checkout.root })
   try {
     const [{ program, checker }] = api
-      .updateSnapshot({ openProjects: [checkout.pathOf('tsconfig.json')] })
+      .createSnapshot({ openProjects: [checkout.pathOf('tsconfig.json')] })
       .getProjects()
     return Object.entries<Record<string, string>>(exports).flatMap(([entry, { 'quorate-source': file }]) => {
       if (file === undefined) return []
