@@ -6,7 +6,7 @@ RUN apt-get update \
   && rm -rf /var/lib/apt/lists/*
 
 FROM system AS uv
-ARG UV_VERSION=0.12.21
+ARG UV_VERSION=0.14.1
 RUN apt-get update \
   && apt-get install -y --no-install-recommends python3-pip \
   && pip install --only-binary :all: --target /opt/uv "uv==$UV_VERSION"
