@@ -1,6 +1,6 @@
 /**
- * A rolling change of Node.js, under a package whose install script compiles an addon for one ABI. Needs `cc`, and
- * micromamba for the other Node.js.
+ * A rolling change of Node.js, under a package whose install script compiles an addon for one ABI. Needs micromamba for
+ * the other Node.js, and the distribution's `cc`, because the install's sandbox hides a compiler in /opt.
  */
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
@@ -33,7 +33,7 @@ usePackageCluster(() => {
 
 const build = `
 require('fs').writeFileSync('addon.c', 'void node_register_module_v' + process.versions.modules + '(void) {}')
-require('child_process').execSync('cc -shared -fPIC addon.c -o addon.node')`
+require('child_process').execSync('PATH=/usr/bin:/bin cc -shared -fPIC addon.c -o addon.node')`
 const state = `
 if (!globalThis.isLoaded) process.dlopen({ exports: {} }, here + 'addon.node')
 globalThis.isLoaded = true
