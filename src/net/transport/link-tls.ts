@@ -9,6 +9,7 @@ import type { SecureContextOptions, Server, TLSSocket } from 'node:tls'
 import { parseAddress } from '../../model/addresses.ts'
 import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import type { Credential, findKey, LinkKey } from '../identity/link-keys.ts'
+import { asNewTlsSocket } from '../../std/new-tls-socket.ts'
 
 const settings: SecureContextOptions = {
   minVersion: 'TLSv1.3',
@@ -26,7 +27,7 @@ const unprovenKey = 'the server did not prove the pre-shared key'
 
 /** `to` is an address, or a tunnel to a listener. */
 export function connectLink(to: string | Socket, key: LinkKey): TLSSocket {
-  return connect({
+  const socket = connect({
     secureContext,
     ...(typeof to === 'string' ? parseAddress(to) : { socket: to }),
     lookup: sharedLookup,
@@ -34,7 +35,8 @@ export function connectLink(to: string | Socket, key: LinkKey): TLSSocket {
     rejectUnauthorized: true,
     // Called only if the server ignored the key and sent a certificate.
     checkServerIdentity: () => new Error(unprovenKey),
-  }).setNoDelay(true)
+  })
+  return asNewTlsSocket(socket).setNoDelay(true)
 }
 
 /** The server does not listen: emit `connection` with an accepted socket. */

@@ -4,6 +4,7 @@ import { isIP, type Socket } from 'node:net'
 import { connect as connectSecurely } from 'node:tls'
 import { RequestError, Server, type PrepareRequestFunctionOpts, type PrepareRequestFunctionResult } from 'proxy-chain'
 import { bareHost, hostAndPortOf, type HostAndPort } from '../../model/hosts.ts'
+import { asNewTlsSocket } from '../../std/new-tls-socket.ts'
 import { EgressError, type Egress, type Route } from './egress.ts'
 
 /** The HTTP proxy of one sandbox, for programs that follow `HTTP_PROXY`. It reaches any port of an allowed host. */
@@ -64,9 +65,12 @@ export class EgressProxy {
     const name = bareHost(host.name)
     const identity = { host: name, ...(isIP(name) === 0 && { servername: name }), ca: authorities() }
     const createConnection = (): Socket =>
-      connectSecurely({ socket, ...identity }).on('error', ({ code, message }: NodeJS.ErrnoException) => {
-        if (!abandoned.signal.aborted) onFailed(`${host.name}:${host.port}`, code ?? message)
-      })
+      asNewTlsSocket(connectSecurely({ socket, ...identity })).on(
+        'error',
+        ({ code, message }: NodeJS.ErrnoException) => {
+          if (!abandoned.signal.aborted) onFailed(`${host.name}:${host.port}`, code ?? message)
+        },
+      )
     return Object.assign(new SecureAgent(), { createConnection })
   }
 }
