@@ -479,3 +479,11 @@ it('writes no key and refuses one below its feature level', () =>
     },
     { cluster: { featureLevelMax: 11 } },
   ))
+
+it.each([stateless, {}])('does not warn that users share the process or the tools of a personal server: %j', (entry) =>
+  scenario({ ...entry, env: personal, placement: { replicas: 2 } }, async (office) => {
+    await office.two()
+    await office.cluster.time.sleep(2000)
+    expect((await office.show()).warnings).toEqual([])
+  }),
+)

@@ -7,6 +7,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import { realPath } from '../../../process/sandbox/real-path.ts'
 import { singleFileWarning } from '../../../model/server/sandbox.ts'
+import { isPersonal } from '../../../model/server/credential-references.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/server/replica.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
@@ -115,7 +116,8 @@ export function sharedProcess(
   replicas: readonly Replica[],
   { isShared, hasAuthentication }: { readonly isShared: boolean; readonly hasAuthentication: boolean },
 ): string[] {
-  if (policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive) return []
+  if (policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive || isPersonal(policy))
+    return []
   const mayKeepState = replicas.every(({ offer }) => offer === null) || writingToolsOf(policy, replicas).length > 0
   if (!isShared && !(hasAuthentication && mayKeepState)) return []
   const who = isShared ? 'several principals have used one shared process' : 'all principals share one process'
@@ -151,7 +153,8 @@ function disagreeingReplicas(entry: RegistryEntry, replicas: readonly Replica[])
   // During an update, the entry still has the old placement, which the update may be about to correct.
   const { policy, placement } = entry.update?.next ?? entry
   const count = Math.min(placement.replicas ?? Infinity, replicas.length)
-  if (policy.transport !== 'stdio' || count < 2 || spreadsUsers(policy)) return null
+  // The replicas of a personal server publish only a placeholder, so its tools are unknown.
+  if (policy.transport !== 'stdio' || count < 2 || spreadsUsers(policy) || isPersonal(policy)) return null
   const tools = writingToolsOf(policy, replicas)
   if (tools.length === 0) return null
   const named = tools.slice(0, toolsNamedMax).join(', ') + (tools.length > toolsNamedMax ? ', ...' : '')
