@@ -6,7 +6,7 @@ import { namesIn, processTree, readProc } from './process-tree.ts'
 export type LockOrPort = {
   /**
    * `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. `reader` is its shared
-   * lock, which keeps only writers out. Other shared locks are left out.
+   * lock, which keeps only writers out. SQLite's shared lock is a `lock`, and other shared locks are left out.
    */
   readonly kind: 'lock' | 'database' | 'reader' | 'port'
   /** The file's path, or the port's number. */
@@ -43,8 +43,9 @@ export function watchLocksAndPorts(root: number): LocksAndPorts {
 function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: string[] } {
   const locks: LockOrPort[] = []
   const sockets: string[] = []
-  for (const descriptor of namesIn(`${pid}/fd`).filter((each) => Number(each) > 2)) {
-    const name = linkOf(`${pid}/fd/${descriptor}`)
+  const descriptors = namesIn(`${pid}/fd`).filter((each) => Number(each) > 2)
+  const files = descriptors.map((descriptor) => ({ descriptor, name: linkOf(`${pid}/fd/${descriptor}`) }))
+  for (const { descriptor, name } of files) {
     if (name.startsWith('socket:[')) sockets.push(name.slice('socket:['.length, -1))
     if (!name.startsWith('/')) continue
     const info = readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)
@@ -55,7 +56,10 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
     // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
     const isDatabase =
       isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
-    if (mode === 'WRITE') locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
+    // With a shared-memory file, SQLite's readers do not keep writers out.
+    const isSqliteReader = range === sqliteReadRange && !files.some((each) => each.name === `${name}-shm`)
+    if (mode === 'WRITE' || isSqliteReader)
+      locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
     else if (isDatabase) locks.push({ kind: 'reader', name, isWhole, isFixed })
   }
   // A sandbox's ports are its own.
@@ -63,6 +67,7 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
   return { locks, sockets: mayListen ? sockets : [] }
 }
 
+const sqliteReadRange = '1073741826 1073742335'
 const exclusiveLock = /^lock:\s+\d+: (\w+) .* (WRITE) .* (\d+ \w+)$/m
 const sharedLock = /^lock:\s+\d+: (\w+) .* (READ) .* (\d+ \w+)$/m
 

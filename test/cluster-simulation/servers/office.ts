@@ -48,6 +48,15 @@ function files(deleted: string[]) {
       await process.sleep(ms).then(release)
     }
     if (env.PREPARES_MS) await openFor(Number(env.PREPARES_MS))
+    // In SQLite's exclusive mode, a process keeps the lock of its first read or write.
+    const useSqlite = (mode: 'read' | 'write') => {
+      if (others().some(({ sqlite }) => sqlite === 'write' || (sqlite === 'read' && mode === 'write')))
+        throw new Error('database is locked')
+      if (process.sqlite === undefined) hold('/data/a.sqlite', { isWhole: false, isFixed: false })
+      process.sqlite = process.sqlite === 'write' ? 'write' : mode
+      return 'rows'
+    }
+    if (env.READS_SQLITE) useSqlite('read')
     if (env.KEEPS_READING) hold('/data/a.db', { kind: 'reader' })
     starts += 1
     if (starts === Number(env.FAILING_START)) throw new Error('503 Service Unavailable')
@@ -115,6 +124,13 @@ function files(deleted: string[]) {
         await process.sleep(ms)
         if (closeMs === 0) release()
         else void process.sleep(closeMs).then(release)
+        return 'rows'
+      },
+      select: () => useSqlite('read'),
+      insert: () => useSqlite('write'),
+      async transact({ ms }) {
+        if (isTaken('/data/a.sqlite')) throw new Error('SQLITE_BUSY: database is locked')
+        await process.sleep(ms).then(hold('/data/a.sqlite', { isWhole: false, isFixed: false }))
         return 'rows'
       },
       read: ({ ms = 20 }) => openFor(ms, 'reader').then(() => 'rows'),

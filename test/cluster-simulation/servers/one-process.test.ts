@@ -486,6 +486,37 @@ describe('a server that opens its database for each call', () => {
   )
 })
 
+describe('a server that uses SQLite', () => {
+  const orders = ['list pW', 'aR pW', 'aW pR', 'aW pW', 'pR aR pW', 'aR pR aR pW', 'pR aW pW', 'pW aR pW pR']
+  it.each(orders.flatMap((order) => [{}, { READS_SQLITE: '1' }].map((env) => [order, env])))(
+    'serves a caller that cannot answer in exclusive mode, in the order %s, with %j',
+    (order, env) =>
+      scenario({ ...stateless, env }, async (office) => {
+        const [a, p] = await both(office)
+        for (const step of order.split(' ')) {
+          const tool = step[1] === 'R' ? 'select' : 'insert'
+          if (step === 'list') await a.request('tools/list', {})
+          else if (step[0] === 'p') expect(await p.call(tool), step).toBe('rows')
+          else expect(await a.call(tool), step).toMatch(/^rows$|^failed: .*questions(=|: )false/s)
+        }
+      }),
+  )
+
+  it('takes turns once two transactions have met, and goes on asking', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      const overlapping = async () => {
+        const first = plain.call('transact', { ms: 500 })
+        await office.cluster.time.sleep(100)
+        return Promise.all([first, ann.call('transact', { ms: 500 })])
+      }
+      for (const client of [plain, ann]) await client.call('transact', { ms: 1 })
+      expect(await overlapping()).toEqual(['rows', expect.stringMatching(/^failed: .*questions=false --force/s)])
+      expect(await overlapping()).toEqual(['rows', 'rows'])
+      expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+    }))
+})
+
 describe('a server that has a process for each of many users', () => {
   async function manyUsers(office: Office) {
     const users = []

@@ -65,6 +65,18 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
     expect(held.taken()).toEqual([expect.objectContaining({ kind: 'reader', name: expect.stringMatching(/a.db$/) })])
   })
 
+  it.runIf(spawnSync('python3', ['-c', 'import sqlite3']).status === 0).each([
+    ['locking_mode=EXCLUSIVE', ['a.db']],
+    ['locking_mode=NORMAL', []],
+    ['journal_mode=WAL', []],
+  ])('include the read lock that SQLite keeps with %s only if it keeps writers out', async (pragma, names) => {
+    const { pid, run } = start(`python3 -u -c 'import sqlite3, sys; [exec(line, globals()) for line in sys.stdin]'`)
+    await run(`db = sqlite3.connect('a.db'); db.execute('CREATE TABLE t (a)'); print()`)
+    const held = watch(pid)
+    await run(`db.executescript('PRAGMA ${pragma}; SELECT * FROM t'); print()`)
+    expect(held.taken().map(({ name }) => name.split('/').at(-1))).toEqual(names)
+  })
+
   it('include an open LevelDB as a database', async () => {
     const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
     await run('console.log()')

@@ -159,8 +159,15 @@ export class ProcessConflicts {
     const { main, members } = this.#host
     const own = this.turns.watchOf(loop)
     own?.noteOutcome(call, outcome)
-    const text = members.size + Number(main.isUsed) < 2 ? '' : failureTextOf(outcome)
+    const mayMainHaveLock = main.isUsed || Boolean(this.turns.watchOf(main.loop)?.held.length)
+    const text = members.size + Number(mayMainHaveLock) < 2 ? '' : failureTextOf(outcome)
     if (text === '') return outcome
+    if (sqliteConflict.test(text)) {
+      // A transaction in the background looks like a lock that stays, so this never counts as a sign.
+      const wereTakingTurns = !this.turns.noteContention()
+      if (wereTakingTurns && loop === main.loop) void this.#answering.end({ sparesWork: true })
+      return this.#withNote(outcome, call)
+    }
     const isConflict = callConflict.test(text)
     const lacked = own && (isConflict || own.isFirst(call)) ? this.turns.lackedBy(own, { isSuspect: isConflict }) : []
     if (!isConflict && !lacked.some(isFixed)) return outcome
@@ -173,6 +180,10 @@ export class ProcessConflicts {
     if (named !== undefined && !isNews && !(isBrief && this.turns.isDatabaseInUse()))
       this.conclude(`a call has failed on ${describeHeld(named)}`)
     else if (isConflict && named === undefined && loop === main.loop) void this.#answering.end({ sparesWork: true })
+    return this.#withNote(outcome, call)
+  }
+
+  #withNote(outcome: Outcome, call: Call): Outcome {
     const note = this.hasOneProcess
       ? 'this server allows only one process; later calls all use that one'
       : `this server has a further process for clients that can answer questions; if it allows only one, run: ${this.#command}`
@@ -221,9 +232,10 @@ function wordsFor({ kind, name }: LockOrPort): string[] {
 
 const secondStartMinMs = 10_000
 
-/** A port, and the locks of DuckDB, LevelDB, RocksDB, Qdrant and Chromium. Those of SQLite or a database server pass. */
+/** A port, and the locks of DuckDB, LevelDB, RocksDB, Qdrant and Chromium. Those of a database server pass. */
 const callConflict = /EADDRINUSE|address already in use|set lock on file|\/LOCK: |another instance|ProcessSingleton/i
 /** DuckDB, which many servers open only for a moment. */
 const databaseConflict = /set lock on file/
+const sqliteConflict = /database is locked/
 /** No caller chooses these words, so they may be more general. Docker's are among them. */
 const startConflict = new RegExp(`${callConflict.source}|already (?:in use|running|allocated)`, 'i')

@@ -90,7 +90,7 @@ export class ProcessTurns {
     const others = this.#takesTurns ? this.#othersThan(own) : []
     const followsCancelled = others.some(({ isFinishing }) => isFinishing)
     const isBusy = followsCancelled || (this.#takesTurns && this.#queue.size > 0)
-    if (own.isFirst(call) || isBusy || others.some(({ loop }) => loop.callers > 0))
+    if (this.#mayMeetLock(own, call) || isBusy || others.some(({ loop }) => loop.callers > 0))
       return this.#admitAfterWait({ loop, own, call, followsCancelled }, cancelled)
     if (this.#takesTurns) own.noteSent()
     return null
@@ -191,16 +191,26 @@ export class ProcessTurns {
     return this.#othersThan(place).some((other) => !other.keeps && isInTheWay(other))
   }
 
+  /** If two processes share a lock, neither can write, even with a tool that has succeeded before. */
+  #mayMeetLock(own: WatchedProcess, call: Call): boolean {
+    if (own.isFirst(call)) return true
+    if (own.loop !== this.#host.main.loop || !own.held.some(({ kind }) => kind === 'lock')) return false
+    return this.#ending.size > 0 || this.#othersThan(own).some((other) => other.locksSameFileAs(own))
+  }
+
   #clearForMain({ own: main, call, followsCancelled }: Ticket): Wait {
-    if (!main.isFirst(call) && !followsCancelled) return 'none'
+    if (!this.#mayMeetLock(main, call) && !followsCancelled) return 'none'
     let hasTask = false
     for (const process of this.#host.members) {
-      const watched = process.wasCalled && !this.#ending.has(process) ? this.watchOf(process.loop) : undefined
-      const taken = watched?.scan() ?? []
-      // A lock that is not fixed is a process's own if the main one has taken one too.
-      if (!taken.some((each) => each.isFixed || (each.kind === 'lock' && main.scan().length === 0))) continue
+      const watched = this.#ending.has(process) ? undefined : this.watchOf(process.loop)
+      if (watched === undefined || !(process.wasCalled || watched.locksSameFileAs(main))) continue
+      const taken = watched.scan()
+      const hasTakenNothing = main.scan().length === 0
+      // Another lock that is not fixed is a process's own if the main one has taken one too.
+      const isInTheWay = taken.some((each) => each.isFixed || (each.kind === 'lock' && hasTakenNothing))
+      if (!isInTheWay && !watched.locksSameFileAs(main)) continue
       const isCertain = this.#conflicts.isKnown || taken.some(isDatabase)
-      hasTask ||= isCertain && watched?.hasTask === true
+      hasTask ||= isCertain && watched.hasTask
       this.end(process, isCertain ? 'long' : 'short')
     }
     const waits = new Set(this.#ending.values())

@@ -104,6 +104,11 @@ export class WatchedProcess {
     return this.taken
   }
 
+  /** As of the last `scan` of each. */
+  locksSameFileAs(other: WatchedProcess): boolean {
+    return this.held.some(({ kind, name }) => kind === 'lock' && other.held.some((each) => each.name === name))
+  }
+
   /** Whether the call may need a lock or a port that the process does not have yet. */
   isFirst(call: Call): boolean {
     return dependsOnState(call) && !this.#succeeded.has(nameOf(call))
