@@ -494,10 +494,12 @@ describe('a server that uses SQLite', () => {
       scenario({ ...stateless, env }, async (office) => {
         const [a, p] = await both(office)
         for (const step of order.split(' ')) {
-          const tool = step[1] === 'R' ? 'select' : 'insert'
-          if (step === 'list') await a.request('tools/list', {})
-          else if (step[0] === 'p') expect(await p.call(tool), step).toBe('rows')
-          else expect(await a.call(tool), step).toMatch(/^rows$|^failed: .*questions(=|: )false/s)
+          if (step === 'list') {
+            await a.request('tools/list', {})
+            continue
+          }
+          const [client, allowed] = step[0] === 'p' ? [p, /^rows$/] : [a, /^rows$|^failed: .*questions(=|: )false/s]
+          expect(await client.call(step[1] === 'R' ? 'select' : 'insert'), step).toMatch(allowed)
         }
       }),
   )
