@@ -6,13 +6,12 @@ import { namesIn, processTree, readProc } from './process-tree.ts'
 export type LockOrPort = {
   /**
    * `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. `reader` is its shared
-   * lock, which keeps only writers out. SQLite's shared lock is a `lock`, and other shared locks are left out.
+   * lock, which keeps only writers out. `transaction` is a lock on a part of a file that keeps writers out, as SQLite
+   * takes them. Other shared locks are left out.
    */
-  readonly kind: 'lock' | 'database' | 'reader' | 'port'
+  readonly kind: 'lock' | 'database' | 'reader' | 'transaction' | 'port'
   /** The file's path, or the port's number. */
   readonly name: string
-  /** False for a lock on a part of a file, as SQLite takes for each transaction. */
-  readonly isWhole: boolean
   /** A second copy of the program would very likely want the same one. */
   readonly isFixed: boolean
 }
@@ -51,16 +50,18 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
     const info = readKernelFile(`/proc/${pid}/fdinfo/${descriptor}`)
     const [, type, mode, range] = exclusiveLock.exec(info) ?? sharedLock.exec(info) ?? []
     if (range === undefined) continue
-    const isWhole = range === '0 EOF'
-    const isFixed = isOwn && isWhole && !looksGenerated(name, pid, settingsOf(pid))
+    const isFixed = isOwn && !looksGenerated(name, pid, settingsOf(pid))
+    if (range !== '0 EOF') {
+      // With a shared-memory file, SQLite's readers do not keep writers out.
+      const isSqliteReader = range === sqliteReadRange && !files.some((each) => each.name === `${name}-shm`)
+      if (isFixed && (mode === 'WRITE' || isSqliteReader)) locks.push({ kind: 'transaction', name, isFixed })
+      continue
+    }
     // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
     const isDatabase =
       isFixed && type === 'POSIX' && (name.endsWith('/LOCK') || sizeOf(`${pid}/fd/${descriptor}`) >= pageBytes)
-    // With a shared-memory file, SQLite's readers do not keep writers out.
-    const isSqliteReader = range === sqliteReadRange && !files.some((each) => each.name === `${name}-shm`)
-    if (mode === 'WRITE' || isSqliteReader)
-      locks.push({ kind: isDatabase ? 'database' : 'lock', name, isWhole, isFixed })
-    else if (isDatabase) locks.push({ kind: 'reader', name, isWhole, isFixed })
+    if (mode === 'WRITE') locks.push({ kind: isDatabase ? 'database' : 'lock', name, isFixed })
+    else if (isDatabase) locks.push({ kind: 'reader', name, isFixed })
   }
   // A sandbox's ports are its own.
   const mayListen = isOwn && sockets.length > 0 && linkOf(`${pid}/ns/net`) === linkOf('self/ns/net')
@@ -96,7 +97,6 @@ function portsOf(sockets: readonly string[]): LockOrPort[] {
   return [...ports].map((port) => ({
     kind: 'port',
     name: String(port),
-    isWhole: true,
     isFixed: port < low || port > high,
   }))
 }

@@ -22,7 +22,7 @@ function files(deleted: string[]) {
     const env = process.link.env ?? {}
     const others = () => [...process.machine.children].filter((each) => each !== process)
     const hold = (name: string, more = {}) => {
-      const held = { kind: /^\d+$/.test(name) ? 'port' : 'lock', name, isWhole: true, isFixed: true, ...more }
+      const held = { kind: /^\d+$/.test(name) ? 'port' : 'lock', name, isFixed: true, ...more }
       process.names.add(name)
       if (!env.IS_HIDDEN) process.locksAndPorts.add(held)
       return () => [process.names.delete(name), process.locksAndPorts.delete(held)]
@@ -52,10 +52,11 @@ function files(deleted: string[]) {
     const useSqlite = (mode: 'read' | 'write') => {
       if (others().some(({ sqlite }) => sqlite === 'write' || (sqlite === 'read' && mode === 'write')))
         throw new Error('database is locked')
-      if (process.sqlite === undefined) hold('/data/a.sqlite', { isWhole: false, isFixed: false })
+      if (process.sqlite === undefined) hold('/data/a.sqlite', { kind: 'transaction' })
       process.sqlite = process.sqlite === 'write' ? 'write' : mode
       return 'rows'
     }
+    if (env.MIGRATES && isTaken('/data/a.sqlite')) throw new Error('database is locked')
     if (env.READS_SQLITE) useSqlite('read')
     if (env.KEEPS_READING) hold('/data/a.db', { kind: 'reader' })
     starts += 1
@@ -112,9 +113,9 @@ function files(deleted: string[]) {
         if (!process.names.has('9000')) hold('9000')
         return 'rows'
       },
-      async save({ ms, isWhole = true, file = '/data/notes.json' }) {
+      async save({ ms, kind = 'lock', file = '/data/notes.json' }) {
         while (isTaken(file)) await process.sleep(100)
-        const release = hold(file, { isWhole, isFixed: isWhole })
+        const release = hold(file, { kind })
         return process.sleep(ms).then(() => (release(), 'saved'))
       },
       async queryOnce({ ms = 20, closeMs = 0 }) {
@@ -128,9 +129,24 @@ function files(deleted: string[]) {
       },
       select: () => useSqlite('read'),
       insert: () => useSqlite('write'),
-      async transact({ ms }) {
+      /** Waits for the lock as Python does, and reports a failure as a result, as the reference server does. */
+      async execute({ ms = 5, staysOpen = false, isSilent = false }) {
+        for (let waitedMs = 0; isTaken('/data/a.sqlite'); waitedMs += 100) {
+          if (waitedMs >= 5000 && isSilent) return 'Database error: database is locked'
+          if (waitedMs >= 5000) throw new Error('database is locked')
+          await process.sleep(100)
+        }
+        process.commit ??= hold('/data/a.sqlite', { kind: 'transaction' })
+        await process.sleep(ms)
+        if (staysOpen) return 'rows'
+        process.commit?.()
+        process.commit = undefined
+        return 'rows'
+      },
+      async transact({ ms, afterMs = 0 }) {
+        await process.sleep(afterMs)
         if (isTaken('/data/a.sqlite')) throw new Error('SQLITE_BUSY: database is locked')
-        await process.sleep(ms).then(hold('/data/a.sqlite', { isWhole: false, isFixed: false }))
+        await process.sleep(ms).then(hold('/data/a.sqlite', { kind: 'transaction' }))
         return 'rows'
       },
       read: ({ ms = 20 }) => openFor(ms, 'reader').then(() => 'rows'),

@@ -504,18 +504,71 @@ describe('a server that uses SQLite', () => {
       }),
   )
 
-  it('takes turns once two transactions have met, and goes on asking', () =>
+  const pairs = ['ap', 'pa', 'ab'].flatMap((order) => [2000, 18_000].map((ms) => [order, ms]))
+  it.each(pairs)('makes a call wait for an open transaction, in the order %s, for %i ms', (order, ms) =>
+    scenario(stateless, async (office) => {
+      const [a, p] = await both(office)
+      const clients = { a, p, b: await office.connect('bob', { capabilities: { sampling: {} } }) }
+      const [first, second] = [clients[order[0]], clients[order[1]]]
+      for (const client of [first, second]) await client.call('execute')
+      const running = first.call('execute', { ms })
+      await office.cluster.time.sleep(500)
+      expect([await second.call('execute', { isSilent: true }), await running]).toEqual(['rows', 'rows'])
+      expect([await a.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+    }),
+  )
+
+  it('makes a start wait for an open transaction', () =>
+    scenario({ ...stateless, env: { MIGRATES: '1' } }, async (office) => {
+      const running = (await office.connect('cy', { capabilities: {} })).call('execute', { ms: 16_000 })
+      await office.cluster.time.sleep(2000)
+      expect([await (await office.connect('ann')).call('remove', { file: 'a' }), await running]).toEqual([
+        'kept',
+        'rows',
+      ])
+    }))
+
+  it.each([false, true])(
+    'gives the main process a transaction that another has left open; it has asked: %s',
+    (hasAsked) =>
+      scenario({ ...stateless, env: { STOP_MS: '1000' } }, async (office) => {
+        const [ann, plain] = await both(office)
+        if (hasAsked) await ann.call('remove', { file: 'a' })
+        for (const client of [ann, plain]) await client.call('transact', { ms: 1 })
+        await ann.call('execute', { staysOpen: true })
+        const calls = [0, 3500].map((ms) => office.cluster.time.sleep(ms).then(() => plain.call('transact', { ms: 1 })))
+        expect(await Promise.all(calls)).toEqual(['rows', 'rows'])
+      }),
+  )
+
+  it('reports a transaction that the main process has left open, for as long as it keeps others out', () =>
     scenario(stateless, async (office) => {
       const [ann, plain] = await both(office)
-      const overlapping = async () => {
-        const first = plain.call('transact', { ms: 500 })
-        await office.cluster.time.sleep(100)
-        return Promise.all([first, ann.call('transact', { ms: 500 })])
-      }
-      for (const client of [plain, ann]) await client.call('transact', { ms: 1 })
-      expect(await overlapping()).toEqual(['rows', expect.stringMatching(/^failed: .*questions=false --force/s)])
-      expect(await overlapping()).toEqual(['rows', 'rows'])
+      await plain.call('execute', { staysOpen: true })
+      expect(await ann.call('execute')).toMatch(/^failed: .*questions=false --force/s)
+      expect(await problemsOf(office)).toEqual([expect.stringMatching(/keeps SQLite locked.*questions=false --force$/)])
+      await plain.call('execute')
       expect([await ann.call('remove', { file: 'a' }), await problemsOf(office)]).toEqual(['kept', []])
+    }))
+
+  it('takes turns once two transactions have begun together without a busy timeout', () =>
+    scenario(stateless, async (office) => {
+      const clients = await both(office)
+      const together = () => Promise.all(clients.map((client) => client.call('transact', { ms: 500, afterMs: 100 })))
+      for (const client of clients) await client.call('transact', { ms: 1 })
+      expect((await together()).sort()).toEqual([expect.stringMatching(/^failed: .*questions=false --force/s), 'rows'])
+      expect(await together()).toEqual(['rows', 'rows'])
+    }))
+
+  it('holds no call up for a tool that uses no database, whatever its caller has made it say', () =>
+    scenario(stateless, async (office) => {
+      const [ann, plain] = await both(office)
+      const pids = [await ann.call('pid'), await plain.call('pid')]
+      expect(await plain.call('fail', { text: 'database is locked' })).toBe('failed: database is locked')
+      const running = ann.call('wait', { ms: 9000 })
+      await office.cluster.time.sleep(2000)
+      expect(await Promise.race([plain.call('pid'), running])).toBe(pids[1])
+      expect([await running, await ann.call('pid')]).toEqual(['waited', pids[0]])
     }))
 })
 
@@ -589,7 +642,7 @@ describe('no tool skips its confirmation', () => {
     ['has a lock for a job in the background', 'saveLater', {}, null],
     ['has the lock of a folder for a long call', 'save', { ms: 50_000, file: '/data/.lock' }, null],
     ['has opened a preview', 'preview', {}, null],
-    ['is in a transaction', 'save', { ms: 30_000, isWhole: false }, null],
+    ['is in a transaction', 'save', { ms: 30_000, kind: 'transaction' }, null],
   ])('if the main process %s', (_what, tool, input, timeoutMs) =>
     scenario({ ...stateless, ...(timeoutMs && { tools: { save: { timeoutMs } } }) }, async (office) => {
       const [ann, plain] = await both(office)

@@ -53,7 +53,7 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
     await listen(port)
     expect([held.atStart, held.taken()]).toEqual([
       [expect.objectContaining({ kind: 'port', isFixed: false })],
-      [{ kind: 'port', name: `${port}`, isWhole: true, isFixed: true }],
+      [{ kind: 'port', name: `${port}`, isFixed: true }],
     ])
   })
 

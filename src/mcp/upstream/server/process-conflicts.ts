@@ -42,6 +42,8 @@ export class ProcessConflicts {
   #failsAtStart = false
   /** Set once the main process has started with a fixed lock or port: how long a second may take to start. */
   #secondStartMs: number | null = null
+  /** Whether a call has failed on a transaction that the main process has left open. */
+  #hasMetMainsTransaction = false
   #probing: Promise<string | null> | null = null
   /** The first start of a second process. Some servers kill whatever has their port, so calls wait for it. */
   #risk: Promise<unknown> | null = null
@@ -77,7 +79,9 @@ export class ProcessConflicts {
   }
 
   get problems(): string[] {
-    if (this.#cause === null) return []
+    this.#hasMetMainsTransaction &&= this.#isMainIdleInTransaction
+    const lockedOut = `calls of clients that can answer questions fail, because the main process keeps SQLite locked between calls; to serve all with one process, without questions, run: ${this.#command}`
+    if (this.#cause === null) return this.#hasMetMainsTransaction ? [lockedOut] : []
     const ofAsking = this.#failsAtStart ? 'calls of clients that can answer questions fail' : 'its callers take turns'
     const effect = this.hasAsked
       ? `${ofAsking}; to serve all at once, without questions`
@@ -159,21 +163,16 @@ export class ProcessConflicts {
     const { main, members } = this.#host
     const own = this.turns.watchOf(loop)
     own?.noteOutcome(call, outcome)
-    const mayMainHaveLock = main.isUsed || Boolean(this.turns.watchOf(main.loop)?.held.length)
-    const text = members.size + Number(mayMainHaveLock) < 2 ? '' : failureTextOf(outcome)
-    if (text === '') return outcome
-    if (sqliteConflict.test(text)) {
-      // A transaction in the background looks like a lock that stays, so this never counts as a sign.
-      const wereTakingTurns = !this.turns.noteContention()
-      if (wereTakingTurns && loop === main.loop) void this.#answering.end({ sparesWork: true })
-      return this.#withNote(outcome, call)
-    }
+    const text = members.size === 0 ? '' : failureTextOf(outcome)
+    if (text.includes(sqliteConflict) && !call.params.includes(sqliteConflict))
+      return this.#afterSqliteConflict(loop, call, outcome)
+    if (text === '' || members.size + Number(main.isUsed) < 2) return outcome
     const isConflict = callConflict.test(text)
     const lacked = own && (isConflict || own.isFirst(call)) ? this.turns.lackedBy(own, { isSuspect: isConflict }) : []
     if (!isConflict && !lacked.some(isFixed)) return outcome
     // A tool may only be passing on the error of another program, or the caller's own text.
     const isNamed = (word: string): boolean => text.includes(word) && !call.params.includes(word)
-    const named = isConflict ? lacked.find((each) => each.isWhole && wordsFor(each).some(isNamed)) : undefined
+    const named = isConflict ? lacked.find((each) => wordsFor(each).some(isNamed)) : undefined
     // A database that each call opens and closes only needs the calls to take turns.
     const isBrief = named === undefined ? isConflict && databaseConflict.test(text) : isDatabase(named)
     const isNews = isBrief && this.turns.noteContention()
@@ -181,6 +180,20 @@ export class ProcessConflicts {
       this.conclude(`a call has failed on ${describeHeld(named)}`)
     else if (isConflict && named === undefined && loop === main.loop) void this.#answering.end({ sparesWork: true })
     return this.#withNote(outcome, call)
+  }
+
+  /** A transaction in the background looks like a lock that stays, so this never shows that only one process is allowed. */
+  #afterSqliteConflict(loop: ConnectionLoop, call: Call, outcome: Outcome): Outcome {
+    if (!this.turns.mayHaveMetTransaction(loop)) return outcome
+    const isMain = loop === this.#host.main.loop
+    this.#hasMetMainsTransaction ||= !isMain && this.#isMainIdleInTransaction
+    if (isMain || !this.hasAsked) this.turns.noteContention()
+    return this.#withNote(outcome, call)
+  }
+
+  get #isMainIdleInTransaction(): boolean {
+    const main = this.turns.watchOf(this.#host.main.loop)
+    return main?.running === 0 && main.isInTransaction()
   }
 
   #withNote(outcome: Outcome, call: Call): Outcome {
@@ -236,6 +249,6 @@ const secondStartMinMs = 10_000
 const callConflict = /EADDRINUSE|address already in use|set lock on file|\/LOCK: |another instance|ProcessSingleton/i
 /** DuckDB, which many servers open only for a moment. */
 const databaseConflict = /set lock on file/
-const sqliteConflict = /database is locked/
+const sqliteConflict = 'database is locked'
 /** No caller chooses these words, so they may be more general. Docker's are among them. */
 const startConflict = new RegExp(`${callConflict.source}|already (?:in use|running|allocated)`, 'i')

@@ -11,6 +11,9 @@
  * it has seen a database or a conflict, the processes run their calls one after another, in the order of arrival. A start
  * takes its turn like a call, because it may open the database too.
  *
+ * SQLite's transactions are mostly brief, so a call waits only for one that is open in another process. If that lasts,
+ * the main process comes first here too. Users' own processes do not wait for each other, as with direct connections.
+ *
  * A call may not need the lock, so it is sent when its wait is over in any case.
  */
 import { describeHeld, type LockOrPort } from '../../../std/os/locks-and-ports.ts'
@@ -49,7 +52,7 @@ export class ProcessTurns {
   readonly #conflicts: Conflicts
   readonly #watched = new WeakMap<McpConnection, WatchedProcess>()
   /** A process that is being ended keeps its lock until it has exited. */
-  readonly #ending = new Map<ServerProcess, Wait>()
+  readonly #ending = new Map<ServerProcess, { readonly wait: Wait; readonly watched: WatchedProcess | undefined }>()
   /** The calls that wait, and the starts that wait or are under way, in the order of their arrival. */
   readonly #queue = new Set<Place>()
   #isContended = false
@@ -90,7 +93,8 @@ export class ProcessTurns {
     const others = this.#takesTurns ? this.#othersThan(own) : []
     const followsCancelled = others.some(({ isFinishing }) => isFinishing)
     const isBusy = followsCancelled || (this.#takesTurns && this.#queue.size > 0)
-    if (this.#mayMeetLock(own, call) || isBusy || others.some(({ loop }) => loop.callers > 0))
+    const mustLook = own.isFirst(call) || isBusy || others.some(({ loop }) => loop.callers > 0)
+    if (mustLook || this.#transactionsBefore(own).length > 0)
       return this.#admitAfterWait({ loop, own, call, followsCancelled }, cancelled)
     if (this.#takesTurns) own.noteSent()
     return null
@@ -100,7 +104,8 @@ export class ProcessTurns {
   admitStart(loop: ConnectionLoop): Promise<void>[] {
     if (this.#host.members.size <= watchedMax)
       this.#isContended ||= this.#othersThan({ loop }).some((each) => each.running > 0 && each.hasDatabaseOpen())
-    return this.#isContended && !this.#conflicts.isKnown ? [this.#awaitStartTurn({ loop })] : []
+    const mustWait = (this.#isContended && !this.#conflicts.isKnown) || this.#transactionsBefore({ loop }).length > 0
+    return mustWait ? [this.#awaitStartTurn({ loop })] : []
   }
 
   /** Whether a call has a database open that it may still close. A failure on that lock then shows nothing. */
@@ -108,6 +113,11 @@ export class ProcessTurns {
     return this.#othersThan(null).some(
       (each) => (each.running > 0 || each.isFinishing) && each.scan().some(isDatabase) && !each.keeps,
     )
+  }
+
+  /** Whether another process may have had the SQLite database on which a call of this one has just failed. */
+  mayHaveMetTransaction(loop: ConnectionLoop): boolean {
+    return this.#othersThan({ loop }).some((other) => other.idleMs < settleMs || other.isInTransaction())
   }
 
   /** A call has failed on another process's database. Returns false if calls were taking turns already. */
@@ -119,8 +129,9 @@ export class ProcessTurns {
 
   /** Ends it after its running calls, unless it has a task. */
   end(process: ServerProcess, wait: Wait = 'long'): void {
-    if (this.#ending.has(process) || this.watchOf(process.loop)?.hasTask) return
-    this.#ending.set(process, wait)
+    const watched = this.watchOf(process.loop)
+    if (this.#ending.has(process) || watched?.hasTask) return
+    this.#ending.set(process, { wait, watched })
     void this.#answering.endOne(process).finally(() => this.#ending.delete(process))
     // It may be waiting for the lock, and its calls for it.
     if (process.loop.connection === null) void process.remove({ now: true })
@@ -140,6 +151,7 @@ export class ProcessTurns {
     try {
       for (;;) {
         const waitedMs = clock.monotonic() - began
+        if (isMain && waitedMs >= brief) this.#endTransactions(own)
         const wait = this.#isBehind(ticket)
           ? 'long'
           : isMain
@@ -177,6 +189,7 @@ export class ProcessTurns {
 
   /** Whether it is another process's turn. One that keeps the lock goes on, because the others wait for its end. */
   #isBehind(place: Place): boolean {
+    if (this.#transactionsBefore(place).length > 0) return true
     if (!this.#takesTurns) return false
     const own = this.watchOf(place.loop)
     own?.scan()
@@ -191,29 +204,37 @@ export class ProcessTurns {
     return this.#othersThan(place).some((other) => !other.keeps && isInTheWay(other))
   }
 
-  /** If two processes share a lock, neither can write, even with a tool that has succeeded before. */
-  #mayMeetLock(own: WatchedProcess, call: Call): boolean {
-    if (own.isFirst(call)) return true
-    if (own.loop !== this.#host.main.loop || !own.held.some(({ kind }) => kind === 'lock')) return false
-    return this.#ending.size > 0 || this.#othersThan(own).some((other) => other.locksSameFileAs(own))
+  /** The processes whose transaction this one waits for. Only the main one waits for an idle one, which it can end. */
+  #transactionsBefore(place: Place): WatchedProcess[] {
+    const { main, members } = this.#host
+    if (members.size === 0 || members.size > watchedMax) return []
+    if (place.loop === main.loop) {
+      const ending = [...this.#ending.values()].flatMap(({ watched }) => watched ?? [])
+      return [...new Set([...this.#othersThan(place), ...ending])].filter((other) => other.isInTransaction())
+    }
+    const mayWaitFor = ({ loop, running }: WatchedProcess): boolean =>
+      running > 0 && (loop === main.loop || !this.#conflicts.hasAsked)
+    return this.#othersThan(place).filter((other) => mayWaitFor(other) && other.isInTransaction())
+  }
+
+  #endTransactions(main: WatchedProcess): void {
+    const holders = new Set(this.#transactionsBefore(main).map(({ loop }) => loop))
+    for (const process of this.#host.members) if (holders.has(process.loop)) this.end(process)
   }
 
   #clearForMain({ own: main, call, followsCancelled }: Ticket): Wait {
-    if (!this.#mayMeetLock(main, call) && !followsCancelled) return 'none'
+    if (!main.isFirst(call) && !followsCancelled) return 'none'
     let hasTask = false
     for (const process of this.#host.members) {
-      const watched = this.#ending.has(process) ? undefined : this.watchOf(process.loop)
-      if (watched === undefined || !(process.wasCalled || watched.locksSameFileAs(main))) continue
-      const taken = watched.scan()
-      const hasTakenNothing = main.scan().length === 0
-      // Another lock that is not fixed is a process's own if the main one has taken one too.
-      const isInTheWay = taken.some((each) => each.isFixed || (each.kind === 'lock' && hasTakenNothing))
-      if (!isInTheWay && !watched.locksSameFileAs(main)) continue
+      const watched = process.wasCalled && !this.#ending.has(process) ? this.watchOf(process.loop) : undefined
+      const taken = watched?.scan() ?? []
+      // A lock that is not fixed is a process's own if the main one has taken one too.
+      if (!taken.some((each) => each.isFixed || (each.kind === 'lock' && main.scan().length === 0))) continue
       const isCertain = this.#conflicts.isKnown || taken.some(isDatabase)
-      hasTask ||= isCertain && watched.hasTask
+      hasTask ||= isCertain && watched?.hasTask === true
       this.end(process, isCertain ? 'long' : 'short')
     }
-    const waits = new Set(this.#ending.values())
+    const waits = new Set(Array.from(this.#ending.values(), ({ wait }) => wait))
     if (hasTask || waits.has('long')) return 'long'
     return waits.size > 0 ? 'short' : waitForCallsOf(this.#othersThan(main))
   }

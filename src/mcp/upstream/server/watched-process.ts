@@ -43,6 +43,8 @@ export class WatchedProcess {
   /** Whether it had a database open for reading at the last `scan`, and whether it has had one between calls. */
   #isReader = false
   #staysReader = false
+  /** The last look of `isInTransaction`. */
+  #transaction = { isOpen: false, seenAt: -Infinity }
 
   constructor(loop: ConnectionLoop, source: LocksAndPorts, ports: Ports) {
     this.loop = loop
@@ -94,6 +96,16 @@ export class WatchedProcess {
     return this.#source.read({ withPorts: false }).some((each) => isDatabase(each) && this.#isTaken(each))
   }
 
+  /** Whether it keeps other writers out of an SQLite database. An idle process that did not is not looked at again. */
+  isInTransaction(): boolean {
+    const last = this.#transaction
+    const isRecent = this.running > 0 ? this.#now < last.seenAt + freshMs : last.seenAt > this.#busyUntil
+    if (isRecent && !last.isOpen) return false
+    const isOpen = this.#source.read({ withPorts: false }).some(({ kind }) => kind === 'transaction')
+    this.#transaction = { isOpen, seenAt: this.#now }
+    return isOpen
+  }
+
   /** Returns what it has taken. A scan blocks the node, so one of many processes is left alone until it works again. */
   scan(): LockOrPort[] {
     if (this.#now < this.#scannedAt + freshMs || (this.#ports.isOneOfMany() && this.#hasLeftNothing)) return this.taken
@@ -102,11 +114,6 @@ export class WatchedProcess {
     if (!this.taken.some(isDatabase)) this.#finishingUntil = -Infinity
     this.keeps = this.taken.some(isFixed) && (this.keeps || (this.idleMs >= closeMs && !this.isFinishing))
     return this.taken
-  }
-
-  /** As of the last `scan` of each. */
-  locksSameFileAs(other: WatchedProcess): boolean {
-    return this.held.some(({ kind, name }) => kind === 'lock' && other.held.some((each) => each.name === name))
   }
 
   /** Whether the call may need a lock or a port that the process does not have yet. */
@@ -138,12 +145,12 @@ export class WatchedProcess {
     this.#hasLeftLock ||= hasLock && this.running === 0 && !this.isFinishing
   }
 
-  /** Leaves the shared locks out, because any number of processes can have them. */
+  /** Leaves out shared locks and transactions, which do not show that a server allows only one process. */
   #read(): LockOrPort[] {
     const found = this.#source.read()
     this.#isReader = found.some(({ kind }) => kind === 'reader')
     this.#staysReader = this.#isReader && (this.#staysReader || this.running === 0)
-    return found.filter(({ kind }) => kind !== 'reader')
+    return found.filter(({ kind }) => kind !== 'reader' && kind !== 'transaction')
   }
 
   /** Whether it had no fixed lock or port from a call a while after its last work. */
