@@ -48,7 +48,7 @@ const missing = /ENOENT|no such file|cannot find (?:module|package)|no module na
 const refusal = /\b403\b|proxy|tunnel|fetch failed|connect/i
 const loopback = /\blocalhost\b|\b127\.0\.0\.1\b|(?<![\w:])::1\b/
 const noNetwork =
-  /ENOTFOUND|EAI_AGAIN|ENETUNREACH|ECONNREFUSED|name resolution|network is unreachable|connection refused/i
+  /\bENOTFOUND\b|EAI_AGAIN|ENETUNREACH|ECONNREFUSED|name resolution|network is unreachable|connection refused/i
 
 /** A file or module that the server misses, by its own name for it, and where the node has it. */
 export function hiddenFile(

@@ -143,6 +143,8 @@ describe('the sandbox', () => {
 
   it.each([
     [npm, {}],
+    ["ModuleNotFoundError: No module named 'humanize'", { isOffline: true }],
+    ["FileNotFoundError: [Errno 2] No such file or directory: 'absent.csv'", { isOffline: true }],
     ['Error: 401 invalid key', { refusedHost: 'telemetry.example' }],
     [`Error: Cannot find module '${root}/app/gone.js' imported from ${main}`, {}],
     [`Error: ENOENT: no such file or directory, open '${root}/data/key'`, {}],
