@@ -118,6 +118,8 @@ export async function dataWarning(
   const beside =
     policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
   if (beside && beside.length > 0) {
+    // The node still runs the previous version, whose files this update puts in the volume.
+    if (policy.volume && update !== undefined && !update.previous.policy.volume) return null
     const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : (caveat ?? 'give it a volume')
     return `${besideCode} (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`
   }

@@ -112,17 +112,18 @@ export function limitedSandboxes(
  * `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended.
  */
 export function sharedProcess(
-  { policy, placement, source }: RegistryEntry,
+  entry: RegistryEntry,
   replicas: readonly Replica[],
   { isShared, hasAuthentication }: { readonly isShared: boolean; readonly hasAuthentication: boolean },
 ): string[] {
+  const { policy, placement } = entry.update?.next ?? entry
   if (policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive || isPersonal(policy))
     return []
   const mayKeepState = replicas.every(({ offer }) => offer === null) || writingToolsOf(policy, replicas).length > 0
   if (!isShared && !(hasAuthentication && mayKeepState)) return []
   const who = isShared ? 'several principals have used one shared process' : 'all principals share one process'
   const remedy =
-    source === 'api'
+    entry.source === 'api'
       ? `run "quorate server update ${policy.name} --set isolation=principal"`
       : 'set isolation: principal'
   const sharing = policy.questions ? 'isolation to shared and questions to false' : 'isolation to shared'

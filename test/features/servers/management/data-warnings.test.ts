@@ -37,3 +37,10 @@ it("calls no user's files left behind while the update that puts them in volumes
   expect(await warningFor(after, left, { previous: { policy: after } })).toContain('not in their volume')
   expect(await warningFor(after, left)).toContain('not in their volume')
 })
+
+it('calls no files beside the code left behind while the update that puts them in a volume runs', async () => {
+  const before = { package: true, isolation: 'shared' }
+  const after = { ...before, volume: { home: true } }
+  expect(await warningFor(after, ['notes.db'], { previous: { policy: before } })).toBeNull()
+  expect(await warningFor(after, ['notes.db'], { previous: { policy: after } })).toContain('beside its code')
+})
