@@ -41,7 +41,7 @@ export function cannotAskNote(server: Definition): string {
     ? 'use --user-volumes'
     : server.placement.exclusive
       ? 'remove placement.exclusive'
-      : 'set questions: true if it allows several'
+      : 'set questions: true if it allows several connections or processes'
   return `cannot ask its users questions, because they share one connection, so a tool may act without its usual confirmation; ${remedy}, or protect such a tool with an approval policy`
 }
 

@@ -59,6 +59,10 @@ export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
   }
 }
 
+const sharedProcessNote = 'keeps no state, so all principals share its process'
+const sharedProcessesNote =
+  'keeps no state, so principals share its processes; clients that can answer its questions get a second process, so if it does keep data in memory or in local files, use --set questions=false'
+
 /** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
 export function newServerDefaults(
   entry: Entry,
@@ -85,7 +89,8 @@ export function newServerDefaults(
   notes.push(...hostNotes)
   if (dependsOnAnswer(entry)) {
     const perPrincipal = 'gets one process for each principal'
-    if (state === 'stateless') offer('isolation', 'shared', 'keeps no state, so all principals share its process')
+    const mayAsk = entry['questions'] !== false && featureLevel >= levelOf.questions
+    if (state === 'stateless') offer('isolation', 'shared', mayAsk ? sharedProcessesNote : sharedProcessNote)
     else if (state === 'stateful') {
       if (offer('isolation', 'principal', perPrincipal)) offer('lostState', 'fail')
     } else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))

@@ -385,9 +385,9 @@ describe('a server that cannot ask', () => {
     ['use --user-volumes', { state: 'unknown', volume: true }],
     ['remove placement.exclusive', { state: 'unknown', placement: { exclusive: true } }],
     ['remove placement.exclusive', { isolation: 'shared', questions: true, placement: { exclusive: true } }],
-    ['set questions: true if it allows several', { state: 'unknown', isolation: 'shared' }],
+    ['set questions: true if it allows several connections or processes', { state: 'unknown', isolation: 'shared' }],
     [
-      'set questions: true if it allows several',
+      'set questions: true if it allows several connections or processes',
       { command: undefined, url: 'http://files.test/mcp', isolation: 'shared' },
     ],
   ])('says so, and advises to %s: %j', (remedy, entry) =>
@@ -487,3 +487,22 @@ it.each([stateless, {}])('does not warn that users share the process or the tool
     expect((await office.show()).warnings).toEqual([])
   }),
 )
+
+it('does not advise a process for each user in a rollback to a shared volume', () =>
+  scenario({ state: 'unknown', volume: true }, async (office) => {
+    const { cluster } = office
+    await cluster.admin('PATCH /servers/files', { volume: { per: 'principal' }, isolation: 'principal' })
+    await cluster.serverWhen('files', ({ rollout, isServing }) => isServing && rollout.status !== 'running')
+    const { warnings } = await cluster.admin('POST /servers/files/rollback', {})
+    expect(warnings.join()).not.toContain('isolation=principal')
+  }))
+
+it('says that a new stateless server gets a second process, unless it has declined questions', () =>
+  scenario(stateless, async ({ cluster }) => {
+    const notesOf = async (name: string, keys: object) =>
+      (await cluster.admin('POST /servers', { name, command: 'files', ...stateless, ...keys })).defaults.join('\n')
+    expect(await notesOf('two', {})).toMatch(/second process.*in memory or in local files.*questions=false/)
+    expect(await notesOf('one', { questions: false })).toMatch(
+      /^server one keeps no state, so all principals share its process$/m,
+    )
+  }))
