@@ -33,6 +33,10 @@ export function listsForAnsweringClients(server: Definition): boolean {
   return sharesUntilAsked(server) || (server.questions === true && isAutomatic)
 }
 
+/** The node cannot see what a process keeps in memory, so whoever lets a shared server ask must be told. */
+export const secondProcessNote =
+  'clients that can answer its questions get a second process, so if it does keep data in memory or in local files, use --set questions=false'
+
 export const cannotAskEffect = 'cannot ask its users questions, and a tool may act without its usual confirmation'
 
 /** One sentence on a server that `cannotAsk`, without its subject. */

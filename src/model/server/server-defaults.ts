@@ -11,6 +11,7 @@ import { levelNeededBy } from './key-levels.ts'
 import { packageDefaultOf } from './launcher-command.ts'
 import { namedHosts } from './mentions.ts'
 import { installDefaultOf } from './project-command.ts'
+import { secondProcessNote } from './questions.ts'
 import { loopbackAdvice } from './sandbox.ts'
 import { volumeVariable } from './volume.ts'
 
@@ -60,8 +61,7 @@ export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
 }
 
 const sharedProcessNote = 'keeps no state, so all principals share its process'
-const sharedProcessesNote =
-  'keeps no state, so principals share its processes; clients that can answer its questions get a second process, so if it does keep data in memory or in local files, use --set questions=false'
+const sharedProcessesNote = `keeps no state, so principals share its processes; ${secondProcessNote}`
 
 /** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
 export function newServerDefaults(

@@ -54,7 +54,10 @@ it(
     }
     expect(await questionsAfter('--stateful', '--set', 'rollout.healthyMs=100')).toBe(true)
     expect(await questionsAfter('--set', 'isolation=shared')).toBeNull()
-    expect(await questionsAfter('--stateless')).toBe(true)
+    expect((await quorate('server', 'update', 'files', '--stateless')).stderr).toContain('get a second process')
+    expect((await show()).definition.questions).toBe(true)
+    expect(await questionsAfter('--stateless', '--set', 'questions=false')).toBe(false)
+    expect(await questionsAfter('--stateless')).toBe(false)
   },
 )
 

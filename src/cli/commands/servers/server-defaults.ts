@@ -9,6 +9,7 @@ import { serverAdd, serverShow, serverUpdate } from '../../../features/servers/m
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refersToPackage, withRelativePackagePaths } from '../../../model/server/package.ts'
+import { secondProcessNote } from '../../../model/server/questions.ts'
 import {
   dependsOnAnswer,
   hasUserVolumesKey,
@@ -25,7 +26,7 @@ import {
 } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { warn, type Terminal } from '../../printers/terminal.ts'
+import { say, warn, type Terminal } from '../../printers/terminal.ts'
 import { askChoice } from '../../question.ts'
 import type { EntryOptions } from './server-entry.ts'
 
@@ -126,7 +127,10 @@ export async function withAnswer({ client, terminal, name, options }: Invocation
       terminal,
       `server ${name} can ask its users only from feature level ${levelOf.questions}; repeat this command after all nodes are upgraded`,
     )
-  return { isolation: 'shared', lostState: null, ...(mayAsk && { questions: true }), ...patch }
+  // A stored `false` may be what keeps the server's data in one process.
+  const letsAsk = mayAsk && patch['questions'] === undefined && definition?.['questions'] !== false
+  if (letsAsk) say(terminal, `note: server ${name} is stateless; ${secondProcessNote}`)
+  return { isolation: 'shared', lostState: null, ...(letsAsk && { questions: true }), ...patch }
 }
 
 /**
