@@ -6,8 +6,8 @@ import { namesIn, processTree, readProc } from './process-tree.ts'
 export type LockOrPort = {
   /**
    * `database` is the fixed lock of an embedded database, such as DuckDB, LevelDB or RocksDB. `reader` is its shared
-   * lock, which keeps only writers out. `transaction` is a lock on a part of a file that keeps writers out, as SQLite
-   * takes them. Other shared locks are left out.
+   * lock, which keeps only writers out. `transaction` is a lock of SQLite that keeps writers out. Other shared
+   * locks, and other locks on a part of a file, are left out.
    */
   readonly kind: 'lock' | 'database' | 'reader' | 'transaction' | 'port'
   /** The file's path, or the port's number. */
@@ -52,9 +52,10 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
     if (range === undefined) continue
     const isFixed = isOwn && !looksGenerated(name, pid, settingsOf(pid))
     if (range !== '0 EOF') {
-      // With a shared-memory file, SQLite's readers do not keep writers out.
-      const isSqliteReader = range === sqliteReadRange && !files.some((each) => each.name === `${name}-shm`)
-      if (isFixed && (mode === 'WRITE' || isSqliteReader)) locks.push({ kind: 'transaction', name, isFixed })
+      const hasSharedMemory = files.some((each) => each.name === `${name}-shm`)
+      // With a shared-memory file, SQLite's writer locks a part of that, and its readers do not keep writers out.
+      const isSqlite = name.endsWith('-shm') ? mode === 'WRITE' : sqliteRange.test(range) && !hasSharedMemory
+      if (isFixed && isSqlite) locks.push({ kind: 'transaction', name, isFixed })
       continue
     }
     // A program that only wants its jobs to take turns mostly uses flock, or locks an empty file.
@@ -68,7 +69,8 @@ function heldBy(pid: number, isOwn: boolean): { locks: LockOrPort[]; sockets: st
   return { locks, sockets: mayListen ? sockets : [] }
 }
 
-const sqliteReadRange = '1073741826 1073742335'
+/** SQLite locks bytes just above 1 GiB, whatever the file's size. */
+const sqliteRange = /^107374182[4-6] /
 const exclusiveLock = /^lock:\s+\d+: (\w+) .* (WRITE) .* (\d+ \w+)$/m
 const sharedLock = /^lock:\s+\d+: (\w+) .* (READ) .* (\d+ \w+)$/m
 

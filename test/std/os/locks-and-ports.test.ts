@@ -77,6 +77,21 @@ describe.runIf(process.platform === 'linux')('the locks and ports of a program',
     expect(held.taken().map(({ name }) => name.split('/').at(-1))).toEqual(names)
   })
 
+  it.runIf(spawnSync('python3', ['-c', 'import sqlite3']).status === 0).each([
+    ["db.executescript('BEGIN IMMEDIATE')", ['a.db']],
+    ["db.executescript('PRAGMA journal_mode=WAL; BEGIN IMMEDIATE')", ['a.db-shm']],
+    // LMDB marks each of its processes in this way, for as long as it runs.
+    ["file = open('lock.mdb', 'w'); fcntl.lockf(file, fcntl.LOCK_EX, 1, 4711)", []],
+  ])("include a lock on a part of a file only if it is SQLite's: %s", async (statement, names) => {
+    const { pid, run } = start(
+      `python3 -u -c 'import fcntl, sqlite3, sys; [exec(line, globals()) for line in sys.stdin]'`,
+    )
+    await run(`db = sqlite3.connect('a.db'); db.execute('CREATE TABLE t (a)'); print()`)
+    const held = watch(pid)
+    await run(`${statement}; print()`)
+    expect(held.taken().map(({ name }) => name.split('/').at(-1))).toEqual(names)
+  })
+
   it('include an open LevelDB as a database', async () => {
     const { pid, run } = start(`"${process.execPath}" -e "${evaluate}"`)
     await run('console.log()')
