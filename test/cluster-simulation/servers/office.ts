@@ -143,6 +143,10 @@ function files(deleted: string[]) {
         process.commit = undefined
         return 'rows'
       },
+      async confirmInTransaction() {
+        const release = hold('/data/a.sqlite', { kind: 'transaction' })
+        return confirm('all rows').finally(release).then(String)
+      },
       async transact({ ms, afterMs = 0 }) {
         await process.sleep(afterMs)
         if (isTaken('/data/a.sqlite')) throw new Error('SQLITE_BUSY: database is locked')

@@ -518,6 +518,26 @@ describe('a server that uses SQLite', () => {
     }),
   )
 
+  it('holds no call up for a transaction that waits for an answer', () =>
+    scenario(stateless, async (office) => {
+      const { time } = office.cluster
+      const ann = await office.connect('ann', { answerMs: 50_000 })
+      const plain = await office.connect('cy', { capabilities: {} })
+      await plain.call('wait', { ms: 1 })
+      const asking = ann.call('confirmInTransaction')
+      await time.sleep(2000)
+      expect(await Promise.race([plain.call('wait', { ms: 20_000 }), asking])).toBe('waited')
+      expect(await asking).toBe('false')
+    }))
+
+  it('waits for the transaction of a call that has timed out, and reports no problem', () =>
+    scenario({ ...stateless, tools: { transact: { timeoutMs: 500 } } }, async (office) => {
+      const [ann, plain] = await both(office)
+      await ann.call('execute')
+      expect(await plain.call('transact', { ms: 25_000 })).toMatch(/^failed/)
+      expect([await ann.call('execute'), await problemsOf(office)]).toEqual(['rows', []])
+    }))
+
   it('makes a start wait for an open transaction', () =>
     scenario({ ...stateless, env: { MIGRATES: '1' } }, async (office) => {
       const running = (await office.connect('cy', { capabilities: {} })).call('execute', { ms: 16_000 })

@@ -13,6 +13,8 @@ export type ClientOptions = {
   readonly machine?: Machine
   /** The result for a request of a server. */
   readonly answer?: (request) => object
+  /** How long a session's client takes to answer. */
+  readonly answerMs?: number
 }
 
 /** Returns a listener for the bytes of an event stream, which passes on each of its messages. */
@@ -120,7 +122,10 @@ export class McpClient {
     this.received.push(message)
     if (message.id === undefined) return
     const response = { id: message.id, result: this.#options.answer(message) }
-    this.#cluster.time.after(10, () => void this.#send('POST', response).catch(() => undefined))
+    this.#cluster.time.after(
+      this.#options.answerMs ?? 10,
+      () => void this.#send('POST', response).catch(() => undefined),
+    )
   }
 }
 

@@ -122,8 +122,12 @@ export class Pending implements Flow {
    * server is waiting for the caller's input: it would never answer, so it is told of the cancellation instead.
    */
   get mayOverrun(): boolean {
-    const isAwaitingCaller = this.#pauses > Number(this.#isHeld)
-    return this.party?.listener.onAbandoned !== undefined && !this.#isOverrunning && !isAwaitingCaller && !this.isBroken
+    const mayBeAbandoned = this.party?.listener.onAbandoned !== undefined
+    return mayBeAbandoned && !this.#isOverrunning && !this.isAwaitingCaller && !this.isBroken
+  }
+
+  get isAwaitingCaller(): boolean {
+    return this.#pauses > Number(this.#isHeld)
   }
 
   /** Gives the caller its outcome, and keeps waiting for the server's response. */

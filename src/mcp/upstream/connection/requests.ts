@@ -31,6 +31,8 @@ export type InFlightCall = {
   readonly party: Party
   readonly principal: Principal | null | undefined
   readonly isOver: boolean
+  /** Whether the server is waiting for the answer to a request of its own. */
+  readonly isAwaitingCaller: boolean
   /** Delivers a message to the caller. */
   onEvent(message: JsonText): void
   /**

@@ -193,7 +193,7 @@ export class ProcessConflicts {
 
   get #isMainIdleInTransaction(): boolean {
     const main = this.turns.watchOf(this.#host.main.loop)
-    return main?.running === 0 && main.isInTransaction()
+    return main?.isInTransaction() === true && !main.mayBeWorking
   }
 
   #withNote(outcome: Outcome, call: Call): Outcome {

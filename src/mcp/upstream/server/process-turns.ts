@@ -208,13 +208,15 @@ export class ProcessTurns {
   #transactionsBefore(place: Place): WatchedProcess[] {
     const { main, members } = this.#host
     if (members.size === 0 || members.size > watchedMax) return []
+    // The call may not need the database, so it does not wait for a user.
+    const isInTheWay = (other: WatchedProcess): boolean => other.isInTransaction() && !other.isAwaitingAnswers
     if (place.loop === main.loop) {
       const ending = [...this.#ending.values()].flatMap(({ watched }) => watched ?? [])
-      return [...new Set([...this.#othersThan(place), ...ending])].filter((other) => other.isInTransaction())
+      return [...new Set([...this.#othersThan(place), ...ending])].filter(isInTheWay)
     }
-    const mayWaitFor = ({ loop, running }: WatchedProcess): boolean =>
-      running > 0 && (loop === main.loop || !this.#conflicts.hasAsked)
-    return this.#othersThan(place).filter((other) => mayWaitFor(other) && other.isInTransaction())
+    const mayWaitFor = ({ loop, mayBeWorking }: WatchedProcess): boolean =>
+      mayBeWorking && (loop === main.loop || !this.#conflicts.hasAsked)
+    return this.#othersThan(place).filter((other) => mayWaitFor(other) && isInTheWay(other))
   }
 
   #endTransactions(main: WatchedProcess): void {

@@ -45,6 +45,8 @@ export class WatchedProcess {
   #staysReader = false
   /** The last look of `isInTransaction`. */
   #transaction = { isOpen: false, seenAt: -Infinity }
+  /** See `mayBeWorking`. */
+  #abandonedUntil = -Infinity
 
   constructor(loop: ConnectionLoop, source: LocksAndPorts, ports: Ports) {
     this.loop = loop
@@ -72,6 +74,17 @@ export class WatchedProcess {
   /** How long it has had no work. Negative while it has some. */
   get idleMs(): number {
     return this.running > 0 || this.hasTask ? -1 : this.#now - this.#busyUntil
+  }
+
+  /** Whether it has a call, or may go on with one that was cancelled or has timed out in a transaction. */
+  get mayBeWorking(): boolean {
+    return this.running > 0 || this.#now < this.#abandonedUntil
+  }
+
+  /** Whether all its calls wait for a user's answer, which may take minutes. */
+  get isAwaitingAnswers(): boolean {
+    const calls = this.loop.connection?.callsInFlight() ?? []
+    return calls.length > 0 && calls.every(({ isAwaitingCaller }) => isAwaitingCaller)
   }
 
   /** Whether a call that was cancelled or has timed out has taken a database, which it may still close. */
@@ -103,6 +116,7 @@ export class WatchedProcess {
     if (isRecent && !last.isOpen) return false
     const isOpen = this.#source.read({ withPorts: false }).some(({ kind }) => kind === 'transaction')
     this.#transaction = { isOpen, seenAt: this.#now }
+    if (!isOpen) this.#abandonedUntil = -Infinity
     return isOpen
   }
 
@@ -130,6 +144,7 @@ export class WatchedProcess {
     if (this.running === 0) this.#sentAt = -Infinity
     const mayGoOn = outcome.kind === 'cancelled' || outcome.kind === 'unknown'
     if (dependsOnState(call)) this.#busyUntil = Math.max(this.#busyUntil, this.#now + (mayGoOn ? unseenWorkMs : 0))
+    if (mayGoOn && this.isInTransaction()) this.#abandonedUntil = this.#now + this.#ports.latest().timeoutMaxMs
     if (mayGoOn && !this.#hasLeftLock && this.scan().some(isDatabase))
       this.#finishingUntil = this.#now + this.#ports.latest().timeoutMaxMs
     if (isOfTask(call) && call.method !== 'tasks/get' && !mayGoOn)
