@@ -430,8 +430,19 @@ export const exemptions = {
     'no-successor': {
       // A process that is still starting during a change gets no replacement in advance, so its next call waits again.
       statedIn: 'reference/guarantees.md#planned-changes',
-      applies: ({ troubles }, { previous: { began, ended } }) =>
-        ended - began >= slowStartMs && troubles.between(began, ended, replacements),
+      applies({ troubles, calls }, { call, previous }) {
+        if (previous.ended - previous.began >= slowStartMs)
+          return troubles.between(previous.began, previous.ended, replacements)
+        // The process may have served further calls between its start and its end.
+        const { process } = previous
+        const first = process && calls.find((each) => each.process === process)
+        const hasWaitedForStart = first && first.began < process.openedAt + slowStartMs
+        return (
+          Boolean(hasWaitedForStart) &&
+          call.process !== process &&
+          troubles.between(first.began, first.ended, replacements)
+        )
+      },
     },
     'move-before-upgrade': {
       // Below feature level 5, a user's process on another node may start only with their next call.
