@@ -6,7 +6,6 @@ import type { AddressInfo } from 'node:net'
 import type { Command } from 'commander'
 import { defaultRedirectUri, isLoopbackRedirect } from '../model/server/oauth-settings.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { deferred } from '../std/deferred.ts'
 import { wholeNumberOption } from './command.ts'
 import { say, unlessInterrupted, type Terminal } from './printers/terminal.ts'
 import { browserCommand } from '../std/os/platform.ts'
@@ -62,7 +61,7 @@ export async function openReceiver(terminal: Terminal, options: RedirectOptions)
 type Listener = { readonly port: number; receive(state: string | null): Promise<string>; close(): void }
 
 async function listen(host: string, wantedPort: number): Promise<Listener> {
-  const callback = deferred<string>()
+  const callback = Promise.withResolvers<string>()
   let expected: string | null | undefined
   const handle: RequestListener = (request, response) => {
     const query = new URLSearchParams(request.url?.replace(/^[^?]*/, ''))

@@ -7,7 +7,6 @@ import type { AuthorityNames } from '../features/cluster/enrolment/cluster-autho
 import type { PemPair } from '../features/security/tls/authority.ts'
 import type { ClusterId } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
-import { deferred } from '../std/deferred.ts'
 import { startNode } from './node.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -24,7 +23,7 @@ export async function foundCluster<Result>(
   { version, authority, names, signal }: Founding,
   use: (clusterId: ClusterId) => Promise<Result>,
 ): Promise<Result> {
-  const [attached, caughtUp] = [deferred<NodeParts>(), deferred<void>()]
+  const [attached, caughtUp] = [Promise.withResolvers<NodeParts>(), Promise.withResolvers<void>()]
   const node = await startNode(config, {
     version,
     isNameGiven: true,

@@ -6,7 +6,6 @@
  * flight have ended.
  */
 import type { Timer } from '../std/clock.ts'
-import { deferred } from '../std/deferred.ts'
 import type { Pool, Quota } from './pool.ts'
 
 /** What an owner would lose with its process, from least to most. */
@@ -17,7 +16,7 @@ export abstract class PooledProcess {
   readonly quota: Quota
   /** Set if it runs with the credentials of an account, whose own connection is in the pool too. */
   readonly parent: PooledProcess | undefined
-  readonly stopped = deferred<void>()
+  readonly stopped = Promise.withResolvers<void>()
   key: string
   phase: 'open' | 'leaving' | 'stopping' = 'open'
   callers = 0

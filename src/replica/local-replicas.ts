@@ -12,7 +12,6 @@ import type { Upstreams } from '../mcp/upstream/upstreams.ts'
 import type { ConfiguredServer } from '../model/server/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/server/offer.ts'
-import { deferred } from '../std/deferred.ts'
 import type { Mask } from '../process/child/mask.ts'
 import type { Signal } from '../std/signal.ts'
 import { notHere } from './calls.ts'
@@ -31,7 +30,7 @@ export class LocalReplicas {
   readonly #changeListeners: ReplicaOptions['onChange'][] = []
   readonly #endpointListeners: ReplicaOptions['onEndpoint'][] = []
   readonly #messageListeners: ControlSink['sendControl'][] = []
-  readonly #reaped = deferred<void>()
+  readonly #reaped = Promise.withResolvers<void>()
   #isStopped = false
 
   constructor(options: LocalReplicasOptions) {

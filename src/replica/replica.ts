@@ -15,7 +15,6 @@ import { OperatingError } from '../model/operating-error.ts'
 import { reasonFor } from '../model/server/replica.ts'
 import { unreachable } from '../std/assert.ts'
 import type { Clock, Timer } from '../std/clock.ts'
-import { deferred, type Deferred } from '../std/deferred.ts'
 import type { JsonText } from '../std/json/json-text.ts'
 import type { Log } from '../std/log/log.ts'
 import type { Random } from '../std/random.ts'
@@ -62,7 +61,7 @@ export class Replica {
   #isPerforming = false
   #announced: { readonly instance: Instance | null; readonly status: ReplicaStatus } | null = null
   #timer: { readonly at: number; readonly timer: Timer } | null = null
-  #nextEvent: Deferred<void> | null = null
+  #nextEvent: PromiseWithResolvers<void> | null = null
   /**
    * The last users of an instance that has stopped or fallen asleep. Their accounts can still be used to test a new
    * version.
@@ -104,7 +103,7 @@ export class Replica {
   }
 
   afterNextEvent(): Promise<void> {
-    return (this.#nextEvent ??= deferred()).promise
+    return (this.#nextEvent ??= Promise.withResolvers()).promise
   }
 
   /** Resolves once no instance is stopping. */

@@ -11,7 +11,6 @@ import type { ProposalContent, RefusalReason } from '../cluster/raft/messages.ts
 import type { ProposalId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Clock, Timer } from '../std/clock.ts'
-import { deferred, type Deferred } from '../std/deferred.ts'
 import { CommitPace } from './commit-pace.ts'
 import { handoverRetryMs, handoverWaitMs, type Handover } from './handover.ts'
 import type { CommandResult } from './machine/result.ts'
@@ -50,7 +49,7 @@ export class Proposals {
       id: null,
       // The rest of the time is left for the commit.
       holdUntilMs: clock.monotonic() + Math.min(handoverWaitMs, timeoutMs / 2),
-      settled: deferred<CommandResult>(),
+      settled: Promise.withResolvers<CommandResult>(),
       timer: clock.after(timeoutMs, () => this.#timeOut(pending, timeoutMs)),
     }
     if (this.#held.size > 0) this.#hold(pending, 'transferring')
@@ -125,7 +124,7 @@ export class Proposals {
     this.#remove(pending).reject(error)
   }
 
-  #remove(pending: Pending): Deferred<CommandResult> {
+  #remove(pending: Pending): PromiseWithResolvers<CommandResult> {
     if (pending.id !== null) this.#submitted.delete(pending.id)
     this.#held.delete(pending)
     pending.timer.cancel()
@@ -156,7 +155,7 @@ type Pending = Omit<Proposal, 'timeoutMs'> & {
   /** The id of its latest submission. */
   id: ProposalId | null
   readonly holdUntilMs: number
-  readonly settled: Deferred<CommandResult>
+  readonly settled: PromiseWithResolvers<CommandResult>
   readonly timer: Timer
 }
 

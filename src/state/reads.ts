@@ -1,6 +1,4 @@
 import type { Clock, Timer } from '../std/clock.ts'
-import { deferred } from '../std/deferred.ts'
-import type { Deferred } from '../std/deferred.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Index } from '../cluster/raft/entry.ts'
 import { handoverRetryMs, type Handover } from './handover.ts'
@@ -46,7 +44,7 @@ export class Reads {
       return this.#fail(
         new OperatingError('overloaded', `read: ${readsMax} reads are already pending on this node`, retrySoon),
       )
-    const read: Read = { settled: deferred<void>(), isOver: false }
+    const read: Read = { settled: Promise.withResolvers<void>(), isOver: false }
     this.#pendingCount += 1
     const timer = this.#options.clock.after(timeoutMs, () => {
       read.isOver = true
@@ -169,7 +167,7 @@ export type ReadsOptions = {
 /** Counters since process start. */
 export type ReadStats = { readonly reads: number; readonly readsFailed: number; readonly readRequests: number }
 
-type Read = { readonly settled: Deferred<void>; isOver: boolean }
+type Read = { readonly settled: PromiseWithResolvers<void>; isOver: boolean }
 type Request = { readonly reads: ReadonlySet<Read>; readonly sentAtMs: number; readonly timer: Timer }
 
 /** Maximum pending linearizable reads on this node. */

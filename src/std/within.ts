@@ -1,5 +1,4 @@
 import type { Clock } from './clock.ts'
-import { deferred } from './deferred.ts'
 import type { Signal } from './signal.ts'
 
 /** Resolves to the promise's value, or to `late` on timeout or cancellation. A later rejection is ignored. */
@@ -7,7 +6,7 @@ export async function within<Value>(
   promise: Promise<Value>,
   { clock, ms, cancelled }: { readonly clock: Pick<Clock, 'after'>; readonly ms: number; readonly cancelled: Signal },
 ): Promise<Value | 'late'> {
-  const late = deferred<'late'>()
+  const late = Promise.withResolvers<'late'>()
   const giveUp = (): void => late.resolve('late')
   const timer = clock.after(Math.max(0, ms), giveUp)
   cancelled.addEventListener('abort', giveUp, { once: true })

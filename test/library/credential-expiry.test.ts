@@ -9,7 +9,6 @@ import { EventStream } from '../../src/operations/streams.ts'
 import { stateOver } from '../../src/library/cluster/state.ts'
 import { localBackend } from '../../src/library/node/local-backend.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
-import { deferred } from '../../src/std/deferred.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
 import { memoryState } from '../doubles/memory-state.ts'
 import { waitFor } from '../wait.ts'
@@ -29,7 +28,7 @@ async function subscribe(principal) {
     undefined,
     {},
   )
-  const batch = deferred()
+  const batch = Promise.withResolvers()
   const [entries, errors, changes] = [[], [], []]
   const feed = { take: () => batch.promise, close: () => batch.resolve([]) }
   const invoke = async (operation) => (operation === kvList ? { entries, revision: 1 } : new EventStream(feed))

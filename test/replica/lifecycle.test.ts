@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest'
 import { phaseOf, reasonForCallers } from '../../src/model/server/replica.ts'
-import { deferred } from '../../src/std/deferred.ts'
 import { simulatedReplica } from './simulated-replica.ts'
 
 const rollout = { healthyMs: 1000, rollout: 1 }
@@ -73,7 +72,7 @@ describe('a start', () => {
 
   it('gives an exclusive process its epoch, and is fetching while it waits for its volume', async () => {
     const t = simulatedReplica()
-    const attached = deferred()
+    const attached = Promise.withResolvers()
     Object.assign(t.providers, {
       volumes: { forProcess: () => ({ directory: '/volume', attach: () => attached.promise }) },
     })

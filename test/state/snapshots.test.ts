@@ -4,7 +4,6 @@ import { Snapshots } from '../../src/state/snapshots.ts'
 import { makeConfiguration } from '../../src/cluster/raft/configuration.ts'
 import { decodeSnapshot, encodeSnapshot } from '../../src/features/cluster-state/snapshot.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
-import { deferred } from '../../src/std/deferred.ts'
 import { realClock } from '../../src/std/clock.ts'
 import { asJsonText } from '../../src/std/json/json-text.ts'
 import * as record from '../../src/cluster/storage/snapshot-record.ts'
@@ -77,7 +76,7 @@ describe('a snapshot of a running state', () => {
   })
 
   it('waits for a restore in progress', async () => {
-    const restored = deferred<void>()
+    const restored = Promise.withResolvers<void>()
     const state = stateOf(10, 1)
     const { snapshots, saved } = makeSnapshots(state, restored.promise)
     snapshots.request()

@@ -1,5 +1,4 @@
 import { expect, it } from 'vitest'
-import { deferred } from '../../src/std/deferred.ts'
 import { LightSignal } from '../../src/std/signal.ts'
 import { within } from '../../src/std/within.ts'
 import { countingClock } from '../counting-clock.ts'
@@ -7,7 +6,7 @@ import { countingClock } from '../counting-clock.ts'
 it('waits for a promise until the timeout or cancellation, and leaves no timer', async () => {
   const timers = new Set<object>()
   const clock = countingClock(timers)
-  const [cancelled, soon, never] = [new LightSignal(), deferred<string>(), deferred<string>()]
+  const [cancelled, soon, never] = [new LightSignal(), Promise.withResolvers<string>(), Promise.withResolvers<string>()]
   const outcomes = [
     within(soon.promise, { clock, ms: 60_000, cancelled }),
     within(never.promise, { clock, ms: 1, cancelled }),
@@ -25,7 +24,7 @@ it('waits for a promise until the timeout or cancellation, and leaves no timer',
 })
 
 it('does not leave a late rejection unhandled', async () => {
-  const [cancelled, failing] = [new LightSignal(), deferred<string>()]
+  const [cancelled, failing] = [new LightSignal(), Promise.withResolvers<string>()]
   cancelled.abort()
   expect(await within(failing.promise, { clock: countingClock(new Set()), ms: 60_000, cancelled })).toBe('late')
   const unhandled: unknown[] = []

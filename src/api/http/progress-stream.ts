@@ -1,6 +1,5 @@
 import type { OperationContext } from '../../operations/operation.ts'
 import { EventStream, type StreamEvent } from '../../operations/streams.ts'
-import { deferred } from '../../std/deferred.ts'
 
 /**
  * Runs an operation as a stream of `progress` events that ends with `result` or `error`. The stream opens with the
@@ -10,7 +9,7 @@ export async function streamProgress(
   run: (progress: OperationContext['progress']) => Promise<unknown>,
 ): Promise<EventStream> {
   const queue: StreamEvent[] = []
-  let arrived = deferred<void>()
+  let arrived = Promise.withResolvers<void>()
   const push = (event: string, data: unknown): void => {
     queue.push({ event, data })
     arrived.resolve()
@@ -20,7 +19,7 @@ export async function streamProgress(
   return new EventStream({
     async take() {
       await Promise.race([arrived.promise, done])
-      arrived = deferred()
+      arrived = Promise.withResolvers()
       return queue.splice(0)
     },
     close: () => arrived.resolve(),

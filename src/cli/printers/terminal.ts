@@ -1,4 +1,3 @@
-import { deferred } from '../../std/deferred.ts'
 import { escapeControls } from '../../std/text/escape-controls.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { userShell } from '../../std/os/platform.ts'
@@ -76,7 +75,7 @@ export function writeStyled(output: Output, text: string): void {
 
 /** Waits for input that may never arrive. An interrupt ends the wait with `cancelled`. */
 export async function unlessInterrupted<T>({ interrupted }: Terminal, input: Promise<T>): Promise<T> {
-  const interruption = deferred<never>()
+  const interruption = Promise.withResolvers<never>()
   const interrupt = (): void => interruption.reject(new OperatingError('cancelled', 'interrupted; nothing was changed'))
   interrupted.addEventListener('abort', interrupt)
   if (interrupted.aborted) interrupt()

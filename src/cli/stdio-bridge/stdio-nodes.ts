@@ -1,7 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { assert } from '../../std/assert.ts'
 import { realClock } from '../../std/clock.ts'
-import { deferred } from '../../std/deferred.ts'
 import { HttpExchange, type ExchangeEnd } from '../../mcp/upstream/http/http-exchange.ts'
 import type { TokenSource } from '../../mcp/upstream/http/token-source.ts'
 import { DirectPool } from '../../net/http-client/direct-pool.ts'
@@ -202,7 +201,7 @@ export class BridgedNodes {
         return performance.now() - target.heardAtMs < this.#options.silence.headMaxMs
       },
     })
-    const ended = deferred<NodeAnswer>()
+    const ended = Promise.withResolvers<NodeAnswer>()
     const settle = (end: ExchangeEnd): void => {
       limit?.cancel()
       void pool.destroy()

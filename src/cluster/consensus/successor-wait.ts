@@ -1,12 +1,10 @@
 import type { Clock, Timer } from '../../std/clock.ts'
-import { deferred } from '../../std/deferred.ts'
-import type { Deferred } from '../../std/deferred.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 
 /** A stopping leader's wait for its successor. It ends when another node leads, or on timeout. */
 export class SuccessorWait {
   readonly #options: { readonly clock: Clock; readonly timeoutMs: number }
-  #waiting: { readonly over: Deferred<void>; readonly timer: Timer } | null = null
+  #waiting: { readonly over: PromiseWithResolvers<void>; readonly timer: Timer } | null = null
 
   constructor(options: { readonly clock: Clock; readonly timeoutMs: number }) {
     this.#options = options
@@ -14,7 +12,7 @@ export class SuccessorWait {
 
   begin(): Promise<void> {
     const { clock, timeoutMs } = this.#options
-    const over = deferred<void>()
+    const over = Promise.withResolvers<void>()
     this.#waiting = { over, timer: clock.after(timeoutMs, () => this.end()) }
     return over.promise
   }

@@ -1,7 +1,6 @@
 import type { RecordedStarts } from './start-check.ts'
 import { Worker } from 'node:worker_threads'
 import { unreachable } from '../../std/assert.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { Index } from '../raft/entry.ts'
 import type { ProposalContent } from '../raft/messages.ts'
 import type { NodeId, ProposalId } from '../../model/ids.ts'
@@ -36,8 +35,8 @@ export function attachThread(worker: Worker, events: ConsensusEvents): Promise<C
 class ConsensusThread implements Consensus {
   readonly #worker: Worker
   readonly #events: ConsensusEvents
-  readonly #started = deferred<ConsensusStarted>()
-  readonly #exited = deferred<void>()
+  readonly #started = Promise.withResolvers<ConsensusStarted>()
+  readonly #exited = Promise.withResolvers<void>()
   /** Commands and reads are posted after pending I/O has been read, which batches the requests of many sockets. */
   #outbox: Command[] = []
   #readsOutbox: number[] = []

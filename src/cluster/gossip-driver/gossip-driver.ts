@@ -12,8 +12,6 @@ import { Gossip } from '../gossip/gossip.ts'
 import type { GossipMessage } from '../gossip/messages.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
-import { deferred } from '../../std/deferred.ts'
-import type { Deferred } from '../../std/deferred.ts'
 import { LogThrottle } from '../../std/log-throttle.ts'
 import type { PeerHello } from '../../model/cluster/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -39,7 +37,7 @@ export class GossipDriver {
   #timer: Timer | null = null
   #dueMs = 0
   #isRunning = false
-  #left: Deferred<void> | null = null
+  #left: PromiseWithResolvers<void> | null = null
 
   constructor(options: GossipDriverOptions) {
     const { node, generation, address, seed, probeIntervalMs, probeTimeoutMs, transport, clock } = options
@@ -174,7 +172,7 @@ export class GossipDriver {
   /** Announces that this node is leaving. Resolves when enough members have been told, or on timeout. */
   async leave(timeoutMs: number): Promise<void> {
     if (!this.#isRunning) return
-    this.#left ??= deferred()
+    this.#left ??= Promise.withResolvers()
     const timer = this.#options.clock.after(timeoutMs, () => this.#left?.resolve())
     this.#step({ kind: 'leave' })
     this.#onStatus(this.#core.status())

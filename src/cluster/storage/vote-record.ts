@@ -15,7 +15,6 @@ import {
   writeVersion,
 } from './log-record.ts'
 import type { Damage, Meta } from './log-record.ts'
-import { extended } from '../../std/extended.ts'
 
 /**
  * The format of the vote file, which is a second copy of the node's identity, term and vote. Comparing it with the log
@@ -50,7 +49,7 @@ const whyMax = 500
 
 export function encodeSlot(record: VoteRecord, count: number): Uint8Array {
   const condemned = record.condemned?.slice(0, whyMax) ?? null
-  const json = encoder.encode(JSON.stringify(extended(record, { condemned, lastHash: toHex(record.lastHash), count })))
+  const json = encoder.encode(JSON.stringify({ ...record, condemned, lastHash: toHex(record.lastHash), count }))
   const bytes = new Uint8Array(jsonFrom + json.length)
   assert(bytes.length <= slotBytes, () => `a vote record of ${bytes.length} bytes`)
   bytes.set(json, jsonFrom)

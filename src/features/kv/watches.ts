@@ -1,6 +1,4 @@
 import { Budget } from '../../std/budget.ts'
-import { deferred } from '../../std/deferred.ts'
-import type { Deferred } from '../../std/deferred.ts'
 import { keyBytesMax } from '../../model/cluster/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { refusalOfSlot } from '../../model/over-share.ts'
@@ -102,7 +100,7 @@ export class KvWatches {
       if (watch.next < this.#since) throw this.#compacted(watch.next)
       const found = this.#find(watch)
       if (found.length > 0) return found
-      watch.waiting = deferred()
+      watch.waiting = Promise.withResolvers()
       await watch.waiting.promise
     }
   }
@@ -181,7 +179,7 @@ export type KvHistoryLimits = {
 type Watch = {
   readonly matches: (key: string) => boolean
   next: number
-  waiting: Deferred<void> | null
+  waiting: PromiseWithResolvers<void> | null
 }
 
 const historyLimits: KvHistoryLimits = { eventsMax: 32_768, lengthMax: 32 * 1024 * 1024 }

@@ -3,7 +3,6 @@ import { checkStart } from '../../config/check.ts'
 import { nodeReady } from '../../features/observability/status/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { realPorts, startNode, type RunningNode } from '../../node/node.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { Backend } from '../cluster/backend.ts'
 import { clusterOver, loadOperations } from '../cluster/cluster.ts'
 import { Emitter } from '../emitter.ts'
@@ -33,7 +32,7 @@ export async function startEmbeddedNode(options: CreateNodeOptions): Promise<Quo
   const events = new Emitter<NodeEvents>((error) => ports.log.error('listener-failed', { error }))
   const closed = new AbortController()
   setMaxListeners(0, closed.signal)
-  const attached = deferred<Omit<Attached, 'rootsOf'> & Pick<QuorateNode, 'handler' | 'handlerAt'>>()
+  const attached = Promise.withResolvers<Omit<Attached, 'rootsOf'> & Pick<QuorateNode, 'handler' | 'handlerAt'>>()
   let fatal: Error | undefined
   const starting = startNode(
     config,

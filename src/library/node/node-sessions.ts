@@ -2,7 +2,6 @@ import type { SessionRecord } from '../../model/client-session.ts'
 import type { SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { NodeParts } from '../../node/parts.ts'
-import { deferred } from '../../std/deferred.ts'
 import { pause } from '../../std/pause.ts'
 import { within } from '../../std/within.ts'
 import type { JsonObject } from '../content.ts'
@@ -157,7 +156,7 @@ function track(
       throw new UserError(`the client does not support ${capability}`)
     const { signal, timeout: timeoutMs = clientRequestTimeoutMs } = options ?? {}
     signal?.throwIfAborted()
-    const aborted = deferred<never>()
+    const aborted = Promise.withResolvers<never>()
     const abort = (): void => aborted.reject(signal?.reason)
     signal?.addEventListener('abort', abort)
     const answer = Promise.race([sessionSettings.clients.request(id, { method, params, timeoutMs }), aborted.promise])

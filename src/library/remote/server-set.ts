@@ -9,7 +9,6 @@ import type { LocalReplicas } from '../../replica/local-replicas.ts'
 import type { ReplicaStatus } from '../../replica/model.ts'
 import type { ReplicaOptions } from '../../replica/replica.ts'
 import { standalone, type ReplicaSpec } from '../../replica/spec.ts'
-import { deferred, type Deferred } from '../../std/deferred.ts'
 
 export const localNode = 'local' as NodeId
 
@@ -27,7 +26,7 @@ export type ServerSetOptions = {
 export class ServerSet {
   readonly replicas: LocalReplicas
   readonly #options: ServerSetOptions
-  readonly #servers = new Map<ServerName, { server: ConfiguredServer; started: Deferred<string | null> }>()
+  readonly #servers = new Map<ServerName, { server: ConfiguredServer; started: PromiseWithResolvers<string | null> }>()
   readonly #records = new Map<ServerName, Replica>()
   #catalog: Catalog | undefined
   #isStopped = false
@@ -47,7 +46,7 @@ export class ServerSet {
 
   /** Rejects if the first attempt fails. The replica keeps trying until the set is stopped. */
   async start(server: ConfiguredServer, links?: ReplicaSpec['links']): Promise<void> {
-    const started = deferred<string | null>()
+    const started = Promise.withResolvers<string | null>()
     this.#servers.set(server.name, { server, started })
     const spec = { ...standalone(server), links }
     this.replicas.of(server.name).command({ kind: 'run', spec, gate: null, idleMs: null })

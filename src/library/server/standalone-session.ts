@@ -4,7 +4,6 @@ import * as mcp from '@modelcontextprotocol/sdk/types.js'
 import { metaKeys } from '../../mcp/protocol/modern.ts'
 import type { LogLevel } from '../../model/log-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { deferred } from '../../std/deferred.ts'
 import { isObject } from '../../std/is-object.ts'
 import { clusterOver } from '../cluster/cluster.ts'
 import type { Cluster } from '../cluster/types.ts'
@@ -26,7 +25,7 @@ export async function connectSession(server: StandaloneServer, options: Connecti
   const pingMs = pingIntervalOf(definition, isLocal)
   const own = new Emitter<SessionEvents>((error) => log.error('listener-failed', { error }))
   /** False if the session ends first. */
-  const initialized = deferred<boolean>()
+  const initialized = Promise.withResolvers<boolean>()
   let roots: readonly Root[] = []
   let areRootsStale = true
   let level: LogLevel = 'info'

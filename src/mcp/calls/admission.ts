@@ -3,7 +3,6 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/server/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
-import { deferred, type Deferred } from '../../std/deferred.ts'
 import { jsonAt, toJsonText } from '../../std/json/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 import { withMeta } from '../protocol/modern.ts'
@@ -33,7 +32,7 @@ export class Admission {
   /** The units that steps hold between their calls. */
   readonly #reservedUnits = new Set<{ readonly step: string | null; readonly units: CallUnits }>()
   /** By server, resolved when one of its slots is freed and no queued call takes it. */
-  readonly #drained = new Map<string, Deferred<void>>()
+  readonly #drained = new Map<string, PromiseWithResolvers<void>>()
   #refused = 0
 
   constructor(options: AdmissionOptions) {
@@ -122,7 +121,7 @@ export class Admission {
     this.#queue.release(claim)
     const drained = this.#drained.get(server)
     if (this.#admitQueued().some((waiter) => waiter.server === server)) {
-      const next = drained ?? deferred<void>()
+      const next = drained ?? Promise.withResolvers<void>()
       this.#drained.set(server, next)
       return next.promise
     }
@@ -260,7 +259,7 @@ function withFreeSlot(listener: CallListener, freeSlot: FreeSlot): CallListener 
  */
 function untilAbandoned(next: Execute, onOverrun: (ended: Promise<Outcome>) => void): Execute {
   return async (call, listener, cancelled) => {
-    const abandoned = deferred<Outcome>()
+    const abandoned = Promise.withResolvers<Outcome>()
     let isAbandoned = false
     const own: CallListener = {
       onEvent(message, flow) {

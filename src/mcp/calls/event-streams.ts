@@ -2,7 +2,6 @@
  * A subscription of the MCP Events extension is a call that never ends. Code that waits for calls, limits them or
  * measures them must therefore leave it out, and recognizes it here.
  */
-import { deferred } from '../../std/deferred.ts'
 import { eventMethods } from '../protocol/events.ts'
 import type { Call, CallListener, Outcome } from './call.ts'
 
@@ -20,7 +19,7 @@ export function openStream(
   listener: CallListener,
   send: (listener: CallListener) => Promise<Outcome>,
 ): Promise<Outcome> {
-  const opened = deferred<void>()
+  const opened = Promise.withResolvers<void>()
   void owner.during(() => opened.promise)
   const onEvent: CallListener['onEvent'] = (message, flow) => {
     opened.resolve()

@@ -9,7 +9,6 @@ import { callsLane } from '../../net/peers/lane-sender.ts'
 import { LinkResponsiveness } from '../../net/flow/link-responsiveness.ts'
 import type { Transport } from '../../net/transport/transport.ts'
 import type { Clock } from '../../std/clock.ts'
-import { deferred, type Deferred } from '../../std/deferred.ts'
 import { LightSignal } from '../../std/signal.ts'
 import type { PeerResponsiveness, PeerWait, PeerWaitEnd } from '../calls/peer-responsiveness.ts'
 import { LinkWaits, type LinkWaitsOptions } from './link-waits.ts'
@@ -35,7 +34,7 @@ export class ResponsivenessTracker implements PeerResponsiveness {
   readonly #links = new Map<NodeId, LinkResponsiveness>()
   readonly #waiters = new Set<Waiter>()
   /** All who ask a peer share one ping and its answer. */
-  readonly #asks = new Map<NodeId, Deferred<boolean>>()
+  readonly #asks = new Map<NodeId, PromiseWithResolvers<boolean>>()
   readonly #reconnects: LinkWaits
 
   constructor(options: ResponsivenessTrackerOptions) {
@@ -60,7 +59,7 @@ export class ResponsivenessTracker implements PeerResponsiveness {
     if (this.#options.isFar?.(peer) === true) link?.keepWarm()
     if (link?.isQuiet !== true) return null
     if (link.isUnresponsive) return Promise.resolve(false)
-    const answer = this.#asks.get(peer) ?? deferred<boolean>()
+    const answer = this.#asks.get(peer) ?? Promise.withResolvers<boolean>()
     this.#asks.set(peer, answer)
     link.ask()
     return answer.promise

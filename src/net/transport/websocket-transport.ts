@@ -4,7 +4,6 @@ import { WebSocket } from 'ws'
 import { assert } from '../../std/assert.ts'
 import type { BackoffLimits } from '../../std/backoff.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { Random } from '../../std/random.ts'
 import { Handshake, nonceBytes, refusePlaintext } from '../identity/handshake.ts'
 import { secretList, type ClusterSecret } from '../identity/secret.ts'
@@ -56,7 +55,7 @@ export class WebSocketTransport implements Transport {
   readonly #counters: FrameCounters = { framesIn: 0, framesOut: 0, framesRejected: 0 }
   #events: TransportEvents | null = null
   #opening: Promise<Address> | null = null
-  readonly #allGone = deferred<void>()
+  readonly #allGone = Promise.withResolvers<void>()
   #beat: Timer | null = null
   #secrets: readonly [ClusterSecret, ...ClusterSecret[]]
   #retirement: Timer | null = null

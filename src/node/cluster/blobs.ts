@@ -20,7 +20,6 @@ import type { SelfChecks } from '../../features/observability/status/self-checks
 import { revokeMachineKey } from '../../features/security/access/machine-keys.ts'
 import { accessState } from '../../features/security/access/state.ts'
 import { levelOf } from '../../model/cluster/feature-level.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { NodeBase } from '../parts.ts'
 import type { PeerNetwork } from './peer-network.ts'
 
@@ -86,7 +85,7 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
     featureLevel: () => cluster.state.featureLevel,
     clock,
   })
-  const registered = deferred<BlobCopies>()
+  const registered = Promise.withResolvers<BlobCopies>()
   const changes = new MemberChanges({
     cluster,
     copies: registered.promise,

@@ -1,7 +1,6 @@
 import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import { assert } from '../../std/assert.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { Random } from '../../std/random.ts'
 import { parseAddress } from '../../model/addresses.ts'
 import type { Address } from '../../model/addresses.ts'
@@ -62,12 +61,12 @@ export type ConsensusHandle = {
 export async function openConsensus(options: ConsensusHandleOptions): Promise<ConsensusHandle> {
   const { config, version, clock, random, log, failed } = options
   // During startup, messages from consensus are handled at once, and messages to it wait.
-  const starting = deferred<ConsensusStarted>()
+  const starting = Promise.withResolvers<ConsensusStarted>()
   let started: ConsensusStarted | null = null
   let status = startingStatus
   let hadLink = false
   let proposals = 0
-  const regained = deferred<void>()
+  const regained = Promise.withResolvers<void>()
   let hasRegained = false
   /** The commit index known before the restart. Unknown until consensus has started. */
   let hadIndex: Index = Infinity

@@ -8,7 +8,6 @@ import { policiesState } from '../../features/security/policies/state.ts'
 import { policyList, policyTest } from '../../features/security/policies/operations.ts'
 import type { Call, Outcome } from '../../mcp/calls/call.ts'
 import type { Receive } from '../../mcp/calls/stages.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { Stage } from '../../std/stage.ts'
 import { configuredMembers, wireFileSection } from '../cluster/file-sections.ts'
 import type { Parts } from '../parts.ts'
@@ -100,7 +99,7 @@ export function wirePolicies(
     if (engine !== undefined) return engine.enforcer.receive(next, call, caller, delivery)
     return receiveOnceLoaded(next, call, caller, delivery)
   }
-  const runStarter = deferred<(call: Call) => Promise<Outcome>>()
+  const runStarter = Promise.withResolvers<(call: Call) => Promise<Outcome>>()
   const serveRunStarts: Stage<Receive> = (next) => (call, caller, delivery) =>
     call.startsRun ? runStarter.promise.then((serve) => serve(call)) : next(call, caller, delivery)
   return {

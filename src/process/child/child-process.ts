@@ -1,7 +1,6 @@
 import type { ChildProcess } from 'node:child_process'
 import type { Readable } from 'node:stream'
 import type { Clock, Timer } from '../../std/clock.ts'
-import { deferred } from '../../std/deferred.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { ChildRecords } from './child-records.ts'
 import type { ChildLimits } from './limits.ts'
@@ -79,7 +78,7 @@ export class Child {
   readonly #tree: WatchedTree
   /** Set if it was ended for its use of a resource. */
   #stopReason: string | null = null
-  readonly #isClosed = deferred<void>()
+  readonly #isClosed = Promise.withResolvers<void>()
   readonly #recent = new RecentLines()
   /** Set at the exit, if the confinement may have caused it. */
   #denial: string | null = null

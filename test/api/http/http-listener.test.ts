@@ -9,7 +9,6 @@ import { HttpListener } from '../../../src/api/http/http-listener.ts'
 import type { HttpLimits } from '../../../src/api/http/http-listener.ts'
 import { streamBody } from '../../../src/api/http/request-body.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import { waitFor } from '../../wait.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { createServer } from 'node:http'
@@ -117,7 +116,7 @@ describe('the HTTP listener of a node whose state cannot be trusted', () => {
 
 describe('the HTTP listener of a node that stops', () => {
   it('closes a request that outlasts the grace period', async () => {
-    const taken = deferred<void>()
+    const taken = Promise.withResolvers<void>()
     listener.serve(() => taken.resolve())
     const answer = fetch(await open()).catch(() => 'cut')
     await taken.promise

@@ -1,7 +1,6 @@
 import { connect } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import type { ErrorCode } from '../../../src/model/operating-error.ts'
 import { waitFor } from '../../wait.ts'
@@ -442,7 +441,7 @@ describe('the timeout of a request', () => {
   })
 
   it('aborts the work when the client disconnects', async () => {
-    const begun = deferred<AbortSignal>()
+    const begun = Promise.withResolvers<AbortSignal>()
     const { port, operations } = await start({})
     const hang = ({ context: { signal } }) => {
       begun.resolve(signal)

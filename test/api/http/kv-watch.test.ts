@@ -5,8 +5,6 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { KvWatch } from '../../../src/features/kv/watches.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import type { Clock } from '../../../src/std/clock.ts'
-import { deferred } from '../../../src/std/deferred.ts'
-import type { Deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
@@ -26,7 +24,7 @@ class GivenWatch implements KvWatch {
   closed = 0
   taken = 0
   #queue: (readonly object[] | Error)[] = []
-  #waiting: Deferred<void> | null = null
+  #waiting: PromiseWithResolvers<void> | null = null
 
   give(events: readonly object[] | Error): void {
     this.#queue.push(events)
@@ -42,7 +40,7 @@ class GivenWatch implements KvWatch {
         this.next = (given.at(-1)?.revision ?? 0) + 1
         return given
       }
-      this.#waiting = deferred()
+      this.#waiting = Promise.withResolvers()
       await this.#waiting.promise
     }
     return []

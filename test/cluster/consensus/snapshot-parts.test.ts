@@ -7,7 +7,6 @@ import { StateFeed } from '../../../src/cluster/consensus/state-feed.ts'
 import type { MemberProgress, SnapshotMeta } from '../../../src/cluster/raft/effects.ts'
 import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
 import { windowBytesMax } from '../../../src/net/flow/delay-window.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
 import { entry, n2, snapshotOf } from '../../fixtures/log-batches.ts'
@@ -350,10 +349,10 @@ describe('an incoming snapshot', () => {
 
 describe('StateFeed', () => {
   function feed() {
-    const reads: { snapshot: SnapshotMeta; done: ReturnType<typeof deferred<Uint8Array>> }[] = []
+    const reads: { snapshot: SnapshotMeta; done: ReturnType<typeof Promise.withResolvers<Uint8Array>> }[] = []
     const store = new MemorySnapshotStore()
     store.read = (snapshot) => {
-      const done = deferred<Uint8Array>()
+      const done = Promise.withResolvers<Uint8Array>()
       reads.push({ snapshot, done })
       return done.promise
     }

@@ -8,7 +8,6 @@ import { routingOver } from '../routing/router-under-test.ts'
 import { View } from '../../../src/mcp/routing/view.ts'
 import type { Replica } from '../../../src/model/server/replica.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { indexed, member, replica } from '../routing/replicas.ts'
@@ -225,7 +224,7 @@ describe('serve', () => {
   })
 
   it('rejects calls above its limit and accepts them again once others have ended', async () => {
-    const answer = deferred<Outcome>()
+    const answer = Promise.withResolvers<Outcome>()
     const serve = new Serve({
       here: { ...neverCalled, call: () => answer.promise },
       runs: () => true,

@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { withAuthenticatedHandoffs } from '../../../src/features/security/access/handoffs.ts'
 import type { HandoffResponse } from '../../../src/mcp/calls/call.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import type { OperatingError } from '../../../src/model/operating-error.ts'
@@ -73,7 +72,7 @@ describe('a handoff', () => {
 
   it.each(['its node dies', 'this node stops'])('has an unknown outcome when %s before the response', async (which) => {
     const [a, b] = await pair()
-    const taken = deferred<void>()
+    const taken = Promise.withResolvers<void>()
     b.lane.handoffs.onHandoff(() => {
       taken.resolve()
       return new Promise(() => undefined)
@@ -111,8 +110,8 @@ describe('a handoff', () => {
     const a = await startNode('a', { join: [b.address, c.address] })
     await waitFor('both links', () => a.links.reachable(b.node) && a.links.reachable(c.node))
     await linked(a, b)
-    const held = deferred<HandoffResponse>()
-    const taken = deferred<void>()
+    const held = Promise.withResolvers<HandoffResponse>()
+    const taken = Promise.withResolvers<void>()
     b.lane.handoffs.onHandoff(() => {
       taken.resolve()
       return held.promise

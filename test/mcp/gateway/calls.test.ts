@@ -1,6 +1,5 @@
 import { connect } from 'node:net'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
@@ -70,7 +69,7 @@ describe('a call', () => {
   it('that is cancelled during the catch-up is not sent', async () => {
     const { url, sessions, show, calls } = await startGateway({ perform: echo, replicas: [filesReplica] })
     const session = await openSession(url)
-    const [waits, proceed] = [deferred<void>(), deferred<void>()]
+    const [waits, proceed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     sessions.catchingUp = async () => {
       waits.resolve()
       await proceed.promise
@@ -88,7 +87,11 @@ describe('a call', () => {
     async (version) => {
       const { url, sessions, show, calls, gateway } = await startGateway({ replicas: [filesReplica] })
       const session = await openSession(url, version)
-      const [waits, proceed, client] = [deferred<void>(), deferred<void>(), new AbortController()]
+      const [waits, proceed, client] = [
+        Promise.withResolvers<void>(),
+        Promise.withResolvers<void>(),
+        new AbortController(),
+      ]
       sessions.catchingUp = async () => {
         waits.resolve()
         await proceed.promise

@@ -20,7 +20,6 @@ import type { LogFields } from '../../../src/std/log/log.ts'
 import { HttpListener } from '../../../src/api/http/http-listener.ts'
 import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
 import type { Replica } from '../../../src/model/server/replica.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText, toJsonText } from '../../../src/std/json/json-text.ts'
 import type { JsonText } from '../../../src/std/json/json-text.ts'
 import type { Signal } from '../../../src/std/signal.ts'
@@ -137,7 +136,7 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
   const control: { session: SessionId; message: ControlMessage }[] = []
 
   const begin = (caller: Caller, seq: number): { outcome: Promise<Outcome>; made: Omit<PerformedCall, 'call'> } => {
-    const ended = deferred<Outcome>()
+    const ended = Promise.withResolvers<Outcome>()
     let last = seq
     const flow = new RecordedFlow()
     const onEvent = (message: string): void => caller.onEvent({ seq: (last += 1), message: asJsonText(message) }, flow)

@@ -3,7 +3,6 @@ import { connect } from 'node:net'
 import { SUPPORTED_PROTOCOL_VERSIONS } from '@modelcontextprotocol/sdk/types.js'
 import { describe, expect, it } from 'vitest'
 import { sessionRevisions } from '../../../src/mcp/protocol/revisions.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
@@ -135,7 +134,11 @@ describe('initialize', () => {
 
   it('leaves no session behind if its client disconnects before the commit', async () => {
     const { url, sessions, gateway } = await startGateway()
-    const [begun, commit, client] = [deferred<void>(), deferred<void>(), new AbortController()]
+    const [begun, commit, client] = [
+      Promise.withResolvers<void>(),
+      Promise.withResolvers<void>(),
+      new AbortController(),
+    ]
     const open = sessions.open.bind(sessions)
     sessions.open = async (opening) => {
       begun.resolve()

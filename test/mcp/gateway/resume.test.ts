@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { resumableCallsDefaults } from '../../../src/mcp/calls/resumable-calls.ts'
 import { positionsMax } from '../../../src/mcp/gateway/shared/event-ids.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
@@ -394,7 +393,7 @@ describe('the stream of a session', () => {
     await stream.until((text) => text.includes('prompts/list_changed'))
     const from = stream.events.at(-1)?.id ?? ''
     await stream.cancel()
-    const caughtUp = deferred<void>()
+    const caughtUp = Promise.withResolvers<void>()
     second.sessions.catchingUp = () => caughtUp.promise
     const there = new OpenStream(await sessionAt(second.url, session.id).listen({ from }))
     await there.until((text) => text.includes('id: '))

@@ -6,7 +6,6 @@ import { NotificationRouter } from '../../../src/mcp/calls/notification-router.t
 import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import { realClock } from '../../../src/std/clock.ts'
-import { deferred } from '../../../src/std/deferred.ts'
 import type { NodeId, ServerRequestId, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { waitFor } from '../../wait.ts'
@@ -265,7 +264,7 @@ describe.each([
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     const { sessions } = streams
-    const [begun, commit] = [deferred<void>(), deferred<void>()]
+    const [begun, commit] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const open = sessions.open.bind(sessions)
     sessions.open = async (opening) => {
       begun.resolve()

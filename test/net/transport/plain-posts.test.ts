@@ -1,7 +1,6 @@
 import { connect } from 'node:net'
 import type { Socket } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
-import { deferred } from '../../../src/std/deferred.ts'
 import { parseAddress } from '../../../src/model/addresses.ts'
 import type { AnswerPost } from '../../../src/net/transport/plain-posts.ts'
 import { waitFor } from '../../wait.ts'
@@ -54,7 +53,7 @@ describe('a listener with a POST endpoint', () => {
   })
 
   it('serves eight requests at a time, and tells further clients to retry', async () => {
-    const held = Array.from({ length: 9 }, () => deferred<void>())
+    const held = Array.from({ length: 9 }, () => Promise.withResolvers<void>())
     let asked = 0
     const { address } = await listening(async ({ body }) => {
       const place = held[asked]

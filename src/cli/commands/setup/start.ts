@@ -11,7 +11,6 @@ import { addOriginRecord } from '../../../config/origin.ts'
 import type { FlagOverride } from '../../../config/override.ts'
 import type { Config } from '../../../config/schema.ts'
 import type { NodeOptions, RunningNode } from '../../../node/node.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { CommandContext } from '../../command.ts'
 import { loadForNode } from '../../config-file.ts'
@@ -99,7 +98,7 @@ export async function runNode(
     isJustGenerated: options.stopWithStdin === true,
   })
   const { config, origins } = loaded
-  const started = deferred<RunningNode>()
+  const started = Promise.withResolvers<RunningNode>()
   const reload = (): Promise<Reloaded> => started.promise.then((node) => node.reload())
   // The node logs a failed reload. The sender of a signal cannot be told.
   if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void reload().catch(() => undefined))
@@ -198,8 +197,8 @@ type End = { readonly kind: 'asked' | 'at-once' | 'left' } | { readonly kind: 'f
 
 /** Why the node must stop: the first reason, and the first reason that skips the drain. */
 class EndOfNode {
-  readonly #first = deferred<End>()
-  readonly #urgent = deferred<End>()
+  readonly #first = Promise.withResolvers<End>()
+  readonly #urgent = Promise.withResolvers<End>()
 
   get first(): Promise<End> {
     return this.#first.promise

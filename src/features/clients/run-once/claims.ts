@@ -12,7 +12,6 @@
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -70,7 +69,7 @@ export class RunOnceClaims {
   async #run<Answer>(call: Claimable<Answer>): Promise<Outcome | Unclaimed> {
     const { stopped, clock, random } = this.#options
     const token = random.uuid()
-    const released = deferred<void>()
+    const released = Promise.withResolvers<void>()
     this.#held.set(token, released.promise)
     let settled: Promise<unknown> = Promise.resolve()
     try {

@@ -2,7 +2,6 @@ import type { ControlMessage } from '../../../mcp/calls/call.ts'
 import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { notificationText } from '../../../mcp/protocol/json-rpc.ts'
 
@@ -11,7 +10,7 @@ export class ClientRequests {
   readonly #options: ClientRequestsOptions
   readonly #open = new Map<
     ServerRequestId,
-    { readonly session: SessionId | null; readonly response: Deferred<JsonText> }
+    { readonly session: SessionId | null; readonly response: PromiseWithResolvers<JsonText> }
   >()
   #isStopped = false
 
@@ -26,7 +25,7 @@ export class ClientRequests {
     signal?.throwIfAborted()
     if (this.#hasEnded(session)) throw sessionEnded()
     const id = nextId()
-    const response = deferred<JsonText>()
+    const response = Promise.withResolvers<JsonText>()
     const withdraw = (): void => {
       deliver(notificationText('notifications/cancelled', toJsonText({ requestId: id })))
       response.reject(new OperatingError('cancelled', `${method} was cancelled`))

@@ -1,6 +1,4 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
-import type { Deferred } from '../../../std/deferred.ts'
 import { jsonMembers } from '../../../std/json/json-text.ts'
 import { isSessionId } from '../../../model/ids.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
@@ -38,7 +36,7 @@ export class ClientSessions implements ClusterSessions {
   readonly #openListeners: OpenListener[] = []
   readonly #listeners = new Set<(ids: readonly SessionId[]) => void>()
   /** Attempts that are waiting to be retried. */
-  readonly #pauses = new Map<Deferred<void>, Timer>()
+  readonly #pauses = new Map<PromiseWithResolvers<void>, Timer>()
   /** Changes and lookups in progress; at most `attemptsMax`. */
   #attempts = 0
   #isStopped = false
@@ -260,7 +258,7 @@ export class ClientSessions implements ClusterSessions {
   }
 
   #pause(): Promise<void> {
-    const pause = deferred<void>()
+    const pause = Promise.withResolvers<void>()
     const timer = this.#options.clock.after(againMs, () => {
       this.#pauses.delete(pause)
       pause.resolve()

@@ -8,7 +8,6 @@ import { refreshListMethod } from '../../../mcp/upstream/listings/listings.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -61,7 +60,7 @@ async function refreshHere(options: ListRefreshOptions, { server, list }: Refres
     return offered.every(({ own }) => shown.find(own) !== undefined)
   }
   if (isCommitted()) return
-  const committed = deferred<void>()
+  const committed = Promise.withResolvers<void>()
   const unsubscribe = catalog.onChanged(() => {
     if (isCommitted()) committed.resolve()
   })

@@ -1,5 +1,4 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Accepts } from '../../../mcp/gateway/shared/gateway-options.ts'
@@ -19,7 +18,7 @@ import { UsersAtStop } from './users-at-stop.ts'
  */
 export class Draining {
   readonly #options: DrainingOptions
-  readonly #drained = deferred<void>()
+  readonly #drained = Promise.withResolvers<void>()
   readonly #users: UsersAtStop
   #state: LifecycleState = initialState
   #isStopping = false

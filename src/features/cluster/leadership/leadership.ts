@@ -1,6 +1,4 @@
 import type { Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
-import type { Deferred } from '../../../std/deferred.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
@@ -13,7 +11,7 @@ import type { StateReader } from '../../cluster-state/reader.ts'
 export class Leadership {
   readonly #options: LeadershipOptions
   readonly #listeners = new Set<() => void>()
-  readonly #waiting = new Set<Deferred<NodeId>>()
+  readonly #waiting = new Set<PromiseWithResolvers<NodeId>>()
   #transfers = 0
 
   constructor(options: LeadershipOptions) {
@@ -94,7 +92,7 @@ export class Leadership {
 
   async #newLeader(timeoutMs: number): Promise<NodeId> {
     const { node, raft, clock } = this.#options
-    const found = deferred<NodeId>()
+    const found = Promise.withResolvers<NodeId>()
     const check = (): void => {
       const leader = raft()?.leader ?? null
       if (leader !== null && leader !== node) found.resolve(leader)

@@ -1,6 +1,4 @@
 import { Budget } from '../../../std/budget.ts'
-import { deferred } from '../../../std/deferred.ts'
-import type { Deferred } from '../../../std/deferred.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refusalOfSlot } from '../../../model/over-share.ts'
@@ -139,7 +137,7 @@ type Feed = {
   waiting: ClusterEventView[]
   isClosed: boolean
   ended: OperatingError | null
-  taker: Deferred<void> | null
+  taker: PromiseWithResolvers<void> | null
 }
 
 /** The limits on subscribers and on the events queued for each. */
@@ -148,7 +146,7 @@ const waitingMax = 8192
 
 async function take(feed: Feed): Promise<readonly ClusterEventView[]> {
   if (feed.waiting.length === 0 && !feed.isClosed) {
-    feed.taker = deferred()
+    feed.taker = Promise.withResolvers()
     await feed.taker.promise
     feed.taker = null
   }

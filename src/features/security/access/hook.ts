@@ -3,7 +3,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { realClock, type Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { LogThrottle } from '../../../std/log-throttle.ts'
@@ -26,7 +25,7 @@ export async function askHook(
   clock: Clock,
   log: Log = silentLog,
 ): Promise<Principal> {
-  const late = deferred<never>()
+  const late = Promise.withResolvers<never>()
   const timer = clock.after(hookTimeoutMs, () =>
     late.reject(new OperatingError('server-unavailable', `authentication took longer than ${hookTimeoutMs} ms`)),
   )

@@ -1,5 +1,4 @@
 import type { ModuleHandle } from '../../../state/module-handle.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { isOpen, isRetryOf, type Approval, type CallIdentity } from './core/approval.ts'
 import type { approvalsState } from './state.ts'
 
@@ -9,7 +8,7 @@ export class OpenApprovals {
   /** Those whose outcome no caller has received, including the open ones. */
   readonly #uncollected = new Map<string, Approval>()
   readonly #withKey = new Map<string, Approval>()
-  readonly #changes = new Map<string, Deferred<void>>()
+  readonly #changes = new Map<string, PromiseWithResolvers<void>>()
   #tools: ReadonlySet<string> | null = null
 
   constructor(state: ModuleHandle<typeof approvalsState>) {
@@ -49,7 +48,7 @@ export class OpenApprovals {
 
   /** Resolves when the record of an open approval changes. */
   changed(id: string): Promise<void> {
-    const change = this.#changes.get(id) ?? deferred<void>()
+    const change = this.#changes.get(id) ?? Promise.withResolvers<void>()
     this.#changes.set(id, change)
     return change.promise
   }

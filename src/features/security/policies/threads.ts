@@ -4,7 +4,6 @@
  */
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { JobThread } from '../../../std/job-thread.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -47,7 +46,7 @@ export class PolicyThreads {
       })
     queue.last = findings.then(() => undefined)
 
-    const gaveUp = deferred<'cancelled'>()
+    const gaveUp = Promise.withResolvers<'cancelled'>()
     const giveUp = (): void => gaveUp.resolve('cancelled')
     cancelled.addEventListener('abort', giveUp)
     return Promise.race([gaveUp.promise, findings]).finally(() => cancelled.removeEventListener('abort', giveUp))

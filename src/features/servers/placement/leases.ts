@@ -1,7 +1,6 @@
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { Freshness } from '../../../state/freshness.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -26,7 +25,7 @@ export class Leases {
   readonly #loop: ReconcileLoop
   readonly #held = new Map<string, Lease>()
   /** Resolves at the next renewal, if calls are waiting for one. */
-  #renewed: Deferred<void> | null = null
+  #renewed: PromiseWithResolvers<void> | null = null
   #isStopped = false
 
   constructor(options: LeaseOptions) {
@@ -64,7 +63,7 @@ export class Leases {
       // The lease must hold at some moment since the call arrived, so even a slow read is enough.
       if (this.#readAgeMs(server) - waitedMs < readLeaseMs) return true
       if (this.#isStopped || this.#assignmentOf(server) === undefined) return false
-      const { promise } = (this.#renewed ??= deferred())
+      const { promise } = (this.#renewed ??= Promise.withResolvers())
       this.#loop.trigger()
       const ms = Math.min(timeoutMs, renewalWaitMs) - waitedMs
       if ((await within(promise, { clock, ms, cancelled })) === 'late') return false

@@ -10,7 +10,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
-import { deferred } from '../../../std/deferred.ts'
 import type { Files } from '../../../std/os/files.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { placementState } from '../placement/state.ts'
@@ -40,7 +39,7 @@ export class LocalVolumes {
   readonly #present = new Set<ServerName>()
   /** Those that are not placed here, and whose directory holds changes that could not be stored yet. */
   readonly #kept = new Set<ServerName>()
-  readonly #started = deferred<void>()
+  readonly #started = Promise.withResolvers<void>()
 
   constructor(options: LocalVolumesOptions) {
     const { state, blobs, dataDir } = options

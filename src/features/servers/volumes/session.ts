@@ -7,7 +7,6 @@ import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -60,18 +59,18 @@ export class Session {
   readonly writer: number
   readonly copy: WorkingCopy
   /** Resolved by the owner, once the directory is free. */
-  readonly detached = deferred<void>()
+  readonly detached = Promise.withResolvers<void>()
   readonly #options: SessionOptions
   readonly #gate: WriteGate
   /** Runs checkpoints and merges one at a time. */
   readonly #serially = pLimit(1)
   readonly #ending = new LightSignal()
-  readonly #ended = deferred<void>()
+  readonly #ended = Promise.withResolvers<void>()
   readonly #openCalls = new Set<OpenCall>()
   /** The checkpoint that has not begun to read yet, which later calls can share. */
   #nextCheckpoint: Promise<boolean> | null = null
   /** Resolves when that checkpoint need no longer wait for queued calls. */
-  #waitForQueued: Deferred<void> | null = null
+  #waitForQueued: PromiseWithResolvers<void> | null = null
   #isFinished = false
   #timer: Timer | null = null
   /** Whether a writing call has ended since the last periodic check. */
@@ -133,8 +132,8 @@ export class Session {
     if (!isStored) await this.detached.promise
   }
 
-  #beginWaitFor(queued: Promise<void>): Deferred<void> {
-    const wait = deferred<void>()
+  #beginWaitFor(queued: Promise<void>): PromiseWithResolvers<void> {
+    const wait = Promise.withResolvers<void>()
     const limit = { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending }
     void within(queued, limit).then(() => wait.resolve())
     return wait

@@ -15,7 +15,6 @@ import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Processes } from './server-processes.ts'
@@ -241,9 +240,9 @@ export class Volume {
     session.detached.resolve()
   }
 
-  async #acquire(): Promise<Deferred<void>> {
+  async #acquire(): Promise<PromiseWithResolvers<void>> {
     const previous = this.#released
-    const done = deferred<void>()
+    const done = Promise.withResolvers<void>()
     this.#released = done.promise
     await previous
     return done

@@ -3,12 +3,11 @@
  * any number of writing calls may pass together. A checkpoint closes the gate, waits for those that are inside, and
  * opens it again.
  */
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 
 export class WriteGate {
   /** Oldest first. */
-  readonly #writers = new Set<{ readonly since: number; readonly left: Deferred<void> }>()
-  #reopened: Deferred<void> | null = null
+  readonly #writers = new Set<{ readonly since: number; readonly left: PromiseWithResolvers<void> }>()
+  #reopened: PromiseWithResolvers<void> | null = null
 
   get hasWriters(): boolean {
     return this.#writers.size > 0
@@ -26,7 +25,7 @@ export class WriteGate {
 
   /** Adds a writer, even if the gate is closed. Returns the function that removes it. */
   enter(since: number): () => void {
-    const writer = { since, left: deferred<void>() }
+    const writer = { since, left: Promise.withResolvers<void>() }
     this.#writers.add(writer)
     return () => {
       this.#writers.delete(writer)
@@ -46,7 +45,7 @@ export class WriteGate {
 
   /** Asks new writers to wait. */
   close(): void {
-    this.#reopened ??= deferred()
+    this.#reopened ??= Promise.withResolvers()
   }
 
   open(): void {

@@ -19,7 +19,6 @@ import { executeAttempt } from '../runtime/messages.ts'
 import type { RuntimeOptions } from '../runtime/options.ts'
 import { lost, notSent } from '../runtime/outcomes.ts'
 import { holdsCallsBack, withdrawn } from '../runtime/withdrawal.ts'
-import { extended } from '../../../std/extended.ts'
 
 export type FollowedAttempt = {
   readonly spec: RunSpec
@@ -121,7 +120,7 @@ export class Attempts {
       ...(spec.hasOwnSession && { hasOwnSession: spec.hasOwnSession }),
       ...(refusedRounds !== undefined && { refusedRounds }),
     }
-    return extended(this.#options.contextOf?.(spec, task) ?? spec.context, { workflow })
+    return { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
   }
 
   /** Null: the outcome is no longer wanted. */

@@ -8,7 +8,6 @@
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { RunUpdate } from '../state/records.ts'
@@ -35,11 +34,11 @@ export class Committer {
   readonly #stopped: Signal
   readonly #queue: Pending[] = []
   #queuedWeight = 0
-  #backlogCleared: Deferred<void> | undefined
+  #backlogCleared: PromiseWithResolvers<void> | undefined
   #isBusy = false
   #isLoaded = false
   #pause: { readonly timer: Timer; readonly endsAtQueueLength: number } | undefined
-  #nextCommand: { readonly timer: Timer; readonly sent: Deferred<void> } | undefined
+  #nextCommand: { readonly timer: Timer; readonly sent: PromiseWithResolvers<void> } | undefined
 
   constructor(options: RuntimeOptions, stopped: Signal) {
     this.#options = options
@@ -52,7 +51,7 @@ export class Committer {
 
   /** Set while the queue is full, and no iteration may start. Check it again after it has resolved. */
   get backlog(): Promise<void> | undefined {
-    return this.#queuedWeight < queuedWeightMax ? undefined : (this.#backlogCleared ??= deferred()).promise
+    return this.#queuedWeight < queuedWeightMax ? undefined : (this.#backlogCleared ??= Promise.withResolvers()).promise
   }
 
   /** Resolves once this node has applied the command. False: the update was refused. */
@@ -70,7 +69,10 @@ export class Committer {
    */
   nextCommand(): Promise<void> | undefined {
     if (!this.#isLoaded || this.isIdle) return undefined
-    this.#nextCommand ??= { timer: this.#options.clock.after(pauseMsMax, () => this.#announce()), sent: deferred() }
+    this.#nextCommand ??= {
+      timer: this.#options.clock.after(pauseMsMax, () => this.#announce()),
+      sent: Promise.withResolvers(),
+    }
     return this.#nextCommand.sent.promise
   }
 

@@ -40,7 +40,6 @@ import { maskedReadOf, maskedReadWarning } from '../state/masked-read.ts'
 import { recordView } from '../views/record/view.ts'
 import { toleratedFailuresOf } from '../state/tolerated.ts'
 import { parseTime } from '../../../operations/times.ts'
-import { extended } from '../../../std/extended.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
@@ -165,12 +164,13 @@ export class RunService {
     const name = prepared.spec.workflow
     const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
     const inputs = await blobs.put(prepared.spec.id, text, prepared.spec.isSealed)
-    const spec = extended(prepared.spec, {
+    const spec = {
+      ...prepared.spec,
       inputs,
       context: request,
       ...(idempotency && { idempotency }),
       ...(oneOff?.quota && { quota: oneOff.quota }),
-    })
+    }
     const result = await this.#runtime.start(spec, timeoutMs, oneOff?.text)
     if ('id' in result) return result.id
     if (result.refused === 'key-reused')
@@ -364,7 +364,7 @@ export class RunService {
     const toleratedFailures = this.#toleratedFailures(snapshot)
     const maskedRead = maskedReadOf(this.#runtime.tables, id)
     const warning = maskedRead && maskedReadWarning(maskedRead)
-    const view = Object.assign(runView(extended(snapshot, { readRequest }), read), { toleratedFailures, warning })
+    const view = Object.assign(runView({ ...snapshot, readRequest }, read), { toleratedFailures, warning })
     return mask === null ? view : maskedRun(view, snapshot.workflow.definition, mask)
   }
 
@@ -385,7 +385,7 @@ export class RunService {
       masks.of(spec, { hidesSignalUrls }),
     ])
     return {
-      snapshot: extended(snapshot, { progress, open: (stored: string) => openOrOmit(blobs, stored) }),
+      snapshot: { ...snapshot, progress, open: (stored: string) => openOrOmit(blobs, stored) },
       mask: this.withholdsValues(spec.id, reader) ? withholding : mask,
     }
   }

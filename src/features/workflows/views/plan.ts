@@ -6,7 +6,6 @@ import { sourceOf } from '../definition/uses.ts'
 import type { PlanView, StepOutline } from '../api/schemas.ts'
 import type { Task } from '../state/records.ts'
 import { enclosingOf, localNameOf, pathIn } from '../base/task-key.ts'
-import { extended } from '../../../std/extended.ts'
 import { traitsOf } from '../base/step-kinds.ts'
 
 export type Observations = {
@@ -18,11 +17,12 @@ export type Observations = {
 export function outlineOf({ edges, blocks }: CompiledWorkflow, { name, action, isFinally }: Step): StepOutline {
   const within = enclosingOf(name)
   const siblings = within === '' ? edges[isFinally ? 'finally' : 'steps'] : blocks.get(within)
-  return extended(targetOf(action), {
+  return {
+    ...targetOf(action),
     dependsOn: siblings?.get(localNameOf(name))?.map((other) => pathIn(within, other)) ?? [],
     within: within || undefined,
     finally: isFinally,
-  })
+  }
 }
 
 function targetOf(action: Action): Pick<StepOutline, 'kind' | 'tool' | 'workflow'> {

@@ -30,7 +30,6 @@ import { leftUndone } from './left-undone.ts'
 import { outlineOf } from './plan.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
 import { parseExact } from '../../../std/json/exact-json.ts'
-import { extended } from '../../../std/extended.ts'
 import { traitsOf } from '../base/step-kinds.ts'
 
 /** A run as it was at one moment. */
@@ -153,7 +152,8 @@ export function prefilledRequests({ tasks, workflow }: RunSnapshot): Payload[] {
 export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
   const { spec, run, workflow } = snapshot
   const repeated = repeatedParts(snapshot)
-  return extended(summaryOf(snapshot), {
+  return {
+    ...summaryOf(snapshot),
     inputs: read?.(spec.inputs),
     steps: Object.fromEntries(
       Array.from(workflow.steps, ([name, step]) => [name, stepView(snapshot, step, repeated.get(name), read)]),
@@ -161,7 +161,7 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
     outputs: read?.(run.progress.outputs ?? 'null'),
     memory: memoryView(snapshot, read),
     leftUndone: leftUndone(snapshot),
-  })
+  }
 }
 
 /**

@@ -4,7 +4,6 @@ import { Hono, type Context } from 'hono'
 import { answerError } from '../../../api/http/error-response.ts'
 import { parseBody, readTextBody } from '../../../api/http/request-body.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { deferred } from '../../../std/deferred.ts'
 import type { JsonObject } from '../../content.ts'
 import type { Definition } from '../definition.ts'
 import { identify } from './authentication.ts'
@@ -29,7 +28,7 @@ export function addRoute(definition: Definition, route: Route): void {
   appOf(definition).on(method, path, async (context) => {
     const auth = route.public === true ? undefined : await identify(definition, (context.env as HttpBindings).incoming)
     if (auth instanceof Response) return auth
-    const sent = deferred<Response>()
+    const sent = Promise.withResolvers<Response>()
     try {
       await handler(
         requestOf(context, auth),

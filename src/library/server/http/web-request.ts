@@ -2,7 +2,6 @@
 import { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { Duplex, PassThrough, type Readable } from 'node:stream'
-import { deferred } from '../../../std/deferred.ts'
 
 /**
  * Resolves with the response's head. Its body streams, and cancelling it or aborting the request closes the exchange.
@@ -15,7 +14,7 @@ export function answerWith(
     throw new TypeError('server.fetch takes a web Request: in Hono, context.req.raw; in Express, use server.handler')
   if (request.bodyUsed) throw new TypeError('server.fetch: the body has already been read; read a clone of the request')
   request.signal.throwIfAborted()
-  const answered = deferred<Response>()
+  const answered = Promise.withResolvers<Response>()
   const body = new PassThrough()
   let hasHead = false
   const socket = new Duplex({

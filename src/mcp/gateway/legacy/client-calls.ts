@@ -1,8 +1,6 @@
 import type { Call, Caller, CallOrigin, Outcome } from '../../calls/call.ts'
 import { sessionEndedError, sessionEndedUnsentError } from '../../calls/session-end.ts'
 import { InvariantError } from '../../../std/assert.ts'
-import { deferred } from '../../../std/deferred.ts'
-import type { Deferred } from '../../../std/deferred.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
@@ -55,7 +53,7 @@ export class ClientCalls {
   readonly #options: EraOptions
   readonly #servers: ServerCalls
   #active = 0
-  #idle: Deferred<void> | null = null
+  #idle: PromiseWithResolvers<void> | null = null
 
   constructor(options: EraOptions) {
     this.#options = options
@@ -208,7 +206,7 @@ export class ClientCalls {
   /** Waits up to `stopMs` for all calls to end. The sessions must already have been abandoned. */
   async stop(): Promise<void> {
     if (this.#active === 0) return
-    this.#idle = deferred()
+    this.#idle = Promise.withResolvers()
     const timer = this.#options.clock.after(this.#options.limits.stopMs, () => this.#idle?.resolve())
     await this.#idle.promise
     timer.cancel()

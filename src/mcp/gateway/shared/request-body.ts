@@ -1,6 +1,5 @@
 import type { IncomingMessage } from 'node:http'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { TurnEnd } from '../../../std/turn-end.ts'
 import type { GatewayLimits } from './limits.ts'
@@ -42,7 +41,7 @@ export class BodyReader {
   /** Requests that arrive whole in one event loop tick continue as a batch, and need no timer. */
   async read(req: IncomingMessage, holder: string): Promise<Body> {
     const { bodyBytesMax, bodyTimeoutMs } = this.#limits
-    const result = deferred<Body>()
+    const result = Promise.withResolvers<Body>()
     const buffer = new ChunkBuffer()
     let bytes = 0
     let settled = false

@@ -2,7 +2,6 @@ import { isLostStateRefusal } from '../../calls/verdict.ts'
 import type { CallEvent, Caller, Flow, Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { jsonMember, sliceJson } from '../../../std/json/json-text.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -54,7 +53,7 @@ type Probe = {
 
 class SearchRun {
   readonly #search: ResourceSearch
-  readonly #end = deferred<Outcome>()
+  readonly #end = Promise.withResolvers<Outcome>()
   readonly #deadline: Timer
   /** The calls that are still pending and relevant. */
   readonly #open = new Set<Probe>()

@@ -2,7 +2,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import { isRootsMode } from '../../../model/server/roots.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { asJsonText, detachJson, type JsonText } from '../../../std/json/json-text.ts'
 import type { Random } from '../../../std/random.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
@@ -110,7 +109,7 @@ export class McpConnection {
   #end: LinkEnd | null = null
   #isClosing = false
   #unwatchRoots: (() => void) | undefined
-  readonly #closed = deferred<void>()
+  readonly #closed = Promise.withResolvers<void>()
 
   constructor(options: ConnectionOptions) {
     const { server, clock, random, limits, transit, rights } = options

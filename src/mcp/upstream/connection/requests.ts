@@ -2,7 +2,6 @@
 import type { SessionId } from '../../../model/ids.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { editJson, jsonKind, jsonMember, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
@@ -67,7 +66,7 @@ export class Requests {
   readonly #events: PendingEvents
   readonly #attribution: LogAttribution
   /** Null unless someone is waiting for `drained`. */
-  #drained: Deferred<void> | null = null
+  #drained: PromiseWithResolvers<void> | null = null
   #calls = 0
   #streams = 0
   #nextId: number
@@ -241,7 +240,7 @@ export class Requests {
   /** Resolves when no request is in flight. */
   drained(): Promise<void> {
     if (this.#pending.size === 0) return Promise.resolve()
-    this.#drained ??= deferred()
+    this.#drained ??= Promise.withResolvers()
     return this.#drained.promise
   }
 

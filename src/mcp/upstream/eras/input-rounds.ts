@@ -1,6 +1,5 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Random } from '../../../std/random.ts'
@@ -108,7 +107,7 @@ async function askClient(
 ): Promise<Outcome> {
   const { serverRequests, listener, clock, cancelled } = rounds
   const responses = new Map<string, JsonText>()
-  const done = deferred<Outcome>()
+  const done = Promise.withResolvers<Outcome>()
   const requester: Requester = {
     open: new Map(),
     notify: () => undefined,

@@ -2,7 +2,6 @@ import { unreachable } from '../../../std/assert.ts'
 import { Backoff } from '../../../std/backoff.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import {
   isTransient,
   type ExchangeEnd,
@@ -164,7 +163,7 @@ export class HttpLink implements Link {
     const { clock, limits } = this.#options
     const after = this.#lastEventId
     let openedAt = Infinity
-    const known = deferred<void>()
+    const known = Promise.withResolvers<void>()
     const settle = (): void => {
       timer.cancel()
       known.resolve()

@@ -3,7 +3,6 @@ import { isTransient, type ExchangeEnd } from './http-exchange.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEvents } from '../connection/link.ts'
 import { RepeatDelays } from '../connection/repeat-delays.ts'
-import { deferred } from '../../../std/deferred.ts'
 import type { Random } from '../../../std/random.ts'
 
 /**
@@ -34,7 +33,7 @@ export class HttpNotifications {
   #latest: Promise<void> | null = null
   #isClosed = false
   /** Ends the waits, because a closed link cancels its timers. */
-  readonly #closed = deferred<void>()
+  readonly #closed = Promise.withResolvers<void>()
 
   constructor(options: HttpNotificationsOptions) {
     this.#options = options

@@ -1,5 +1,4 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -36,7 +35,7 @@ export class ListingTracker {
   readonly #options: ListingTrackerOptions
   readonly #lists = new Map<ListKind, FetchedList>()
   /** Lists that are due, each with the completion of its next fetch. */
-  readonly #stale = new Map<ListKind, Deferred<void>>()
+  readonly #stale = new Map<ListKind, PromiseWithResolvers<void>>()
   readonly #fetching = new Map<ListKind, Promise<void>>()
   /** The next poll or retry of each list. */
   readonly #polls = new Map<ListKind, { readonly timer: Timer; readonly failures: number }>()
@@ -85,7 +84,7 @@ export class ListingTracker {
   markStale(kinds: readonly ListKind[]): void {
     if (this.#ended.aborted) return
     for (const kind of kinds)
-      if (this.#tracked.includes(kind) && !this.#stale.has(kind)) this.#stale.set(kind, deferred())
+      if (this.#tracked.includes(kind) && !this.#stale.has(kind)) this.#stale.set(kind, Promise.withResolvers())
     this.#schedule()
   }
 
@@ -130,7 +129,7 @@ export class ListingTracker {
   }
 
   #fetch(kind: ListKind): Promise<void> {
-    const done = this.#stale.get(kind) ?? deferred<void>()
+    const done = this.#stale.get(kind) ?? Promise.withResolvers<void>()
     this.#stale.delete(kind)
     this.#fetching.set(kind, done.promise)
     const source: ListSource = { ...this.#options, ask: (method, params) => this.#askPage(method, params) }

@@ -6,7 +6,6 @@ import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Quota } from '../../../process/pool.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
-import { deferred } from '../../../std/deferred.ts'
 import type { Call } from '../../calls/call.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import type { Account, AccountUser } from './accounts.ts'
@@ -21,7 +20,7 @@ export class AccountProcess extends PooledProcess {
   readonly account: Account
   readonly upstream: ServerUpstreams | EndpointSet
   /** Resolves when it is ready, has failed or is stopped. */
-  readonly opened = deferred<void>()
+  readonly opened = Promise.withResolvers<void>()
   /** The caller of the latest call. */
   caller: AccountUser = {}
   /** Its listings, after the server's filters. Null until it has been ready. */

@@ -11,7 +11,6 @@ import { showsConflict } from '../../../process/child/last-words.ts'
 import { ProcessLifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
 import { asJsonText, jsonMember, type JsonText } from '../../../std/json/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
@@ -97,7 +96,7 @@ export type Sending = {
 }
 
 class Attempt {
-  readonly opened = deferred<OperatingError | null>()
+  readonly opened = Promise.withResolvers<OperatingError | null>()
   connection: McpConnection | null = null
   monitor: HealthMonitor | null = null
   /** Its place in the node's queue of starts. A connection to a URL has none. */

@@ -3,7 +3,6 @@ import { expect, it, vi } from 'vitest'
 import { configSchema } from '../../../../src/config/schema.ts'
 import { operationContext } from '../../../../src/operations/registry.ts'
 import { Activity } from '../../../../src/features/clients/resources/activity.ts'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { gather } from '../../../../src/features/clients/resources/gather.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
@@ -78,7 +77,7 @@ it('limits the total size', async () => {
 })
 
 it('refuses a gather while others hold too many bytes, and blames no server', async () => {
-  const [activity, asked, slow] = [activityOf(1000), deferred(), deferred()]
+  const [activity, asked, slow] = [activityOf(1000), Promise.withResolvers(), Promise.withResolvers()]
   const large = () => holding('a'.repeat(2000))
   const lastOfFirst = () => (asked.resolve(), slow.promise)
   const first = run(

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { realClock } from '../../../../src/std/clock.ts'
 import { asJsonText } from '../../../../src/std/json/json-text.ts'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { Random } from '../../../../src/std/random.ts'
 import type { NodeId, ServerName } from '../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
@@ -192,8 +191,8 @@ describe('the publisher', () => {
   })
 
   it('also marks replicas as down that are still being proposed when it stops', async () => {
-    const arrived = deferred<void>()
-    const gate = deferred<void>()
+    const arrived = Promise.withResolvers<void>()
+    const gate = Promise.withResolvers<void>()
     const { publisher, state } = makePublisher((command) => {
       if (command.kind !== 'replica-set') return undefined
       arrived.resolve()

@@ -9,7 +9,6 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { loadImage } from '../../../../src/features/servers/volumes/layers.ts'
 import { abandonedMs, checkpointIntervalMs, slowCallMs } from '../../../../src/features/servers/volumes/session.ts'
 import { withVolume } from '../../../../src/mcp/upstream/stdio/volume-link.ts'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { readProc } from '../../../../src/std/os/process-tree.ts'
 import { waitFor } from '../../../wait.ts'
 import { MiB, result, setUp } from './volume-harness.ts'
@@ -51,7 +50,7 @@ describe('a call whose client has given up', () => {
     const sent = { abandoned: vi.fn<() => void>(), answered: vi.fn<() => void>() }
     const attached = { callSent: (tool) => (tool === 'write' ? sent : null) }
     const inner = { request() {}, withdraw: () => false, abandon: vi.fn<(id: number) => string>(() => 'sent') }
-    const opened = deferred()
+    const opened = Promise.withResolvers()
     const source = withVolume(
       { name: 's' },
       { args: [], env: {} },
@@ -88,7 +87,7 @@ describe('a call that changes nothing', () => {
   it('waits neither for a slow call nor for the write behind it', async () => {
     const { start, until } = setUp()
     const server = await start()
-    const slow = deferred()
+    const slow = Promise.withResolvers()
     const calls = [server.call(() => slow.promise), server.write('a', '1')]
     await vi.waitFor(() => expect(fs.readdirSync(server.dir)).toEqual(['a']), 30_000)
     for (let round = 0; round < 3; round++) {

@@ -5,7 +5,6 @@ import path from 'node:path'
 import { expect, it, vi } from 'vitest'
 import { awaitHandOver, serveHandOver } from '../../../../src/features/servers/volumes/hand-over.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 import { MiB, setUp } from './volume-harness.ts'
 
@@ -129,7 +128,7 @@ it('stores the refused writes of a full volume once its limit is raised', async 
 it('lets an heir wait for the previous node only while that node answers', async () => {
   const { nodes, clock, until, down, replies } = setUp()
   const partsOf = ({ rpc }) => ({ rpc, clock, reachable: () => true })
-  const [stored, waited] = [deferred(), vi.fn<() => void>()]
+  const [stored, waited] = [Promise.withResolvers(), vi.fn<() => void>()]
   const store = vi.fn<() => Promise<unknown>>(() => stored.promise)
   const method = { name: 'volumes.hand-over' }
   const patience = { busyMs: 60_000, silentMs: 0, cancelled: new LightSignal() }

@@ -9,7 +9,6 @@ import { Header } from 'tar/header'
 import { describe, expect, it, vi } from 'vitest'
 import { chunkBytes } from '../../../../src/features/servers/volumes/core/image.ts'
 import { checkpointIntervalMs } from '../../../../src/features/servers/volumes/session.ts'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { sizeText } from '../../../../src/std/text/bytes.ts'
 import { contentOf, MiB, result, setUp } from './volume-harness.ts'
 
@@ -118,7 +117,7 @@ describe('a volume', () => {
   it('takes a checkpoint only while no call is writing', async () => {
     const { start, record, moved } = setUp()
     const server = await start()
-    const [slow, late] = [deferred(), vi.fn<() => void>()]
+    const [slow, late] = [Promise.withResolvers(), vi.fn<() => void>()]
     const slowCall = server.call(() => slow.promise)
     expect(await server.call(() => undefined)).toBe(result)
     fs.writeFileSync(server.file('slow'), 'half')

@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/std/log/log.ts'
-import { deferred, type Deferred } from '../../../../src/std/deferred.ts'
 import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { ListingTracker } from '../../../../src/mcp/upstream/listings/listing-tracker.ts'
@@ -11,7 +10,7 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 
 it('settled waits for the changes announced before it, but not for later ones', async () => {
   const fires: (() => void)[] = []
-  const requested: Deferred<ListReply>[] = []
+  const requested: PromiseWithResolvers<ListReply>[] = []
   const tracker = new ListingTracker({
     server: 'x',
     log: silentLog,
@@ -26,7 +25,7 @@ it('settled waits for the changes announced before it, but not for later ones', 
     limits: defaultLimits,
     isListed: () => true,
     ask: () => {
-      const reply = deferred<ListReply>()
+      const reply = Promise.withResolvers<ListReply>()
       requested.push(reply)
       return reply.promise
     },
@@ -130,7 +129,7 @@ it('retries a failed list, and keeps its entries when it fails again', async () 
 })
 
 it('serves and polls tools while another list hangs', async () => {
-  const lists = { tools: [{ name: 'a' }], prompts: deferred().promise }
+  const lists = { tools: [{ name: 'a' }], prompts: Promise.withResolvers().promise }
   const { seen, pass } = trackRemote(lists)
   await pass(5)
   expect(seen.offer.tools).toBe('[{"name":"a"}]')

@@ -1,6 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/std/log/log.ts'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { asJsonText } from '../../../../src/std/json/json-text.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { McpConnection } from '../../../../src/mcp/upstream/connection/mcp-connection.ts'
@@ -222,8 +221,8 @@ const itsTools = (): Promise<ListReply> =>
   Promise.resolve({ kind: 'result', text: asJsonText('{"tools":[{"name":"own"}]}') })
 
 it("a session's lists are checked again if its connection is replaced during a fetch", async () => {
-  const requested = deferred<void>()
-  const lost = deferred<ListReply>()
+  const requested = Promise.withResolvers<void>()
+  const lost = Promise.withResolvers<ListReply>()
   const first = upstreamThat(() => {
     requested.resolve()
     return lost.promise

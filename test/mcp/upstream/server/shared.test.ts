@@ -1,5 +1,4 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import { deferred } from '../../../../src/std/deferred.ts'
 import { asJsonText, toJsonText } from '../../../../src/std/json/json-text.ts'
 import type { ConfiguredServer } from '../../../../src/model/server/configured-server.ts'
 import type { ServerRequestId, ServerName, SessionId } from '../../../../src/model/ids.ts'
@@ -333,7 +332,7 @@ describe('log messages on a shared connection', () => {
 
 describe('subscriptions on a shared connection', () => {
   it('are renewed only after a pending unsubscribe has been answered', async () => {
-    const released = deferred<void>()
+    const released = Promise.withResolvers<void>()
     const { server, test, a, b } = await start(false, {}, { unsubscribed: released.promise })
     await test.call(name, '', {}, { session: a, ...subscribe('a://1') })
     const ending = test.call(name, '', {}, { session: a, ...unsubscribe('a://1') })

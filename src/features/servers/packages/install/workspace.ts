@@ -25,7 +25,6 @@ import { isInstallSetting, sourceHostsOf, type LauncherCommand } from '../../../
 import { isBuildSetting, type ProjectCommand } from '../../../../model/server/project-command.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { isWithin } from '../../../../model/server/sandbox.ts'
-import { deferred } from '../../../../std/deferred.ts'
 import { removeNoFollow } from '../../../../std/os/no-follow.ts'
 import { sandboxCache } from '../origin.ts'
 import { isReal } from '../safe-paths.ts'
@@ -158,7 +157,7 @@ export class Workspace {
     const output = (chunk: Buffer): void => {
       if ((bytes += chunk.length) <= readBytesMax) stdout.push(chunk)
     }
-    const ended = deferred<string>()
+    const ended = Promise.withResolvers<string>()
     const sandbox = confinement?.(onStderr)
     let child: Child
     try {

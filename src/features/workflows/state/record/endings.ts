@@ -8,7 +8,6 @@ import { isRestrictedRun } from '../run-owner.ts'
 import { wasRejected, type Context, type Run, type RunSpec, type WorkflowTables } from '../records.ts'
 import { toleratedFailuresOf } from '../tolerated.ts'
 import { withSettled, withUndone, type Cause, type Ending, type WorkflowRecord } from './record.ts'
-import { extended } from '../../../../std/extended.ts'
 
 /** A streak is a series of failed runs. It keeps the times of its last 32 failures, and of every 32nd before them. */
 const sampleStep = 32
@@ -28,7 +27,7 @@ export function recordEnding({ tables }: Context, spec: RunSpec, run: Run): Run 
   // A tolerated failure of a single step is expected by the author. It counts only if it prevents `remember` from
   // storing.
   const failedItem = tolerated.find(({ isOfItem }) => isOfItem || (remembered !== undefined && 'failed' in remembered))
-  const ending = extended(endingOf(spec, run, failedItem), { toleratedFailures: tolerated.length || undefined })
+  const ending = { ...endingOf(spec, run, failedItem), toleratedFailures: tolerated.length || undefined }
   let record = withEnding(before, spec, run, ending)
 
   const isIncomplete = failedItem !== undefined && spec.scheduledAt !== undefined
@@ -95,7 +94,7 @@ function endingOf(spec: RunSpec, run: Run, cause: Cause | undefined = run.progre
 function withEnding(record: WorkflowRecord, spec: RunSpec, run: Run, ending: Ending): WorkflowRecord {
   const { status, stop } = run.progress
   const { streak, lastSuccess, lastFailure } = record
-  if (status === 'succeeded') return extended(record, { lastSuccess: ending, streak: undefined })
+  if (status === 'succeeded') return { ...record, lastSuccess: ending, streak: undefined }
   if (status === 'compensation-failed')
     return ending.at < (lastFailure?.at ?? 0) ? record : { ...record, lastFailure: ending }
   if (status === 'cancelled' || stop === 'cancelled') return record

@@ -10,9 +10,7 @@ import { ClusterEvents } from '../../../../../src/features/observability/events/
 import type { ConfigurationChange } from '../../../../../src/cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../../../src/cluster/raft/effects.ts'
 import type { Clock, Timer } from '../../../../../src/std/clock.ts'
-import type { Deferred } from '../../../../../src/std/deferred.ts'
 import { silentLog } from '../../../../../src/std/log/log.ts'
-import { deferred } from '../../../../../src/std/deferred.ts'
 import { Random } from '../../../../../src/std/random.ts'
 import type { NodeId } from '../../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../../src/model/operating-error.ts'
@@ -70,7 +68,7 @@ class Leader {
   role: RaftStatus['role'] = 'leader'
   appliedIndex = 0
   /** The outcome of the last proposed change. */
-  outcome: Deferred<void> = deferred()
+  outcome: PromiseWithResolvers<void> = Promise.withResolvers()
 
   constructor(cluster: string) {
     this.cluster = clusterOf(cluster)
@@ -130,7 +128,7 @@ class Leader {
 
   #change({ kind, node }: ConfigurationChange): Promise<void> {
     this.proposed.push(`${kind} ${node}`)
-    this.outcome = deferred()
+    this.outcome = Promise.withResolvers()
     return this.outcome.promise
   }
 }
