@@ -5,7 +5,7 @@
 import { OperatingError } from '../operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 12
+export const supportedFeatureLevel = 13
 
 /**
  * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
@@ -294,6 +294,9 @@ export const levelOf = {
   uploadInstalls: 12,
   /** A schedule or webhook records that a restore has paused it. */
   restorePauses: 12,
+
+  /** Under `isolation: auto`, the callers without a process of their session get one for each credential. */
+  separateUsers: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */
