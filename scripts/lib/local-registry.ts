@@ -18,7 +18,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { create, list } from 'tar'
+import { createSync, listSync } from 'tar'
 
 export type Manifest = { readonly name: string; readonly version: string } & Readonly<Record<string, unknown>>
 
@@ -75,20 +75,17 @@ export class LocalRegistry {
   publishDirectory(folder: string): Manifest {
     const manifest = JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8')) as Manifest
     const names = readdirSync(folder).flatMap((name) => (name === 'node_modules' ? [] : `./${name}`))
-    const options = { cwd: folder, prefix: 'package', gzip: { level: 1 }, portable: true, sync: true } as const
-    const packed = create(options, names)
-    const parts: Buffer[] = []
-    for (let part = packed.read(); part !== null; part = packed.read()) parts.push(part)
-    this.#add({ manifest, tarball: Buffer.concat(parts) })
+    const options = { cwd: folder, prefix: 'package', gzip: { level: 1 }, portable: true }
+    this.#add({ manifest, tarball: Buffer.concat([...createSync(options, names)]) })
     return manifest
   }
 
   /** Publishes the result of `npm pack` as `latest`. */
   publishTarball(file: string): void {
-    const parts: Buffer[] = []
+    let text = ''
     const filter = (name: string): boolean => /^[^/]+\/package\.json$/.test(name)
-    list({ file, sync: true, filter, onReadEntry: (entry) => void entry.on('data', (part) => parts.push(part)) })
-    this.#add({ manifest: JSON.parse(Buffer.concat(parts).toString()) as Manifest, tarball: readFileSync(file) })
+    listSync({ file, filter, onEntry: (entry) => void (text = entry.text()) })
+    this.#add({ manifest: JSON.parse(text) as Manifest, tarball: readFileSync(file) })
   }
 
   /** Publishes a package that is installed in or above `from`, with everything that it depends on. */

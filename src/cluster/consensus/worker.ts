@@ -189,7 +189,7 @@ function portToMainThread(): MessagePort {
 }
 
 /** Buffers in `transfer` are moved to the main thread, not copied. */
-function post(message: FromThread, transfer: readonly ArrayBuffer[] = []): void {
+function post(message: FromThread, transfer: ArrayBuffer[] = []): void {
   port.postMessage(message, transfer)
 }
 

@@ -27,7 +27,7 @@ async function encode(
   const bytes = await load(source).catch((cause: unknown) => {
     throw new Error(`cannot load the ${kind}: ${describeError(cause)}`, { cause })
   })
-  const { fileTypeFromBuffer } = await import('file-type/core')
+  const { fileTypeFromBuffer } = await import('file-type')
   const detected = (await fileTypeFromBuffer(bytes))?.mime
   const isSvg = kind === 'image' && /^\s*(?:<[?!][^>]*>\s*)*<svg[\s/>]/.test(bytes.toString('utf8', 0, 1024))
   return { data: bytes.toString('base64'), mimeType: isSvg ? 'image/svg+xml' : (detected ?? fallback) }

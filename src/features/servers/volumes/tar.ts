@@ -1,10 +1,7 @@
 /** Writes and reads tar streams, for volumes and packages. It never touches the file system. */
 import { pipeline, Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
-import { Header, type HeaderData } from 'tar/header'
-import { Parser } from 'tar/parse'
-import { Pax } from 'tar/pax'
-import type { ReadEntry } from 'tar/read-entry'
+import { Header, Parser, Pax, type EntryData, type HeaderData, type ParseEvent } from 'tar/core/raw'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { chunkBytes, quotedPath, type Entry, type FileEntry } from './core/image.ts'
 import { hasRawBytes, systemName } from './core/names.ts'
@@ -66,7 +63,7 @@ function rawPaxOf({ path = '', linkpath, size = 0 }: HeaderData): Buffer {
 }
 
 function namesOf(
-  { path, linkpath = '', extended }: ReadEntry,
+  { path, linkpath = '', extended }: EntryData,
   { invalid }: TarRules,
 ): readonly [path: string, linkpath: string] {
   if (extended?.comment?.startsWith(namesComment)) {
@@ -87,9 +84,11 @@ function parseNames(text: string): [string, string] | null {
   }
 }
 
-function memberOf(entry: ReadEntry, rules: TarRules): Member {
+function memberOf(entry: EntryData, rules: TarRules): Member {
   const { type, mode = 0o644, size, mtime } = entry
   const [path, linkpath] = namesOf(entry, rules)
+  // The parser would return the map of a sparse file as its content.
+  if (entry.ignore || type === 'SparseFile') throw rules.invalid(unsupportedReason({ type, path }))
   const isFile = type === 'OldFile' || type === 'ContiguousFile'
   return { type: isFile ? 'File' : type, path, linkpath, mode, size, mtimeMs: mtime?.getTime() || 0 }
 }
@@ -107,34 +106,34 @@ export const normalized = (path: string): string =>
 /** Yields each member, followed by its data. The stream may be compressed with gzip. */
 export async function* readTar(archive: AsyncIterable<Uint8Array>, rules: TarRules): AsyncGenerator<Member | Buffer> {
   const { invalid } = rules
-  const unsupported = (member: Pick<Member, 'type' | 'path'>): OperatingError => invalid(unsupportedReason(member))
-  const events: (ReadEntry | Buffer | OperatingError)[] = []
-  let isComplete = false
-  const parser = new Parser({ strict: true, brotli: false, zstd: false })
-  parser.on('entry', (member: ReadEntry) => {
-    // The parser would return the map of a sparse file as its content.
-    events.push(
-      /(?:^|\/)GNUSparseFile\.\d+\//.test(member.path)
-        ? unsupported({ path: member.path, type: 'SparseFile' })
-        : member,
-    )
-    member.on('data', (data: Buffer) => events.push(data))
-  })
-  parser.on('ignoredEntry', (member: ReadEntry) => events.push(unsupported(member)))
-  parser.on('error', () => events.push(invalid('it is damaged, or is not a tar file')))
-  parser.on('eof', () => (isComplete = true))
-  let bytes = 0
-  for await (const part of decompressed(archive, rules)) {
-    if (bytes === 0 && isGzip(part)) throw invalid('it is compressed twice')
-    bytes += part.length
-    if (bytes > rules.bytesMax) throw rules.tooLarge()
-    if (!isComplete) parser.write(Buffer.from(part.buffer, part.byteOffset, part.length))
-    for (const event of events.splice(0)) {
-      if (event instanceof OperatingError) throw event
-      yield event instanceof Uint8Array ? event : memberOf(event, rules)
+  const damaged = (): OperatingError => invalid('it is damaged, or is not a tar file')
+  const parser = new Parser({ strict: true })
+  const next = (): ParseEvent | undefined => {
+    try {
+      return parser.next()
+    } catch {
+      throw damaged()
     }
   }
-  if (!isComplete) throw invalid('it is incomplete, or is not a tar file')
+  let bytes = 0
+  /** Where the second of the two blocks of zeros that end an archive starts. */
+  let lastBlockAt = Infinity
+  for await (const part of decompressed(archive, rules)) {
+    if (bytes === 0 && isGzip(part)) throw invalid('it is compressed twice')
+    const partAt = bytes
+    bytes += part.length
+    if (bytes > rules.bytesMax) throw rules.tooLarge()
+    if (lastBlockAt === Infinity) parser.push(part)
+    for (let event = next(); event !== undefined; event = next()) {
+      if (event.type === 'entry') yield memberOf(event.entry, rules)
+      else if (event.type === 'body') yield Buffer.from(event.data.buffer, event.data.byteOffset, event.data.length)
+      else if (event.type === 'end') lastBlockAt = parser.offset
+    }
+    // The parser stops at the first block of zeros, so it would take an erased header for the end.
+    const lastBlock = part.subarray(Math.max(0, lastBlockAt - partAt), Math.max(0, lastBlockAt + blockBytes - partAt))
+    if (lastBlock.some((byte) => byte !== 0)) throw damaged()
+  }
+  if (bytes < lastBlockAt + blockBytes) throw invalid('it is incomplete, or is not a tar file')
 }
 
 const isGzip = (data: Uint8Array): boolean => data[0] === 0x1f && data[1] === 0x8b

@@ -62,7 +62,7 @@ function requestOf({ req, env }: Context, auth: JsonObject | undefined): FastMCP
     }
   }
   const query = Object.entries(req.queries()).map(
-    ([name, all]) => [name, all.length === 1 ? String(all[0]) : all] as const,
+    ([name, all = []]) => [name, all.length === 1 ? String(all[0]) : all] as const,
   )
   const request: FastMCPRequest<JsonObject> = {
     ...(auth && { auth }),

@@ -3,7 +3,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { crc32 } from 'node:zlib'
-import { Header, type HeaderData } from 'tar/header'
+import { Header, type HeaderData } from 'tar'
 import { onTestFinished } from 'vitest'
 
 /** `-> TARGET` is a symbolic link, and a name that ends in `/` is a directory. */

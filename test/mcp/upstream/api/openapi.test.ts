@@ -234,6 +234,13 @@ it.each([
   expect(decodeURI(api.requests[0].body)).toBe(sent)
 })
 
+it('serves a Swagger 2 operation with its own scheme, and needs no form for a required credential', async () => {
+  const token = { name: 'token', in: 'formData', type: 'string', required: true, description: 'Authentication token' }
+  const operation = { parameters: [token], consumes: ['application/x-www-form-urlencoded'], schemes: ['https'] }
+  await open({ swagger: '2.0', host: 'example.com', paths: single(operation, '/a', 'post').paths }).call('op')
+  expect(api.requests).toHaveLength(1)
+})
+
 it('lists each value of an enum once', () => {
   const schema = { enum: ['s', 'm', 's', 1, '1', { a: 1 }, { a: 1 }] }
   const [{ parameters }] = tableOf(single({ parameters: [{ name: 'p', in: 'query', schema }] })).operations
