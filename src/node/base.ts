@@ -2,7 +2,7 @@
  * The first stage of `startServices`: the parts that need only consensus, and that nearly every feature uses. Among
  * them are sessions, access control, events, metrics and the registry of operations.
  */
-import { levelOf } from '../model/cluster/feature-level.ts'
+import { levelOf, lowestFeatureLevel } from '../model/cluster/feature-level.ts'
 import { OperationRegistry } from '../operations/registry.ts'
 import { Metrics } from '../std/metrics.ts'
 import { makeCallIds } from '../mcp/calls/call-ids.ts'
@@ -77,6 +77,7 @@ export async function makeBase(foundation: Foundation, options: NodeOptions, lat
     // A new cluster reaches its feature level and has this node's access settings before it reports ready.
     async read(timeoutMs) {
       await cluster.barrier(timeoutMs)
+      await cluster.requireLevel(lowestFeatureLevel, 'start', timeoutMs)
       await consensus.levels.reconcile(timeoutMs)
       await ignoreRefusal(later.parts().settings.keepLostFiles())
       await ignoreRefusal(access.policies.publish())

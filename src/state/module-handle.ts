@@ -1,4 +1,5 @@
 import { sha256Hex } from '../std/hash.ts'
+import { lowestFeatureLevel } from '../model/cluster/feature-level.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { CommandResult } from './machine/result.ts'
 import { inputDepthMax, isDeeperThan } from './machine/frozen-json.ts'
@@ -91,7 +92,7 @@ export function moduleHandle<Module extends StateModule>(module: Module, host: M
       }
       const command = { kind: 'module', module: module.name, name, input: JSON.stringify(input ?? null) } as const
       const level = commandLevel(module, name)
-      if (state.featureLevel < level) await host.requireLevel(level, action, timeoutMs)
+      if (level > lowestFeatureLevel && state.featureLevel < level) await host.requireLevel(level, action, timeoutMs)
       const idempotencyKey = key === null ? null : `${module.name}:${sha256Hex(key)}`
       const result = await host.propose({ command, idempotencyKey }, timeoutMs)
       if (result.kind === 'done') return result.value as never

@@ -1,6 +1,7 @@
 import { assert } from '../std/assert.ts'
 import type { Clock } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
+import { lowestFeatureLevel } from '../model/cluster/feature-level.ts'
 import type { ProposalId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { decodeConfiguration } from '../cluster/raft/configuration.ts'
@@ -10,7 +11,9 @@ import type { ProposalContent, RefusalReason } from '../cluster/raft/messages.ts
 import { Handover, type Leadership } from './handover.ts'
 import { Intake } from './intake.ts'
 import type { RestoredSnapshot } from './intake.ts'
+import { LevelGate } from './level-gate.ts'
 import type { CoreCommand, Logged, Tagged } from './machine/command-codec.ts'
+import { featureLevelState } from './machine/feature-level.ts'
 import type { ModuleChange, StateModule } from './machine/module.ts'
 import type { CommandResult } from './machine/result.ts'
 import type { MachineImage, RecordLists } from './machine/snapshot-codec.ts'
@@ -33,6 +36,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   readonly #moduleWatchers = new Set<(module: string, change: ModuleChange) => void>()
   readonly #options: ClusterOptions
   readonly #proposals: Proposals
+  readonly #gate: LevelGate
   readonly #reads: Reads
   readonly #handover: Handover
   /** The term of the last applied entry. */
@@ -52,6 +56,12 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     this.#state = state
     this.#handover = handover
     this.#proposals = new Proposals({ submit, nextId, handover, clock, term: () => this.#term })
+    this.#gate = new LevelGate({
+      isReached: () => state.featureLevel >= lowestFeatureLevel,
+      propose: (proposal) => this.#propose(proposal),
+      raise: (title, timeoutMs) => this.#raise(title, timeoutMs),
+      clock,
+    })
     this.#reads = new Reads({ requestReadIndex, handover, clock, appliedIndex: () => this.#state.appliedIndex })
     this.#intake = new Intake({
       state: this.#state,
@@ -80,6 +90,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   /** Rejects with `upgrade-required` unless the cluster is at the level or can be raised to it now. */
   async requireLevel(level: number, action: string, timeoutMs: number): Promise<void> {
+    if (this.#state.featureLevel < Math.min(level, lowestFeatureLevel)) await this.#gate.reach(action, timeoutMs)
     if (this.#state.featureLevel < level) await this.#options.reachLevel(level, action, timeoutMs)
   }
 
@@ -110,14 +121,22 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   /** Like `propose`, but a command with an idempotency key is applied once, and repeats get the first result. */
   proposeOnce(envelope: Logged<Own>, timeoutMs: number): Promise<CommandResult> {
     const content = { kind: 'command', data: this.#state.commands.encode(envelope) } as const
-    return this.#propose({ content, title: this.#state.commands.title(envelope.command), change: null, timeoutMs })
+    const title = this.#state.commands.title(envelope.command)
+    return this.#gate.propose({ content, title, change: null, timeoutMs })
   }
 
   /** Resolves when the change is committed. `change-under-way` and `change-refused` mean that nothing was logged. */
   async change(change: ConfigurationChange, timeoutMs: number): Promise<void> {
     this.#changes += 1
     const title = `${titles[change.kind]} ${change.node}`
-    await this.#propose({ content: { kind: 'change', change }, title, change: change.kind, timeoutMs })
+    await this.#gate.propose({ content: { kind: 'change', change }, title, change: change.kind, timeoutMs })
+  }
+
+  #raise(title: string, timeoutMs: number): Promise<CommandResult> {
+    const input = String(lowestFeatureLevel)
+    const command = { kind: 'module', module: featureLevelState.name, name: 'raise', input } as const
+    const data = this.#state.commands.encode({ command, idempotencyKey: null })
+    return this.#propose({ content: { kind: 'command', data }, title, change: null, timeoutMs })
   }
 
   #propose(proposal: Proposal): Promise<CommandResult> {
@@ -250,6 +269,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   #applied(): void {
     const { appliedIndex } = this.#state
+    this.#gate.applied()
     this.#reads.applied(appliedIndex)
     this.#options.applied(appliedIndex)
     for (const changed of this.#state.modules.takeChanges())

@@ -7,7 +7,7 @@
  * This is swarm testing: a seed switches most options, kinds of clients and kinds of events off, and repeats the rest.
  * That is cheaper than a little of everything, and reaches states that a feature which is always on would hide.
  */
-import { levelOf, supportedFeatureLevel } from '../../src/model/cluster/feature-level.ts'
+import { lowestFeatureLevel } from '../../src/model/cluster/feature-level.ts'
 import { faultNames, plannedNames } from './events.ts'
 import { momentsOf } from './moments.ts'
 import { allowed, clientKinds, isRun, serverOptions } from './options.ts'
@@ -31,8 +31,7 @@ export type Plan = ReturnType<typeof drawPlan>
 export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   const random = new SeededRandom(seed)
   const oneIn = (count: number): boolean => random.below(count) === 0
-  // The level of the last release, or the last one at which nodes could not start a user's process for each other.
-  const heldAt = oneIn(5) ? random.pick([supportedFeatureLevel - 1, levelOf.userProcesses - 1]) : null
+  const heldAt = oneIn(5) ? lowestFeatureLevel : null
   const isCrowd = oneIn(40)
   const switchedOn = drawnOptions.filter(
     (name) => (basicOptions.includes(name) || random.below(5) < 2) && !(isCrowd && name === 'room'),

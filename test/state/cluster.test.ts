@@ -1,9 +1,11 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import type { Clock } from '../../src/std/clock.ts'
 import { realClock } from '../../src/std/clock.ts'
 import { toJsonText } from '../../src/std/json/json-text.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
+import { lowestFeatureLevel } from '../../src/model/cluster/feature-level.ts'
+import { featureLevelState } from '../../src/state/machine/feature-level.ts'
 import { makeConfiguration } from '../../src/cluster/raft/configuration.ts'
 import type { Entry } from '../../src/cluster/raft/entry.ts'
 import type { ProposalContent, RefusalReason } from '../../src/cluster/raft/messages.ts'
@@ -15,7 +17,7 @@ import { encodeSnapshot } from '../../src/features/cluster-state/snapshot.ts'
 
 type Submitted = { id: ProposalId; content: ProposalContent }
 
-function makeCluster(clock: Clock = realClock): {
+function makeCluster({ isRaised = true, clock = realClock }: { isRaised?: boolean; clock?: Clock } = {}): {
   cluster: Cluster
   submitted: Submitted[]
   /** The requested read indexes. */
@@ -40,6 +42,8 @@ function makeCluster(clock: Clock = realClock): {
     clock,
     log: silentLog,
   })
+  // A real raise would take the first index.
+  if (isRaised) vi.spyOn(cluster.state, 'featureLevel', 'get').mockReturnValue(lowestFeatureLevel)
   let index = 0
   return {
     cluster,
@@ -308,6 +312,40 @@ describe('the replicated state', () => {
     cluster.stop()
     await cluster.settled()
     expect([cluster.state.appliedIndex, applied]).toEqual([0, []])
+  })
+})
+
+describe('below the lowest feature level', () => {
+  it('submits a command only after the raise, and ahead of what a watcher then proposes', async () => {
+    const { cluster, submitted, commit } = makeCluster({ isRaised: false })
+    const results = [cluster.propose(set('a', 1), 1000), cluster.propose(set('b', 1), 1000)]
+    const unwatch = cluster.module(featureLevelState).watch(() => {
+      unwatch()
+      results.push(cluster.propose(set('c', 1), 1000))
+    })
+    commit()
+    expect([cluster.state.featureLevel, cluster.state.kvGet('a'), submitted.length]).toEqual([
+      lowestFeatureLevel,
+      undefined,
+      3,
+    ])
+    commit()
+    expect(await Promise.all(results)).toMatchObject([{ revision: 3 }, { revision: 4 }, { revision: 5 }])
+  })
+
+  it('says that a command had no effect if the outcome of the raise is unknown, and never submits it', async () => {
+    const { cluster, submitted, commit } = makeCluster({ isRaised: false })
+    expect(await codeOf(cluster.propose(set('a', 1), 5))).toBe('no-quorum')
+    commit()
+    expect([cluster.state.featureLevel, submitted]).toEqual([lowestFeatureLevel, []])
+  })
+
+  it('holds a change of the members too', async () => {
+    const { cluster, submitted } = makeCluster({ isRaised: false })
+    const changed = codeOf(cluster.change({ kind: 'remove', node: 'n2' as NodeId }, 1000))
+    expect(submitted).toMatchObject([{ content: { kind: 'command' } }])
+    cluster.refused(submitted[0].id, 'no-leader')
+    expect(await changed).toBe('no-leader')
   })
 })
 

@@ -1,4 +1,5 @@
 /** The `cluster` section: how a node finds its peers and authenticates to them. */
+import { lowestFeatureLevel } from '../../model/cluster/feature-level.ts'
 import { z } from 'zod'
 import { parseAddress } from '../../model/addresses.ts'
 import { isNodeId } from '../../model/ids.ts'
@@ -33,7 +34,7 @@ export const clusterSection = z.strictObject({
   }),
   featureLevelMax: optionalWholeNumber({
     unit: 'levels',
-    min: 1,
+    min: lowestFeatureLevel,
     max: 1000,
     about: 'holds the feature level during an upgrade, so that nodes can be downgraded',
   }),

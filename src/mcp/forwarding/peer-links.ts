@@ -129,7 +129,8 @@ const advice: Partial<Record<ErrorCode, string>> = {
   'wrong-secret':
     'give every node the same cluster.secret; if a node was down during "quorate secret rotate", copy the new secret file to it, make the node\'s user its owner, and name that file in its cluster.secretFile, or pass --secret-file FILE at every start',
   'wrong-cluster': 'check cluster.name and cluster.join; a data directory belongs to one cluster only',
-  'incompatible-version': 'first upgrade every node to an intermediate release, one at a time',
+  'incompatible-version':
+    'upgrade the older node; nodes that are more than one release apart must all be stopped for that',
   'duplicate-node': 'stop one of the two processes, or give it another node.id and an empty node.dataDir',
   'wiped-node': 'restore the data directory, or start the node with a new node.id',
   'bad-request': 'cluster.join must list peer addresses (listen.peer), not Raft or HTTP addresses',

@@ -8,6 +8,15 @@ import { OperatingError } from '../operating-error.ts'
 export const supportedFeatureLevel = 13
 
 /**
+ * The level of the previous release. No node that supports less may connect, and no command is proposed below it
+ * (state/level-gate.ts). So features never check for this level or a lower one.
+ */
+export const lowestFeatureLevel = 12
+
+/** The steps by which a cluster below `lowestFeatureLevel` gets to this release. */
+export const stopAllSteps = 'save a backup, stop all nodes, install the new release on each, and start them'
+
+/**
  * The level that each behaviour needs. Code that checks the cluster's level names a row of this table, never a number.
  */
 export const levelOf = {
@@ -312,7 +321,12 @@ export function refuseOutdated(
   { node, featureLevel = 1 }: LevelSupport & { readonly node: string },
   clusterLevel: number,
 ): OperatingError | null {
-  if (featureLevel >= clusterLevel) return null
+  if (featureLevel >= Math.max(clusterLevel, lowestFeatureLevel)) return null
+  if (clusterLevel < lowestFeatureLevel)
+    return new OperatingError(
+      'incompatible-version',
+      `node ${node} supports feature level ${featureLevel}, but the newer release runs only beside level ${lowestFeatureLevel} or above; ${stopAllSteps}`,
+    )
   return new OperatingError(
     'incompatible-version',
     `node ${node} supports feature level ${featureLevel}, but the cluster is at level ${clusterLevel}; upgrade Quorate on ${node} and start it again`,

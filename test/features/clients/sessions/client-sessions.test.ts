@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
+import { lowestFeatureLevel } from '../../../../src/model/cluster/feature-level.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { ClientSessions } from '../../../../src/features/clients/sessions/client-sessions.ts'
 import { sessionPins } from '../../../../src/features/servers/bindings/pins.ts'
@@ -43,6 +44,7 @@ class World {
       clock,
       log: silentLog,
     })
+    vi.spyOn(this.cluster.state, 'featureLevel', 'get').mockReturnValue(lowestFeatureLevel)
     const isLeader = (): boolean => this.isLeader
     this.sessions = new ClientSessions({ cluster: this.cluster, isLeader, sessionsMax, clock, log: silentLog })
     this.pins = sessionPins(this.sessions, silentLog)

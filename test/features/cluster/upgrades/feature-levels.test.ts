@@ -4,7 +4,11 @@ import { encodeConfiguration, makeConfiguration } from '../../../../src/cluster/
 import { Cluster } from '../../../../src/features/cluster-state/cluster.ts'
 import { FeatureLevels } from '../../../../src/features/cluster/upgrades/feature-levels.ts'
 import { installKeys } from '../../../../src/features/cluster/upgrades/install-keys.ts'
-import { supportedFeatureLevel } from '../../../../src/model/cluster/feature-level.ts'
+import {
+  lowestFeatureLevel,
+  refuseOutdated,
+  supportedFeatureLevel,
+} from '../../../../src/model/cluster/feature-level.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../../../src/model/ids.ts'
 import { keyringState } from '../../../../src/state/machine/keyring.ts'
 import { realClock } from '../../../../src/std/clock.ts'
@@ -15,14 +19,15 @@ const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 /** Node n1 of a cluster with the voters n1 and n2 and the learner n3. Proposals commit at once. */
 function makeNode() {
   const failures: Error[] = []
+  let proposals = 0
   const commit = (data: Uint8Array, id = '', kind: 'command' | 'configuration' = 'command') =>
     cluster.committed([{ index: cluster.state.appliedIndex + 1, term: 1, time: 1, id: id as ProposalId, kind, data }])
   const cluster: Cluster = new Cluster({
     reachLevel: (...required) => levels.require(...required),
-    submit: (id, content) => content.kind === 'command' && commit(content.data, id),
+    submit: (id, content) => content.kind === 'command' && queueMicrotask(() => commit(content.data, id)),
     requestReadIndex: (id) => queueMicrotask(() => cluster.readable(id, cluster.state.appliedIndex)),
     applied() {},
-    nextId: () => `p${cluster.state.appliedIndex}` as ProposalId,
+    nextId: () => `p${(proposals += 1)}` as ProposalId,
     failed: (error) => failures.push(error),
     clock: realClock,
     log: silentLog,
@@ -33,40 +38,49 @@ function makeNode() {
     '',
     'configuration',
   )
-  for (const peer of [n2, n3]) levels.peerConnected(peer, { featureLevel: 2 })
+  for (const peer of [n2, n3]) levels.peerConnected(peer, { featureLevel: lowestFeatureLevel })
   const keyring = cluster.module(keyringState)
-  const write = () => keyring.propose('create', { secretId: 'a', wrapped: 'b' })
-  return { cluster, levels, keyring, write, commit, failures }
+  const write = () => keyring.requireLevel(supportedFeatureLevel, 'write')
+  const raiseTo = (level: number) => commit(pack([2, null, 21, 'feature-level', 'raise', String(level)]))
+  return { cluster, levels, keyring, write, commit, raiseTo, failures }
 }
 
-it('logs nothing of level 2 while a node is outdated or unreachable, and names those nodes', async () => {
-  const { cluster, levels, write } = makeNode()
-  levels.peerConnected(n2, {})
+it('reaches the lowest level without the unreachable members, and names them for the next one', async () => {
+  const { levels, keyring, write } = makeNode()
   levels.peerDisconnected(n3)
+  await keyring.propose('create', { secretId: 'a', wrapped: 'b' })
+  expect([levels.current, keyring.tables.wrapped.size]).toEqual([lowestFeatureLevel, 1])
   await levels.reconcile(5000)
   const refusal = { code: 'upgrade-required', details: { nodes: [n2, n3] } }
   await expect(write()).rejects.toMatchObject(refusal)
   await expect(write()).rejects.toThrow('upgrade n2; start or remove n3')
   await expect(levels.finalize(5000)).rejects.toMatchObject(refusal)
-  expect(cluster.state.appliedIndex).toBe(1)
+  expect(levels.current).toBe(lowestFeatureLevel)
 })
 
 it('raises the level for the first write that needs it', async () => {
-  const { levels, keyring, write } = makeNode()
+  const { levels, write } = makeNode()
+  for (const peer of [n2, n3]) levels.peerConnected(peer, { featureLevel: supportedFeatureLevel })
   await write()
-  expect([levels.current, keyring.tables.wrapped.size]).toEqual([2, 1])
+  expect(levels.current).toBe(supportedFeatureLevel)
 })
 
 it('stays held by one node until it is finalized, then tells the watchers of modules', async () => {
-  const { levels, keyring, write } = makeNode()
-  const enabled: boolean[] = []
-  keyring.watch(() => enabled.push(keyring.isEnabled))
+  const { levels, keyring, write, raiseTo } = makeNode()
+  raiseTo(lowestFeatureLevel)
+  const seen: number[] = []
+  keyring.watch(() => seen.push(keyring.featureLevel))
   levels.peerConnected(n2, { featureLevel: supportedFeatureLevel })
-  levels.peerConnected(n3, { featureLevel: supportedFeatureLevel, featureLevelMax: 1 })
+  levels.peerConnected(n3, { featureLevel: supportedFeatureLevel, featureLevelMax: lowestFeatureLevel })
   await levels.reconcile(5000)
   await expect(write()).rejects.toThrow('cluster.featureLevelMax on n3')
   await levels.finalize(5000)
-  expect(enabled).toEqual([true])
+  expect(seen).toEqual([supportedFeatureLevel])
+})
+
+it.each([1, lowestFeatureLevel])('refuses a peer below the lowest level while the stored level is %i', (stored) => {
+  expect(refuseOutdated({ node: n2, featureLevel: lowestFeatureLevel - 1 }, stored)?.code).toBe('incompatible-version')
+  expect(refuseOutdated({ node: n2, featureLevel: lowestFeatureLevel }, stored)).toBeNull()
 })
 
 it('stays held by the key of "install" for a member, and names that key at any level', async () => {
@@ -75,7 +89,7 @@ it('stays held by the key of "install" for a member, and names that key at any l
   for (const peer of [n2, n3]) levels.peerConnected(peer, { featureLevel: supportedFeatureLevel })
   for (const node of [n2, 'removed']) put(node)
   await levels.reconcile(5000)
-  await expect(write()).rejects.toThrow('level 1: wait for "quorate install" on n2, or')
+  await expect(write()).rejects.toThrow('level 12: wait for "quorate install" on n2, or')
   commit(pack([2, null, 2, installKeys.hold(n2), null]))
   await levels.reconcile(5000)
   expect([levels.current, levels.warnings()]).toEqual([supportedFeatureLevel, []])
@@ -89,9 +103,9 @@ it.each([
   ['module', [2, null, 21, 'future', 'put', '1']],
   ['module command', [2, null, 21, 'keyring', 'constructor', '1']],
 ])('skips an unknown %s at level 1, as the release does, and halts on it at level 2', async (_, fields) => {
-  const { cluster, levels, commit, failures } = makeNode()
+  const { cluster, levels, commit, raiseTo, failures } = makeNode()
   commit(pack(fields))
-  await levels.reconcile(5000)
+  raiseTo(2)
   expect([levels.current, failures]).toEqual([2, []])
   commit(pack(fields))
   commit(pack([2, null, 1, 'key', '1', null]))
