@@ -1,7 +1,7 @@
 /**
  * Builds the CLI's script, and the file of chunks that std/chunk-file.ts loads on first use.
  *
- * esbuild splits code only into ES modules, and Node 20 caches compiled code only for scripts. So the program is first
+ * esbuild splits code only into ES modules, and std/code-cache.ts loads only scripts. So the program is first
  * split in memory. The chunks that every node runs are then bundled into one script, and each other chunk becomes
  * CommonJS.
  */
@@ -111,7 +111,7 @@ async function writeChunkFile(file: string, chunks: ChunkSet): Promise<Map<strin
     ...scriptFormat,
     banner: scriptText.banner.js,
     footer: scriptText.footer.js,
-    target: 'node20.19',
+    target: 'node26.15',
     minifyWhitespace: true,
     lineLimit: 160,
     sourcemap: true,

@@ -60,6 +60,8 @@ export async function buildScripts(options: Options): Promise<Metafile[]> {
       ...commonJs,
       entryPoints: { 'cli/main': 'src/cli/main.ts', 'consensus/worker': 'src/cluster/consensus/worker-main.ts' },
       external: ['./process.ts'],
+      // Any Node.js must get as far as the check of its version.
+      target: 'node12',
       banner: {},
       sourcemap: false,
     }),

@@ -42,7 +42,7 @@ const common = {
   bundle: true,
   external,
   platform: 'node',
-  target: 'node20.19',
+  target: 'node26.15',
   // V8 keeps the source in memory, at twice the size if one comment is not Latin-1. Names stay, for stack traces.
   minifyWhitespace: true,
   lineLimit: 160,
@@ -71,7 +71,8 @@ const [dashboard, scripts, ...bundles] = await Promise.all([
   buildDashboard(root, dist),
   buildScripts({ ...modules, plugins: vendored }),
   // Chunks are as deep as the programs, so that the same relative paths work in both.
-  build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]' }),
+  // An older Node.js must be able to parse the library, or it would not get to the check of its version.
+  build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]', supported: { using: false } }),
   build({
     ...modules,
     entryPoints: {

@@ -21,7 +21,7 @@ mismatch() { echo "$1 does not name version $version" >&2; exit 1; }
 grep -qxF "version: $version" "$installed/examples/deploy/helm/quorate/Chart.yaml" || mismatch 'The Helm chart'
 
 (cd "$app" && node --input-type=module -e "import 'quorate'; import 'quorate/fastmcp'")
-CLI=$installed/dist/cli/main.js node --import tsx --input-type=module -e "
+CLI=$installed/dist/cli/main.js node --input-type=module -e "
   import { deepEqual } from 'node:assert'
   import { startLocalCluster } from './scripts/lib/local-cluster.ts'
   import { api } from './scripts/lib/workflow-api.ts'

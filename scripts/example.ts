@@ -45,7 +45,7 @@ const endpoint = await startEndpoint(workspaceOf('endpoint'), {
 
 const serverOf = (name: string) => ({
   command: process.execPath,
-  args: ['--import', import.meta.resolve('tsx'), path.join(source, 'servers', `${name}.ts`)],
+  args: [path.join(source, 'servers', `${name}.ts`)],
   env: { PIPELINE_WORKSPACE: path.join(dir, name), PIPELINE_ENDPOINT: endpoint.url },
   placement: { replicas: 1 },
 })

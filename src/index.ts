@@ -2,6 +2,7 @@
  * The library's public API. A node and the connections to other servers load on first use, so a lone server pays for
  * neither.
  */
+import './library/check-node-version.ts'
 import type { JsonObject } from './library/content.ts'
 import type { CreateNodeOptions, QuorateNode } from './library/node/types.ts'
 import type { ConnectServersOptions, ServersClient } from './library/remote/types.ts'

@@ -33,7 +33,7 @@ export const releaseSoakFiles = [
 
 const vitest = ['npx', 'vitest', 'run']
 const soak = { QUORATE_SOAK: '1', QUORATE_SHARD: '1/1', TEST_SEED: '' }
-const script = (name: string, ...args: string[]): string[] => ['npx', 'tsx', `scripts/${name}.ts`, ...args]
+const script = (name: string, ...args: string[]): string[] => ['node', `scripts/${name}.ts`, ...args]
 
 /** A seed takes more than a second, so no run repeats the seeds of an earlier one. */
 const freshSeed = Math.floor(Date.now() / 1000) % 1e9
@@ -41,10 +41,6 @@ const featureShards = 40
 
 export const releaseParts: readonly Part[] = [
   { name: 'ci', command: ['bash', '.ci/run'] },
-  ...['20', '24'].map((major) => ({
-    name: `node-${major}`,
-    command: ['bash', 'scripts/with-node.sh', major, 'npm', 'test'],
-  })),
   {
     name: 'seeds',
     command: script(

@@ -24,7 +24,7 @@ const tests = (name: string, files: readonly string[]): SoakPart => ({ name, com
 const suite = (name: Suite, command: readonly string[]): SoakPart => ({ name, command, files: filesOf([name], true) })
 const script = (name: string, ...args: string[]): SoakPart => ({
   name,
-  command: ['npx', 'tsx', `scripts/${name}.ts`, ...args],
+  command: ['node', `scripts/${name}.ts`, ...args],
   files: [],
 })
 /** Without files there are no shards, because Vitest would then run everything. */

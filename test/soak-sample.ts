@@ -35,5 +35,5 @@ function otherSoakFiles(): Part[] {
 }
 
 function mutantPart(name: string): Part {
-  return { name: `mutant ${name}`, command: ['npx', 'tsx', 'scripts/mutants.ts', '--only', name] }
+  return { name: `mutant ${name}`, command: ['node', 'scripts/mutants.ts', '--only', name] }
 }

@@ -14,13 +14,12 @@ concurrency:
 
 jobs:
   test:
-    name: ${{ matrix.part }} (Node.js ${{ matrix.node }})
+    name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 24, 26]
         part: [quick, check, integration, e2e, browser, sandbox, deploy]
     steps:
       - uses: actions/checkout@v4
@@ -30,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       # Ubuntu 24.04 denies user namespaces to bubblewrap and Chromium by default.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0

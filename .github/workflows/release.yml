@@ -46,8 +46,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          # Node.js 26 needs libatomic, and a published archive must run on a machine with nothing installed.
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm run archive
       - run: QUORATE_SOAK=1 npx vitest run test/e2e/package/archive.soak.test.ts
@@ -65,7 +64,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: ['20.19.0', 22, 24, 26]
+        node: ['26.15.0', 26]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -1,4 +1,4 @@
-/** Combines a live server, a copy, an SDK server and a remote server. Run `npx tsx examples/library/composition.ts`. */
+/** Combines a live server, a copy, an SDK server and a remote server. Run `node examples/library/composition.ts`. */
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
 import { createNode, defineServer, type WorkflowDefinition } from 'quorate'
 import { z } from 'zod'

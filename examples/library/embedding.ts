@@ -1,4 +1,4 @@
-/** Serves a node under /quorate of an application, with its own sign-in. Run `npx tsx examples/library/embedding.ts`. */
+/** Serves a node under /quorate of an application, with its own sign-in. Run `node examples/library/embedding.ts`. */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'

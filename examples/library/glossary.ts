@@ -1,5 +1,5 @@
 /**
- * A product glossary that outranks the SQL server. Run `npx tsx examples/library/glossary.ts`.
+ * A product glossary that outranks the SQL server. Run `node examples/library/glossary.ts`.
  * Set QUORATE_LLM_BASE_URL and QUORATE_LLM_MODEL to use a real model in place of the scripted one.
  */
 import { fileURLToPath } from 'node:url'

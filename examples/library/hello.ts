@@ -1,4 +1,4 @@
-/** One tool, served by a node. Run `npx tsx examples/library/hello.ts`, and stop it with Ctrl-C. */
+/** One tool, served by a node. Run `node examples/library/hello.ts`, and stop it with Ctrl-C. */
 import { createNode, defineServer } from 'quorate'
 import { z } from 'zod'
 

@@ -1,4 +1,4 @@
-/** Serves MCP from a route of an Express application. Run `npx tsx examples/library/in-express.ts`. */
+/** Serves MCP from a route of an Express application. Run `node examples/library/in-express.ts`. */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'

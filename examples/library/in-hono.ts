@@ -1,4 +1,4 @@
-/** Serves MCP from a route of a Hono application. Run `npx tsx examples/library/in-hono.ts`. */
+/** Serves MCP from a route of a Hono application. Run `node examples/library/in-hono.ts`. */
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { serve } from '@hono/node-server'

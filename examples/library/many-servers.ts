@@ -1,4 +1,4 @@
-/** Uses a command and a URL through a proxy, and then directly. Run `npx tsx examples/library/many-servers.ts`. */
+/** Uses a command and a URL through a proxy, and then directly. Run `node examples/library/many-servers.ts`. */
 import { connectServers, defineServer, proxy } from 'quorate'
 
 if (process.argv.includes('--child')) {

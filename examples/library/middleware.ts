@@ -1,4 +1,4 @@
-/** Logs every call and limits each client to two, then calls the server. Run `npx tsx examples/library/middleware.ts`. */
+/** Logs every call and limits each client to two, then calls the server. Run `node examples/library/middleware.ts`. */
 import { connectServers, defineServer, UserError } from 'quorate'
 import { z } from 'zod'
 

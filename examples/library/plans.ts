@@ -1,4 +1,4 @@
-/** Shows each user only the servers of their plan, with or without a session. Run `npx tsx examples/library/plans.ts`. */
+/** Shows each user only the servers of their plan, with or without a session. Run `node examples/library/plans.ts`. */
 import { createNode, FastMCP } from 'quorate'
 import { z } from 'zod'
 

@@ -1,4 +1,4 @@
-/** Gives one session further tools once it asks for them. Run `npx tsx examples/library/session-mount.ts`. */
+/** Gives one session further tools once it asks for them. Run `node examples/library/session-mount.ts`. */
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { InMemoryTransport } from '@modelcontextprotocol/sdk/inMemory.js'
 import { defineServer, UserError } from 'quorate'

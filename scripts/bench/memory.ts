@@ -1,7 +1,7 @@
 /**
  * A node's resident memory when it is idle, during light work, and after many writes. Needs Linux.
  *
- * The nodes run on the Node.js that runs this script; choose one with scripts/with-node.sh. They get the variables that
+ * The nodes run on the Node.js that runs this script. They get the variables that
  * the archive, the systemd unit and the image set, and their compiled code is stored, as after `quorate install`.
  */
 import { execFileSync } from 'node:child_process'

@@ -32,7 +32,7 @@ export async function bundleSimulator(entry: string): Promise<string> {
     bundle: true,
     format: 'esm',
     platform: 'node',
-    target: 'node20.19',
+    target: 'node26.15',
     external: ['level', 'classic-level', 'msgpackr', 'pino', 'ws', 'sql.js'],
     alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
     define: { 'import.meta.dirname': JSON.stringify(path.join(root, 'dist/shared')) },
@@ -52,12 +52,7 @@ export async function bundleSimulator(entry: string): Promise<string> {
  * V8's defaults suit a long-lived program with idle cores. A test process ends within minutes, and its time is spread
  * over thousands of functions, so optimizing them early and with inlining costs more CPU than it saves.
  */
-export const shortRunFlags = [
-  '--no-turbo-inlining',
-  '--single-threaded-gc',
-  // Later versions of V8 lack this flag.
-  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=500000'] : []),
-]
+export const shortRunFlags = ['--no-turbo-inlining', '--single-threaded-gc']
 
 /** Most objects of a simulated cluster die young, so it gets more memory for those. */
 export const simulatorFlags = [...shortRunFlags, '--max-semi-space-size=64']

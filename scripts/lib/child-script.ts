@@ -4,16 +4,15 @@ import { once } from 'node:events'
 import path from 'node:path'
 
 const listenMs = 10_000
-const loader = import.meta.resolve('tsx')
 
 /** For `mcpServers`: command and arguments that run the script in any working directory. */
 export function scriptCommand(name: string, ...args: string[]): { command: string; args: string[] } {
-  return { command: process.execPath, args: ['--import', loader, scriptPath(name), ...args] }
+  return { command: process.execPath, args: [scriptPath(name), ...args] }
 }
 
 /** The child exits with this process, because its message channel closes. */
 export function forkScript(name: string, ...args: string[]): ChildProcess {
-  return fork(scriptPath(name), args, { execArgv: ['--import', loader] })
+  return fork(scriptPath(name), args, { execArgv: [] })
 }
 
 /** Forks a server script, and waits until it reports that it is listening. */

@@ -6,7 +6,14 @@
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { loadWithCodeCache } from '../std/code-cache.ts'
+import { nodeVersionProblem } from '../std/node-version.ts'
 import type { runProcess } from './process.ts'
+
+const problem = nodeVersionProblem()
+if (problem !== null) {
+  console.error(`error: ${problem}`)
+  process.exit(1)
+}
 
 const [command, ...words] = process.argv.slice(2)
 // A reload must not kill a node that is still loading. With a listener, the signal waits for the event loop, and by

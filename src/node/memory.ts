@@ -76,6 +76,6 @@ function setAllowance({ isOldGenerous, isYoungGrowing }: HeapAllowance): void {
   // The percentage of a heap's headroom at which a full collection starts; 0 means all of it. V8 fixes the
   // headroom at each full collection, but reads this flag whenever the heap grows, so a change takes effect at once.
   setFlagUnlessGiven('incremental-marking-soft-trigger', isOldGenerous ? 0 : 12)
-  // With V8's default of 2, even light work doubles the young generation until it takes 32 MiB, or 128 on Node 24.
+  // With V8's default of 2, even light work doubles the young generation until it reaches its maximum.
   setFlagUnlessGiven('semi-space-growth-factor', isYoungGrowing ? 2 : 1)
 }

@@ -1,6 +1,6 @@
 /**
- * Runs an ASCII CommonJS bundle in `scriptWrapper` with V8's compiled code from an earlier run, which Node 20 offers
- * only for scripts. The cache lies beside the bundle, so whoever can replace it can replace the bundle too. A
+ * Runs an ASCII CommonJS bundle in `scriptWrapper` with V8's compiled code from an earlier run, which `node:vm`
+ * offers only for scripts. The cache lies beside the bundle, so whoever can replace it can replace the bundle too. A
  * process that cannot write there uses the cache that `quorate precompile` has left, if there is one.
  */
 import {

@@ -10,7 +10,7 @@ const main = path.resolve(import.meta.dirname, '../../src/cli/main.ts')
 type Running = { child: ChildProcess; out: { stdout: string; stderr: string; code: number | null } }
 
 function start(args: readonly string[]): Running {
-  const child = spawn(process.execPath, ['--import', 'tsx', main, 'stdio', ...args], { stdio: 'pipe' })
+  const child = spawn(process.execPath, [main, 'stdio', ...args], { stdio: 'pipe' })
   const out: Running['out'] = { stdout: '', stderr: '', code: null }
   child.stdout.on('data', (part: Buffer) => (out.stdout += part.toString()))
   child.stderr.on('data', (part: Buffer) => (out.stderr += part.toString()))

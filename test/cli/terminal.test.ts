@@ -19,7 +19,7 @@ it.runIf(hasScript).each([
   ['', redLabel],
   ['1', 'error: '],
 ])('labels an error on a real pty with NO_COLOR=%j', (NO_COLOR, label) => {
-  const command = `${shellWord(process.execPath)} --import tsx src/cli/main.ts kv get ''`
+  const command = `${shellWord(process.execPath)} src/cli/main.ts kv get ''`
   const { status, stdout } = spawnSync('script', ['-qec', command, '/dev/null'], {
     cwd: repositoryRoot,
     env: { PATH: process.env['PATH'], TERM: 'xterm', NO_COLOR, QUORATE_URL: url },

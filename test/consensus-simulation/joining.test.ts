@@ -3,7 +3,7 @@ import { drawJoiningPlan } from './autopilot-plan.ts'
 import { simulate } from './simulation.ts'
 import type { Outcome } from './simulation.ts'
 
-// To look into a seed that failed: node --import tsx scripts/simulate.ts --joins --seed 17.
+// To look into a seed that failed: node scripts/simulate.ts --joins --seed 17.
 const seeds = 120
 
 describe('simulated clusters with joining nodes and autopilot', () => {

@@ -7,7 +7,7 @@ for program in "${programs[@]}"; do
   command -v "$program" >/dev/null || { echo "$program is not in PATH; see docs/internals/testing.md" >&2; exit 1; }
 done
 # The releases are built before the network goes.
-[ "${QUORATE_SOAK:-}" != 1 ] || npx tsx -e "import('./scripts/lib/released-build.ts').then((each) => each.releasedBuild().then(() => each.releasedBuild(each.thirdRelease)))"
+[ "${QUORATE_SOAK:-}" != 1 ] || node -e "import('./scripts/lib/released-build.ts').then((each) => each.releasedBuild().then(() => each.releasedBuild(each.thirdRelease)))"
 namespaces=(--net)
 [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
 export QUORATE_OWN_NETWORK=1 KUBECONFIG=/dev/null

@@ -20,6 +20,6 @@ export async function buildPatched(dir: string, patches: readonly SourcePatch[])
     await writeFile(full, parts.join(replace))
   }
   const builder = path.join(repositoryRoot, 'scripts/build.ts')
-  await promisify(execFile)(process.execPath, ['--import', 'tsx', builder, dir], { cwd: repositoryRoot })
+  await promisify(execFile)(process.execPath, [builder, dir], { cwd: repositoryRoot })
   return path.join(dir, 'dist/cli/main.js')
 }

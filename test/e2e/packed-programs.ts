@@ -36,7 +36,7 @@ export async function compilePrograms(app: string): Promise<string> {
   writeFileSync(path.join(app, 'package.json'), JSON.stringify({ type: 'module' }))
   writeFileSync(
     path.join(app, 'tsconfig.json'),
-    JSON.stringify({ compilerOptions: { strict: true, module: 'nodenext', target: 'es2023' } }),
+    JSON.stringify({ compilerOptions: { strict: true, module: 'nodenext', target: 'esnext' } }),
   )
   return run(process.execPath, [inRepository('node_modules/typescript/bin/tsc')], { cwd: app }).then(
     () => '',

@@ -28,7 +28,6 @@ export type SuiteFindings = {
 }
 
 const packages = path.resolve(import.meta.dirname, '../../node_modules/@modelcontextprotocol')
-const shim = path.join(import.meta.dirname, 'glob-sync.mjs')
 const runMs = 100_000
 
 export const officialSuites: readonly OfficialSuite[] = [
@@ -93,7 +92,7 @@ async function collect(args: readonly string[], onOutput?: (output: string) => v
 
 /** Returns the suite's output. The exit code adds nothing to the findings. */
 function run(args: readonly string[], onOutput?: (output: string) => void): Promise<string> {
-  const child = spawn(process.execPath, ['--import', shim, ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
+  const child = spawn(process.execPath, [...args], { stdio: ['ignore', 'pipe', 'pipe'] })
   let output = ''
   child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
   child.stdout.on('data', () => onOutput?.(output))

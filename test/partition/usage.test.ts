@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 function run(line: string, env: object = {}) {
   const [script, ...args] = line.split(' ')
   const options = { encoding: 'utf8', env: { ...process.env, ...env } } as const
-  return spawnSync(process.execPath, ['--import', 'tsx', `scripts/${script}.ts`, ...args], options)
+  return spawnSync(process.execPath, [`scripts/${script}.ts`, ...args], options)
 }
 
 describe('a script', { timeout: 120_000 }, () => {

@@ -43,7 +43,7 @@ export async function startPrivateNetwork(dir: string, options: Options) {
     '--unshare-user --unshare-net --die-with-parent --uid 0 --gid 0 --cap-add ALL --dev-bind / /'.split(' '),
     ['--ro-bind', at('hosts', hosts), '/etc/hosts'],
     ['--ro-bind', at('resolv.conf', 'nameserver 127.0.0.1\n'), '/etc/resolv.conf'],
-    ['sh', '-c', setup, 'sh', process.execPath, '--import', 'tsx', import.meta.filename],
+    ['sh', '-c', setup, 'sh', process.execPath, import.meta.filename],
     [at('options.json', JSON.stringify({ options: { ...options, dir: path.join(dir, 'cluster') }, identity }))],
   ].flat()
   const child = spawn('bwrap', command, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] })

@@ -6,9 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 
 export type CpuTime = { readonly ownUs: number; readonly v8Us: number }
 
-/**
- * Node.js creates these right after its main thread: one scheduler and four workers. Node.js 20 gives them no names.
- */
+/** Node.js creates these right after its main thread: one scheduler and four workers. */
 const v8Threads = 5
 
 /** The sum over the processes' live threads. Needs Linux. */

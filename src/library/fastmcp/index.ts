@@ -2,6 +2,8 @@
  * `quorate/fastmcp`: the exports of the npm package fastmcp. `quorate` exports them too, except where it has its own
  * type of the same name.
  */
+import '../check-node-version.ts'
+
 export { FastMCPError, SessionError, UnexpectedStateError, UserError } from '../errors.ts'
 export type {
   CorsOptions,

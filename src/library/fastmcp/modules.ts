@@ -2,6 +2,7 @@
  * `fastmcp/auth`, `fastmcp/edge` and `fastmcp/openapi`. Many programs import them at the top and use them only in some
  * configurations, so the import succeeds. Using a part that Quorate lacks throws, and names what to use instead.
  */
+import '../check-node-version.ts'
 import { oauthProxyAdvice } from '../server/options.ts'
 
 export * from './access.ts'

@@ -7,7 +7,7 @@ export type MachineUse = { readonly cores: number; readonly bytes: number }
 export function machineLimits(): MachineUse {
   const quota = cpuQuota()
   return {
-    // Node.js ignores a CPU quota before 22.12, and rounds a fractional one since.
+    // Node.js rounds a fractional CPU quota.
     cores: quota < hostCores() ? quota : availableParallelism(),
     bytes: Math.min(totalmem(), process.constrainedMemory() || Infinity, ...memoryLimits().map(({ bytes }) => bytes)),
   }

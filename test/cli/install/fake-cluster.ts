@@ -32,7 +32,11 @@ export class FakeNode {
   job: Promise<void> = Promise.resolve()
   readonly said: string[] = []
 
-  constructor(readonly id: string) {}
+  readonly id: string
+
+  constructor(id: string) {
+    this.id = id
+  }
 }
 
 type Run = {

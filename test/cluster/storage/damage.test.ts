@@ -320,7 +320,7 @@ describe('a corrupt data directory', () => {
 /** Kills a writing process after it has acknowledged this many batches, and returns its last acknowledgement. */
 async function writeUntilKilled(dataDir: string, batches: number): Promise<{ index: number; term: number }> {
   const program = path.resolve(import.meta.dirname, '../../fixtures/log-store-process.ts')
-  const child = spawn(process.execPath, ['--import', 'tsx', program, dataDir, 'write'], {
+  const child = spawn(process.execPath, [program, dataDir, 'write'], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   const exit = once(child, 'exit')

@@ -420,7 +420,7 @@ type StoreProcess = { line(beginning: string): Promise<string>; end(): Promise<v
 
 /** A real second process with a store. `sh` is a wrapper script that ends in `exec`. */
 function startStoreProcess(sh: string, args: string[]): StoreProcess {
-  const child = spawn('sh', ['-c', sh, process.execPath, '--import', 'tsx', storeProcess, ...args], {
+  const child = spawn('sh', ['-c', sh, process.execPath, storeProcess, ...args], {
     stdio: ['pipe', 'pipe', 'pipe'],
   })
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()

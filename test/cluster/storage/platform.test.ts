@@ -61,7 +61,7 @@ it('opens a data directory whose parent can be searched but not read', async () 
     await records.open()
     await new SnapshotFileStore(process.argv[1]).open()
     await records.close()`
-  execFileSync(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', script, dataDir], {
+  execFileSync(process.execPath, ['--input-type=module', '-e', script, dataDir], {
     cwd: repositoryRoot,
   })
   expect((await readdir(dataDir)).toSorted()).toEqual(['raft', 'snapshots'])

@@ -123,7 +123,7 @@ function run(copy: string, check: Check): Promise<Failure | null> {
 }
 
 async function simulate(copy: string, options: readonly string[]): Promise<Failure | null> {
-  const command = ['--import', 'tsx', 'scripts/simulate.ts', '--json', '--lines', '0']
+  const command = ['scripts/simulate.ts', '--json', '--lines', '0']
   const { code, output } = await node(copy, [...command, ...options])
   const line = output.split('\n').findLast((each) => each.startsWith('{"played"'))
   if (line === undefined) throw new Error(`the simulation ended with ${code}:\n${output.slice(-2000)}`)
@@ -139,7 +139,7 @@ type TestResult = { readonly status: string; readonly fullName: string; readonly
 
 async function runTests(copy: string, file: string): Promise<Failure | null> {
   if (file.startsWith('test/e2e/')) {
-    const built = await node(copy, ['--import', 'tsx', 'scripts/build.ts'])
+    const built = await node(copy, ['scripts/build.ts'])
     if (built.code !== 0) throw new Error(`the build has failed:\n${built.output.slice(-2000)}`)
   }
   const command = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--reporter', 'json']

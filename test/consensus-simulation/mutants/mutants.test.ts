@@ -6,7 +6,7 @@ import { huntAll } from './hunt.ts'
 import { mutants } from './mutants.ts'
 
 // Runs the mutants that need only a few seeds, to show that the simulation can detect bugs. To run all: node --import
-// tsx scripts/mutants.ts.
+// node scripts/mutants.ts.
 const root = path.resolve(import.meta.dirname, '../../..')
 const easy = mutants.filter(({ within }) => typeof within === 'number' && within <= 50)
 

@@ -22,7 +22,7 @@ HOSTS_CGROUP=$cgroups$(sed -n 's/^0:://p' /proc/self/cgroup)/quorate-hosts-$$
 export HOSTS_WORK HOSTS_CGROUP
 trap 'rm -rf --one-file-system "$HOSTS_WORK"; find "$HOSTS_CGROUP" -depth -type d -exec rmdir {} +' EXIT
 mkdir "$HOSTS_CGROUP" || cannot 'it does not allow a new cgroup'
-npx tsx test/deploy/hosts/pack.ts
+node test/deploy/hosts/pack.ts
 
 export QUORATE_OWN_NETWORK=1 KUBECONFIG=/dev/null
 unshare "${namespaces[@]}" bash -ec '

@@ -6,7 +6,7 @@ import type { Summary } from '../../../scripts/partition/types.ts'
 import { waitFor } from '../../wait.ts'
 
 function startLive() {
-  const child = spawn(process.execPath, ['--import', 'tsx', 'scripts/partition.ts', '--live', '--json'])
+  const child = spawn(process.execPath, ['scripts/partition.ts', '--live', '--json'])
   onTestFinished(() => void child.kill())
   let printed = ''
   child.stderr.on('data', (chunk) => (printed += String(chunk)))

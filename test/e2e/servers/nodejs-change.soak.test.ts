@@ -1,6 +1,6 @@
 /**
- * A rolling change of Node.js, under a package whose install script compiles an addon for one ABI. Needs micromamba for
- * the other Node.js, and the distribution's `cc`, because the install's sandbox hides a compiler in /opt.
+ * A rolling change of the servers' Node.js, under a package whose install script compiles an addon for one ABI. Needs
+ * micromamba for the other Node.js, and the distribution's `cc`, because the install's sandbox hides a compiler in /opt.
  */
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
@@ -12,14 +12,13 @@ import { api } from '../server-api.ts'
 import { cluster, hasSandbox, publish, quorate, registry, run, running } from './package-bed.ts'
 import { scratch, token, usePackageCluster } from './package-bed.ts'
 
-const otherMajor = process.version.startsWith('v24.') ? '26' : '24'
 const ask = (expression: string): string =>
-  execFileSync('bash', ['scripts/with-node.sh', otherMajor, 'node', '-p', expression], {
+  execFileSync('bash', ['scripts/with-node.sh', '24', 'node', '-p', expression], {
     cwd: repositoryRoot,
     encoding: 'utf8',
   }).trim()
 
-/** Holds the folder of the Node.js with which a node starts next. */
+/** Holds the folder of the Node.js that a node finds in PATH at its next start. */
 const choice = path.join(scratch, 'nodejs')
 const choose = (program: string) => writeFileSync(choice, path.dirname(program))
 
@@ -27,7 +26,7 @@ usePackageCluster(() => {
   choose(process.execPath)
   return {
     config: { registry: { allowCommands: hasSandbox ? 'sandboxed' : true } },
-    wrapper: ['sh', '-c', 'PATH=$(cat "$0"):$PATH; shift; exec node "$@"', choice],
+    wrapper: ['sh', '-c', 'PATH=$(cat "$0"):$PATH; exec "$@"', choice],
   }
 })
 

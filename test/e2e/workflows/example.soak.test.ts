@@ -18,7 +18,7 @@ beforeEach(() => {
 })
 
 async function runExample(flags, status) {
-  const args = ['--import', 'tsx', 'scripts/example.ts', '--dir', dir, ...flags]
+  const args = ['scripts/example.ts', '--dir', dir, ...flags]
   const output = await promisify(execFile)(process.execPath, args, {
     timeout: flags.includes('--large') ? 880_000 : 170_000,
   })
@@ -64,7 +64,7 @@ it.each(['--fail-deploy', '--fail-deploy --kill-node'])(
 
 it('has one effect per idempotency key, even if the receipt is lost', async () => {
   const client = new Client({ name: 'test', version: '1' })
-  const args = ['--import', 'tsx', 'examples/pipeline/servers/security.ts']
+  const args = ['examples/pipeline/servers/security.ts']
   await client.connect(new StdioClientTransport({ command: process.execPath, args, env: { PIPELINE_WORKSPACE: dir } }))
   onTestFinished(() => client.close())
   const authorize = (key) =>

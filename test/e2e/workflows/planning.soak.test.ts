@@ -22,7 +22,7 @@ const example = ([name, tools]) => [
   name,
   {
     command: process.execPath,
-    args: ['--import', import.meta.resolve('tsx'), path.resolve(`examples/pipeline/servers/${name}.ts`)],
+    args: [path.resolve(`examples/pipeline/servers/${name}.ts`)],
     env: { PIPELINE_WORKSPACE: path.join(dir, name), PIPELINE_ENDPOINT: 'unused' },
     placement: { replicas: 1 },
     tools: Object.fromEntries(

@@ -45,7 +45,7 @@ it.runIf(spawnSync('python3', ['-c', 'import pty']).status === 0)(
     const onTerminal = `import pty, subprocess, sys
 unread, terminal = pty.openpty()
 sys.exit(subprocess.call(sys.argv[1:], stdout=terminal, stderr=terminal, timeout=50))`
-    const writer = [process.execPath, '--import', 'tsx', 'test/fixtures/unread-terminal.ts']
+    const writer = [process.execPath, 'test/fixtures/unread-terminal.ts']
     expect(spawnSync('python3', ['-c', onTerminal, ...writer]).status).toBe(0)
   },
   60_000,

@@ -1,6 +1,6 @@
 /**
  * A node that the test kills. It runs the fixture in the second argument with the data directory in the first, prints
- * the result of the `pids` tool as one line, and waits. processes.test.ts starts it through tsx.
+ * the result of the `pids` tool as one line, and waits. processes.test.ts starts it.
  */
 import { startUpstreams, stdioServer, resultOf } from '../upstreams-under-test.ts'
 

@@ -37,11 +37,9 @@ const nextTurn = (): Promise<void> =>
 
 /** Runs `parent-process.mjs` until it has printed the pids, then kills only that process. */
 async function leaveBehind(fixture: string): Promise<Pids> {
-  const parent = spawn(
-    process.execPath,
-    ['--import', 'tsx', path.join(import.meta.dirname, 'parent-process.mjs'), dataDir, fixture],
-    { stdio: ['ignore', 'pipe', 'inherit'] },
-  )
+  const parent = spawn(process.execPath, [path.join(import.meta.dirname, 'parent-process.mjs'), dataDir, fixture], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
   const exited = new Promise((resolve) => {
     parent.once('exit', resolve)
   })
@@ -218,7 +216,7 @@ it('a group counts as alive when the open-file limit prevents checking it', asyn
     import { isGroupAlive } from '${path.resolve(import.meta.dirname, '../../../../src/process/child/process-group.ts')}'
     try { for (;;) openSync('/dev/null', 'r') } catch (error) { if (error.code !== 'EMFILE') throw error }
     writeSync(1, String(isGroupAlive(process.pid)))`
-  const node = [process.execPath, '--import', 'tsx', '--input-type=module', '-e', script]
+  const node = [process.execPath, '--input-type=module', '-e', script]
   const leader = spawn('sh', ['-c', 'ulimit -n 128 && exec "$@"', 'sh', ...node], { detached: true })
   let output = ''
   leader.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
