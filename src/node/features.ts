@@ -24,7 +24,8 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   startUpgrades,
   startSecretRotation,
   startAuthority,
-  (parts) => wireOperations(parts, wireGroups(parts)),
+  wireGroups,
+  wireOperations,
   (parts) => wireInbox(parts, wireWorkflows(parts)),
   wireQueries,
 ]

@@ -26,7 +26,6 @@ import { downSinceOf, healthFacts } from './observability/health.ts'
 import { StrayWatch } from '../features/servers/management/stray-watch.ts'
 import { healthVerdict } from '../features/observability/status/core/verdict.ts'
 import { shareLastRequests } from '../features/clients/sessions/last-requests.ts'
-import { levelOf } from '../model/cluster/feature-level.ts'
 import { dataWarningParts, serverViewParts } from './servers/servers.ts'
 import { wireMetrics } from './observability/metrics.ts'
 
@@ -71,11 +70,10 @@ export function wireOperations(
     | 'policies'
     | 'settings'
   >,
-  groupWarnings: () => string[],
 ): void {
   const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
   const alerts = startAlerts(parts)
-  const views = nodeStatus(parts, () => [...alerts.warnings, ...(isLevelSettled(parts) ? groupWarnings() : [])])
+  const views = nodeStatus(parts, () => alerts.warnings)
   const tokens = new OperatorTokens({
     cluster,
     get secret() {
@@ -113,10 +111,7 @@ export function wireOperations(
   const lastRequests = shareLastRequests({
     rpc: parts.peers.rpc,
     here: parts.sessions.requestedAt,
-    peers: () =>
-      cluster.state.featureLevel >= levelOf.lastRequests
-        ? cluster.state.members().flatMap((member) => (member.node === node ? [] : member.node))
-        : [],
+    peers: () => cluster.state.members().flatMap((member) => (member.node === node ? [] : member.node)),
   })
   handleSessions(operations, parts.sessions, lastRequests)
   handleKv(operations, new KvStore(cluster, parts.storedLimits))
@@ -179,9 +174,8 @@ function nodeStatus(
       }),
       ...auditWarnings(members(), stateOf),
       ...issuerWarnings(parts.access.policies.current, members().filter(isPresent), stateOf),
-      ...(isLevelSettled(parts)
-        ? [consensus.levels, parts.access.policies, parts.policies, parts.settings].flatMap((each) => each.warnings())
-        : []),
+      ...(isLevelSettled(parts) ? consensus.levels.warnings() : []),
+      ...[parts.access.policies, parts.policies, parts.settings].flatMap((each) => each.warnings()),
     ],
     reachable: (other) => peers.reachable(other),
     linkedGeneration: (other) => peers.linked().find((hello) => hello.node === other)?.generation,

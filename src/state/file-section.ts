@@ -32,11 +32,6 @@ export abstract class FileSection<InForce> {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Puts into force what waited for the level. */
-  levelRaised(): void {
-    if (this.dependsOnLevel()) this.changed()
-  }
-
   /** Called once the settings of a lost file are safe. */
   release(): void {
     this.isHeld = false
@@ -47,9 +42,6 @@ export abstract class FileSection<InForce> {
   abstract replicate(members: readonly NodeId[]): Promise<void>
 
   protected abstract merge(): InForce
-
-  /** Whether this node's section has a setting that a lower feature level holds back. */
-  protected abstract dependsOnLevel(): boolean
 
   protected changed(): void {
     this.merged = null

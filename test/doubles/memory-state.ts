@@ -1,3 +1,4 @@
+import { lowestFeatureLevel } from '../../src/model/cluster/feature-level.ts'
 import { ClusterSecret } from '../../src/net/identity/secret.ts'
 import { featureLevelState } from '../../src/state/machine/feature-level.ts'
 import { keyringState } from '../../src/state/machine/keyring.ts'
@@ -30,7 +31,12 @@ export function memoryState<Module extends StateModule>(module: Module, { now = 
     state,
     store: state.modules,
     requireLevel: () => Promise.resolve(),
-    propose: (proposal) => Promise.resolve().then(() => commit(proposal)),
+    async propose(proposal) {
+      await Promise.resolve()
+      // As the level gate of a node does.
+      if (state.featureLevel < lowestFeatureLevel) commit(envelope(featureLevelState, 'raise', lowestFeatureLevel))
+      return commit(proposal)
+    },
     patienceMs: (leastMs) => leastMs,
     barrier: () => Promise.resolve(),
     watch(listener) {

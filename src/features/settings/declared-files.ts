@@ -8,7 +8,6 @@ import type { PolicyConfig } from '../../config/sections/policies.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isLostFile, withLostFiles } from '../../model/cluster/settings.ts'
 import type { Sealer } from '../../state/sealer.ts'
-import { commandFor } from '../security/access/core/extended-keys.ts'
 import { loginContext, withoutAudienceClaim, type PolicyStore } from '../security/access/policy-store.ts'
 import type { Declaration } from '../security/access/state.ts'
 import type { DeclaredPolicies } from '../security/policies/declared-policies.ts'
@@ -60,7 +59,7 @@ export function authFiles(store: PolicyStore, sealer: Pick<Sealer, 'open'>): Dec
         staleMaxMs: part('staleMaxMs'),
         authorizationServer: part('authorizationServer'),
       } as Declaration
-      return state.propose(commandFor(declaration), { node: file, declaration })
+      return state.propose('declare', { node: file, declaration })
     },
     endEarlier: async () => undefined,
   }

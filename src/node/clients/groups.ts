@@ -5,14 +5,13 @@ import { wireFileSection } from '../cluster/file-sections.ts'
 import type { Parts } from '../parts.ts'
 
 /**
- * Puts the definitions of groups into the catalog, and replicates those of this node's file. Returns the source of its
- * warnings.
+ * Puts the definitions of groups into the catalog, and replicates those of this node's file.
  */
 export function wireGroups(
   parts: Parts<
     'catalog' | 'catchUp' | 'cluster' | 'consensus' | 'events' | 'operations' | 'reloader' | 'storedCredentials'
   >,
-): () => string[] {
+): void {
   const { node, config, catalog, events } = parts
   const show = (): void =>
     catalog.setGroups(new Map([...store.current].map(([name, { definition }]) => [name, definition])))
@@ -24,5 +23,4 @@ export function wireGroups(
   wireFileSection(parts, 'groups', store)
   handleGroups(parts.operations, store, (caller) => parts.storedCredentials.listings.catalogOf(caller))
   show()
-  return () => store.warnings()
 }

@@ -25,10 +25,6 @@ export function wireFileSection<Key extends 'auth' | 'groups' | 'policies'>(
   stops.add(`${key}-section`, () => loop.stop())
   section.onChanged(() => loop.trigger())
   consensus.onNews(() => loop.trigger(hasReplicated ? recheckMs : 0))
-  consensus.levels.onRaised(() => {
-    section.levelRaised()
-    loop.trigger()
-  })
   reloader.handle([key], (config) => () => {
     section.reload(config[key])
     loop.runNow()

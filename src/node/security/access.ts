@@ -150,7 +150,7 @@ function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers'
     isEnabled: () => access.isEnabled || parts.policies.declared.current.length > 0,
     isDialing: () => peers.isDialing(),
     awaitsLinks: () => peers.awaitedLinks().length > 0,
-    peers: () => peers.linked(),
+    peers: () => peers.linked().map(({ node }) => node),
     leader: () => consensus.status().raft?.leader ?? null,
     rpc: peers.rpc,
     clock,

@@ -5,7 +5,6 @@ import { approvalsState } from '../../features/security/approvals/state.ts'
 import { awaitedApprovals } from '../../features/security/approvals/waiters.ts'
 import type { WorkflowServices } from '../../features/workflows/service/index.ts'
 import { forwardedPairs } from '../../model/identity/caller-headers.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { isSecretName } from '../../model/secrets.ts'
 import { memberIds } from '../observability/history.ts'
 import type { Parts } from '../parts.ts'
@@ -47,11 +46,10 @@ export function wireInbox(parts: InboxParts, loadWorkflows: () => Promise<Workfl
 
 /** A node that is out of reach has no callers that could get an outcome. */
 async function askAwaited(parts: InboxParts): Promise<AwaitedCalls> {
-  const { node, cluster, peers } = parts
+  const { node, peers } = parts
   const reachable = memberIds(parts).filter((member) => member === node || peers.reachable(member))
-  const asked = cluster.state.featureLevel >= levelOf.callerIdentity ? reachable : [node]
   const answers = await Promise.all(
-    asked.map((member) =>
+    reachable.map((member) =>
       peers.rpc.request(member, awaitedApprovals, null, { timeoutMs: askTimeoutMs }).catch(() => null),
     ),
   )

@@ -5,7 +5,6 @@
 import { splitSecrets } from '../../features/workflows/definition/secret-inputs.ts'
 import type { Call } from '../../mcp/calls/call.ts'
 import { parseObject } from '../../mcp/protocol/json-rpc.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { redacted } from '../../model/secrets.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Parts } from '../parts.ts'
@@ -21,14 +20,8 @@ export type SecretArguments = {
   readonly withoutDeclared: (subject: ToolCall, given: unknown) => unknown
 }
 
-export function secretArgumentsOf({
-  cluster,
-  storedCredentials,
-}: Parts<'cluster' | 'storedCredentials'>): SecretArguments {
-  // Below level 3, a run does not record whether it has secret inputs.
-  const hasRunSecrets = ({ context }: Call): boolean =>
-    context?.hasRunSecrets === true ||
-    (context?.workflow !== undefined && cluster.state.featureLevel < levelOf.secretInputs)
+export function secretArgumentsOf({ storedCredentials }: Parts<'storedCredentials'>): SecretArguments {
+  const hasRunSecrets = ({ context }: Call): boolean => context?.hasRunSecrets === true
   const definitionOf = ({ call, tool }: ToolCall): string =>
     storedCredentials.listings
       .catalogOf(call.context)

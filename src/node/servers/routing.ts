@@ -156,7 +156,6 @@ export function wireRouting(
     policyOf: servers.policyOf,
     sessions,
     principals,
-    featureLevel: () => cluster.state.featureLevel,
     rpc: peers.rpc,
     upstreams: servers.upstreams,
     calls,

@@ -1,6 +1,6 @@
 /**
  * Held calls while nodes crash and are cut off, and proposals are lost or late. Clients cancel, time out and
- * disconnect, keys are replaced, policies change and the feature level rises. `TEST_SEED=N` replays a seed.
+ * disconnect, keys are replaced and policies change. `TEST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
 import { unmetRequirements } from '../../../src/features/security/approvals/core/approval.ts'
@@ -136,12 +136,10 @@ class Bank {
       const isKeyed = random.below(2) === 0
       const _meta = isKeyed ? { 'quorate/idempotencyKey': `${name}/${count}` } : undefined
       const params = { name: 'pay__refund', arguments: { name, count, isKeyed }, _meta }
-      // Below feature level 4, an idempotency key has one answer for all keys and tenants of a name.
-      const onlyKey = isKeyed && this.parts().cluster.state.featureLevel < 4 ? this.keys.get(name) : null
       for (let tries = 1 + random.below(4); tries > 0; tries -= 1) {
         // A retry may come with a new key of the same name, or for another tenant.
-        const tenant = onlyKey === null && random.below(5) === 0 ? 'b' : 'a'
-        await this.#request(params, onlyKey ?? this.keys.get(name), { 'x-tenant': tenant })
+        const tenant = random.below(5) === 0 ? 'b' : 'a'
+        await this.#request(params, this.keys.get(name), { 'x-tenant': tenant })
         await time.sleep(random.below(300))
       }
     }
@@ -235,8 +233,6 @@ async function underFaults(cluster, seed) {
       bank.disturbedAt.set(machine, time.elapsed)
       await machine.start()
     } else if (bank.chance(repair === null ? 8 : 25)) toggleCut(machine)
-    if (second >= seed % 40 && bank.parts().cluster.state.featureLevel < 4)
-      void cluster.send(adminKey, 'POST /upgrade/finalize', {})
     if (bank.policy !== null && bank.chance(12))
       changes.push(
         bank.changePolicy(random.pick(Object.keys(addedPolicies).filter((each) => each !== bank.policy.added))),
@@ -293,7 +289,7 @@ const seen = new Set()
 it.each(seeds)(
   'runs an approved call at most once, no other call at all, and reports what happened (seed %i)',
   (seed) =>
-    simulate({ seed, config: { policies: [holding], cluster: { featureLevelMax: 3 } } }, async (cluster) => {
+    simulate({ seed, config: { policies: [holding] } }, async (cluster) => {
       const bank = await underFaults(cluster, seed)
       expect([...violationsOf(bank)]).toEqual([])
       for (const { status, decisions } of bank.approvals.values())

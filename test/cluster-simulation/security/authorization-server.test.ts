@@ -25,14 +25,9 @@ it('lets two windows share a login, and ends it when a token returns long after'
     expect(await isAccepted(cluster, both[0])).toBe(false)
   }))
 
-it('offers no client documents if told so, once every node understands that', () =>
-  simulate({ nodes: 1, config: configOf({ clientDocuments: false }, { featureLevelMax: 4 }) }, async (cluster) => {
-    expect((await metadataOf(cluster)).client_id_metadata_document_supported).toBe(true)
-    expect(cluster.machines[0].parts.access.policies.warnings().join()).toContain(
-      'clientDocuments needs feature level 5',
-    )
-    await cluster.admin('POST /upgrade/finalize', {})
-    await cluster.waitFor('the setting', async () => !(await metadataOf(cluster)).client_id_metadata_document_supported)
+it('offers no client documents if told so', () =>
+  simulate({ nodes: 1, config: configOf({ clientDocuments: false }) }, async (cluster) => {
+    expect((await metadataOf(cluster)).client_id_metadata_document_supported).toBeFalsy()
     expect(await metadataOf(cluster, 'openid-configuration')).toMatchObject(await metadataOf(cluster))
     expect((await authorize(cluster, 'https://127.0.0.1:1/client.json')).text).toContain(
       'accepts no URL as a client ID',

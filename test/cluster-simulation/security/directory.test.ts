@@ -1,7 +1,7 @@
 /** The list of people, their roles and their names. */
 import { describe, expect, it, vi } from 'vitest'
 import { adminKey, isolate, peopleState } from '../world/cluster.ts'
-import { apiKeys, jwt, note, play, tokenFor } from './company.ts'
+import { jwt, note, play, tokenFor } from './company.ts'
 
 vi.setConfig({ testTimeout: 300_000 })
 
@@ -201,18 +201,4 @@ describe('roleMap', () => {
       expect((await cluster.send(ann, 'PATCH /keys/ann', { roles: ['client'] })).text).toContain('last admin')
       expect((await cluster.send(ann, 'DELETE /keys/ann')).text).toContain('last admin')
     }))
-
-  it('gives only the default roles below its level, in a form that an older node obeys', () =>
-    play(
-      { auth: { apiKeys, jwt: { ...jwt, defaultRoles: ['viewer'] } }, config: { cluster: { featureLevelMax: 5 } } },
-      async (cluster) => {
-        expect(await rolesOf(cluster, tokenFor('a', ['platform', 'admin']))).toEqual(['viewer'])
-        const [{ declaration }] = cluster.machines[0].parts.access.policies.state.tables.declarations.values()
-        expect(declaration.jwt).not.toHaveProperty('roleMap')
-        expect(declaration.jwt.rolesClaim).not.toBe('groups')
-        await cluster.waitFor('the warning', async () => (await warningsOf(cluster)).includes('auth.jwt.roleMap needs'))
-        expect((await cluster.admin('GET /people')).people).toHaveLength(2)
-        expect((await cluster.send(adminKey, 'DELETE /people/jwt:a')).body.error.code).toBe('upgrade-required')
-      },
-    ))
 })

@@ -21,17 +21,14 @@ async function sessionsSoon(cluster): Promise<string[]> {
   return cluster.machines[0].parts.sessions.all().map(({ id }) => id)
 }
 
-it.each([{}, { featureLevelMax: 4 }])(
-  "closes a revoked key's sessions, and not those of its successor, with %o",
-  (level) =>
-    simulate({ config: { cluster: level } }, async (cluster) => {
-      await hire(cluster, 'ada')
-      const other = await hire(cluster, 'bob')
-      await cluster.admin('DELETE /keys/ada')
-      const successor = await hire(cluster, 'ada')
-      expect(await sessionsSoon(cluster)).toEqual([other, successor])
-    }),
-)
+it("closes a revoked key's sessions, and not those of its successor", () =>
+  simulate({}, async (cluster) => {
+    await hire(cluster, 'ada')
+    const other = await hire(cluster, 'bob')
+    await cluster.admin('DELETE /keys/ada')
+    const successor = await hire(cluster, 'ada')
+    expect(await sessionsSoon(cluster)).toEqual([other, successor])
+  }))
 
 it('closes the sessions of a key that expires, and keeps those of one that is rotated', () =>
   simulate({ nodes: 1 }, async (cluster) => {

@@ -169,21 +169,6 @@ it('lists a stored setting, also after another admin has changed its section', (
     expect(textsOf((await remedy()).stays)).toContain('1 stored setting (auth.roles)')
   }))
 
-it('below level 6, ends all but join tokens, and names what has no recorded author', () =>
-  play({ cluster: { featureLevelMax: 5 } }, async ({ cluster, ada }) => {
-    await cluster.must(ada, 'PUT /groups/front', { include: ['desk__*'] })
-    const leaked = await leavePending(cluster, ada, 'leaked')
-    const { unattributed, warnings } = await cluster.admin('POST /keys/ada/rotate', { endGrants: true })
-    expect([kindsOf(unattributed), warnings]).toEqual([
-      ['join-tokens', 'groups', 'other'],
-      [expect.stringContaining('level 6')],
-    ])
-    await cluster.time.sleep(5000)
-    expect(await leaked()).toEqual(['join-tokens'])
-    const { key } = await cluster.admin('POST /keys', { name: 'bob', roles: ['client'] })
-    expect((await cluster.must(key, 'POST /keys/bob/rotate', { endGrants: true })).unattributed).toEqual([])
-  }))
-
 it("keeps a link ended when a new key gets its inviter's name", () =>
   play({}, async ({ cluster }) => {
     const { key } = await cluster.admin('POST /keys', { name: 'brief', roles: ['admin'], expiresInMs: 5000 })

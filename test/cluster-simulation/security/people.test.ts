@@ -221,18 +221,3 @@ it('a new key says what its name takes over, and a fresh one gets none of it', (
     expect(await successor((fields) => invited({ ...fields, fresh: false }))).toEqual([left, 200])
     expect(await successor((fields) => cluster.admin('POST /keys', fields))).toEqual([left, 200])
   }))
-
-it('invitations, rotations and fresh keys wait for their feature level, and the last admin is safe before it', () =>
-  simulate({ nodes: 1, config: { ...config, cluster: { featureLevelMax: 4 } } }, async (cluster) => {
-    const old = await keyFor(cluster, 'ada')
-    const fields = { name: 'bob', roles: ['client'] }
-    for (const [route, body] of [
-      ['POST /invitations', fields],
-      ['POST /keys', { ...fields, fresh: true }],
-      ['POST /keys/ada/rotate', {}],
-    ])
-      expect((await cluster.send(adminKey, route, body)).body.error.code).toBe('upgrade-required')
-    expect((await cluster.send(adminKey, 'DELETE /keys/admin')).status).toBe(409)
-    await cluster.admin('POST /upgrade/finalize', {})
-    expect(await principalOf(cluster, (await cluster.must(old, 'POST /keys/ada/rotate', {})).key)).toBe('key:ada')
-  }))

@@ -10,11 +10,10 @@ async function add(cluster, name, entry = {}) {
   return cluster.serverWhen(name, ({ isServing }) => isServing)
 }
 
-it('needs feature level 10 for the key, and stores no default', () =>
-  simulate({ nodes: 1, scripts, config: { cluster: { featureLevelMax: 9 } } }, async (cluster) => {
+it('stores no default for the key', () =>
+  simulate({ nodes: 1, scripts }, async (cluster) => {
     expect((await add(cluster, 's')).definition).toEqual({ command: 'notes' })
     expect(cluster.machines[0].parts.servers.policyOf('s')).not.toHaveProperty('roots')
-    await expect(cluster.admin('PATCH /servers/s', { roots: 'client' })).rejects.toThrow(/roots.*feature level 10/)
   }))
 
 it('leaves the roots of a server with secrets to an admin, and refuses a relative path', () =>

@@ -44,11 +44,6 @@ it('renews with the credential, and exports only names', () =>
     expect((await cluster.admin('PUT /servers/erp', { entry: exported.entry })).action).toBe('none')
   }))
 
-it('waits until every node knows the key', () =>
-  withCredentials({ cluster: { featureLevelMax: 5 } }, async (_, refusal) => {
-    expect(await refusal(adminKey, 'POST /servers', { name: 'erp', ...entry })).toMatch(/tls.*level 6/)
-  }))
-
 it('raises an alert for a client certificate with two days left, until it is renewed', async () => {
   const issuedAt = async (time) => (await (await createAuthority('test', time)).issue('client', ['client'])).cert
   let now

@@ -1,6 +1,5 @@
 /** `auth.jwt.subjectClaim`: who a token's user is, and what a change of the claim passes on. */
 import { expect, it } from 'vitest'
-import { adminKey } from '../world/cluster.ts'
 import { jwt, note, play, tokenFor } from './company.ts'
 
 const byOid = { ...jwt, subjectClaim: 'oid' }
@@ -114,12 +113,4 @@ it('lets nobody approve her own call under her new id', () =>
     expect((await cluster.send(ada, `POST ${earlier}/approve`, {})).text).toContain('auth.jwt.subjectClaim')
     await cluster.admin(`POST ${earlier}/approve`, {})
     await cluster.must(bob, `POST ${await hold('later')}/approve`, {})
-  }))
-
-it('is neither stored nor replicated below its level, and then admits nobody', () =>
-  play({ auth: { jwt: byOid }, config: { cluster: { featureLevelMax: 6 } } }, async (cluster) => {
-    expect((await whoIs(cluster, tokenFor('a', ['staff'], { oid: 'b' }))).status).toBe(401)
-    const [{ declaration }] = cluster.machines[0].parts.access.policies.state.tables.declarations.values()
-    expect(declaration.jwt).not.toHaveProperty('subjectClaim')
-    expect((await cluster.send(adminKey, 'PUT /settings/auth.jwt', byOid)).body.error.code).toBe('upgrade-required')
   }))

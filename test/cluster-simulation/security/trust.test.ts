@@ -107,36 +107,21 @@ it('keeps the name of a protected server from the operator who removed it', () =
     expect(await verdict('POST /servers', own)).toBe('accepted')
   }))
 
-it('leaves the removal of a protected server to an admin below feature level 5', () =>
-  play(
-    async ({ verdict }) => {
-      expect(await verdict('DELETE /servers/vault')).toMatch(/^403 .*disable it, or ask an admin/)
-      expect(await verdict('PATCH /servers/vault', { disabled: true })).toBe('accepted')
-      expect(await verdict('DELETE /servers/spare')).toBe('accepted')
-    },
-    { cluster: { featureLevelMax: 4 } },
-  ))
-
-it.each([5, 4])('gives new code only the uploads of its author, at feature level %i', (featureLevelMax) =>
-  play(
-    async ({ uploads, upload, verdict }) => {
-      const mine = { name: 'mine', command: 'chosen' }
-      const refused = /^403 .*another principal sent/
-      expect(await verdict('POST /servers', { ...mine, package: uploads.admins })).toMatch(refused)
-      expect(await verdict('PATCH /servers/sent', { command: 'chosen' })).toMatch(refused)
-      expect(await verdict('PATCH /servers/sent', { timeoutMs: 5000 })).toBe('accepted')
-      expect(await verdict('POST /servers', { ...mine, package: uploads.own })).toBe('accepted')
-      expect(await verdict('PATCH /servers/mine', { args: ['again'] })).toBe('accepted')
-      expect(await verdict('PATCH /servers/sent', { command: 'chosen', package: uploads.own })).toMatch(refused)
-      if (featureLevelMax === 4) return
-      const known = { name: 'known', command: 'chosen', package: await upload('admin', 'known') }
-      expect(await verdict('POST /servers', known)).toMatch(refused)
-      await upload('ops', 'known')
-      expect(await verdict('POST /servers', known)).toBe('accepted')
-    },
-    { cluster: { featureLevelMax } },
-  ),
-)
+it('gives new code only the uploads of its author', () =>
+  play(async ({ uploads, upload, verdict }) => {
+    const mine = { name: 'mine', command: 'chosen' }
+    const refused = /^403 .*another principal sent/
+    expect(await verdict('POST /servers', { ...mine, package: uploads.admins })).toMatch(refused)
+    expect(await verdict('PATCH /servers/sent', { command: 'chosen' })).toMatch(refused)
+    expect(await verdict('PATCH /servers/sent', { timeoutMs: 5000 })).toBe('accepted')
+    expect(await verdict('POST /servers', { ...mine, package: uploads.own })).toBe('accepted')
+    expect(await verdict('PATCH /servers/mine', { args: ['again'] })).toBe('accepted')
+    expect(await verdict('PATCH /servers/sent', { command: 'chosen', package: uploads.own })).toMatch(refused)
+    const known = { name: 'known', command: 'chosen', package: await upload('admin', 'known') }
+    expect(await verdict('POST /servers', known)).toMatch(refused)
+    await upload('ops', 'known')
+    expect(await verdict('POST /servers', known)).toBe('accepted')
+  }))
 
 it.each(seeds)("shows an operator's code nothing of others, with seed %i", (seed) =>
   play(

@@ -1,7 +1,6 @@
 import { expect, it } from 'vitest'
 import { masked } from '../../../src/config/secret-keys.ts'
-import { assertionsKey, checkAssertions, declaredAssertions } from '../../../src/config/sections/assertions.ts'
-import { commandFor, declarationAt } from '../../../src/features/security/access/core/extended-keys.ts'
+import { assertionsKey, checkAssertions } from '../../../src/config/sections/assertions.ts'
 import { authorizationState, grantsPerOwnerMax } from '../../../src/features/security/authorization-server/state.ts'
 import { redacted } from '../../../src/model/secrets.ts'
 import { memoryState } from '../../doubles/memory-state.ts'
@@ -12,16 +11,6 @@ it("hides clients' secrets where the configuration is shown", () => {
     clients: [{ id: 'agent', secret: redacted }],
     roles: ['client'],
   })
-})
-
-it('declares no assertions to older nodes, and keeps the other settings', () => {
-  const authorizationServer = { refreshGraceMs: 0, assertions: { clients: ['agent'], roles: [] } }
-  const declaration = { enablesAuthentication: true, keys: [], jwt: null, roles: {}, authorizationServer }
-  expect(declarationAt(5, declaration).authorizationServer).toEqual({ refreshGraceMs: 0 })
-  expect([5, 6].map((level) => commandFor(declarationAt(level, declaration)))).toEqual([
-    'declareRefreshGrace',
-    'declareMapped',
-  ])
 })
 
 it("frees capacity among a user's grants from assertions, and keeps one that she has consented to", async () => {
@@ -50,17 +39,4 @@ it.each([
   const problems = []
   checkAssertions(assertionsKey.parse({ clients: [agent], ...written }), { reject: (_, text) => problems.push(text) })
   expect(problems).toEqual([expect.stringContaining(message)])
-})
-
-it.each([
-  { issuer },
-  { subjectClaim: 'oid' },
-  { scopes: {} },
-  { clients: [{ id: 'agent', public: true }] },
-  { clients: [{ id: 'agent', jwksUrl: issuer }] },
-])('declares no assertions with %j to a node that would ignore it', (written) => {
-  const assertions = declaredAssertions(assertionsKey.parse({ clients: [agent], ...written }))
-  const declaration = { keys: [], jwt: null, roles: {}, authorizationServer: { assertions } }
-  expect(declarationAt(6, declaration).authorizationServer).toEqual({})
-  expect(commandFor(declarationAt(7, declaration))).toBe('declareSubjects')
 })

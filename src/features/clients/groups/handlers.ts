@@ -1,13 +1,11 @@
 /** Handles the operations on groups. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { definedGroupsMax } from '../../../model/server/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { groupApply, groupDelete, groupList, groupShow } from './operations.ts'
-import { hasDefaults } from './state.ts'
 import type { GroupStore } from './store.ts'
 import { groupSummary, groupView } from './views.ts'
 
@@ -33,9 +31,7 @@ export function handleGroups(
     const { definition, warnings } = await parseGroup(name, text)
     await state.barrier(timeoutMs)
     if (store.current.get(name)?.source === 'file') throw inFile(name)
-    if (hasDefaults(definition)) await state.requireLevel(levelOf.groupDefaults, `group ${name}: defaults`, timeoutMs)
-    const command = hasDefaults(definition) ? 'registerWithDefaults' : 'register'
-    const result = await state.propose(command, { name, definition, ifRevision }, { timeoutMs })
+    const result = await state.propose('register', { name, definition, ifRevision }, { timeoutMs })
     if (result === 'in-file') throw inFile(name)
     if (result === 'changed')
       throw new OperatingError('revision-mismatch', `group ${name} is not at revision ${ifRevision}; read it again`)

@@ -25,16 +25,12 @@ export const groupsState = defineModule({
     register,
     unregister: ({ tables }, name: string): boolean => tables.registered.delete(name),
     declare,
-    // For definitions that an older node would misread.
+    // These two names are only in the logs that earlier releases wrote.
     registerWithDefaults: register,
     declareWithDefaults: declare,
   },
   commandLevels: { registerWithDefaults: 4, declareWithDefaults: 4 },
 })
-
-export function hasDefaults({ tools }: GroupDefinition): boolean {
-  return Object.values(tools).some(({ defaults }) => defaults !== undefined)
-}
 
 function register(
   { tables, index }: Context,

@@ -3,7 +3,7 @@ import type { GroupDefinition } from '../../../model/server/group.ts'
 import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { hasDefaults, type groupsState } from './state.ts'
+import type { groupsState } from './state.ts'
 
 /** The definition that is in force for a group, and where it comes from. */
 export type DefinedGroup = { readonly definition: GroupDefinition } & (
@@ -36,27 +36,13 @@ export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
     this.changed()
   }
 
-  protected dependsOnLevel(): boolean {
-    return Object.values(this.#own).some((definition) => hasDefaults(definition))
-  }
-
-  warnings(): string[] {
-    if (this.state.supports('declareWithDefaults')) return []
-    return Object.entries(this.#own)
-      .filter(([, definition]) => hasDefaults(definition))
-      .map(
-        ([name]) =>
-          `group ${name} leaves out its tools with defaults until the cluster has feature level 4; run "quorate upgrade status"`,
-      )
-  }
-
   /** Also withdraws the declarations of nodes that are no longer members. */
   async replicate(members: readonly string[]): Promise<void> {
     const state = this.state
     const self = this.#node
-    if (!state.isEnabled || !members.includes(self)) return
+    if (!members.includes(self)) return
     for (const [name, definition] of this.#unpublished())
-      await state.propose(hasDefaults(definition) ? 'declareWithDefaults' : 'declare', { name, node: self, definition })
+      await state.propose('declare', { name, node: self, definition })
     for (const { name, node } of state.tables.declared.values())
       if (this.#isWithdrawn({ name, node }) || !members.includes(node))
         await state.propose('declare', { name, node, definition: null })
@@ -64,10 +50,9 @@ export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
 
   #unpublished(): [string, GroupDefinition][] {
     const { declared } = this.state.tables
-    const isSupported = this.state.supports('declareWithDefaults')
-    return Object.entries(this.#own)
-      .map(([name, own]): [string, GroupDefinition] => [name, isSupported ? own : withoutDefaulted(own)])
-      .filter(([name, definition]) => !sameValue(declared.get(`${name}/${this.#node}`)?.definition, definition))
+    return Object.entries(this.#own).filter(
+      ([name, definition]) => !sameValue(declared.get(`${name}/${this.#node}`)?.definition, definition),
+    )
   }
 
   #isWithdrawn({ name, node }: { readonly name: string; readonly node: string }): boolean {
@@ -95,21 +80,5 @@ export class GroupStore extends FileSection<ReadonlyMap<string, DefinedGroup>> {
       groups.set(name, { source: 'file', node, definition, dissenters })
     }
     return groups
-  }
-}
-
-/**
- * Removes the tools that have defaults, because an older node would call them without the defaults. The real tools
- * behind them are excluded too, so that an `include` pattern does not serve them.
- */
-function withoutDefaulted(definition: GroupDefinition): GroupDefinition {
-  const tools = Object.entries(definition.tools)
-  return {
-    ...definition,
-    tools: Object.fromEntries(tools.filter(([, { defaults }]) => defaults === undefined)),
-    exclude: [
-      ...definition.exclude,
-      ...tools.flatMap(([, { tool, defaults }]) => (defaults === undefined ? [] : tool)),
-    ],
   }
 }

@@ -6,7 +6,7 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { InboundTransfer } from '../identity/inbound-transfer.ts'
 
 /**
- * Passes an HTTP+SSE message to the node that has its session. The frame that feature level 1 uses for this has no
+ * Passes an HTTP+SSE message to the node that has its session. The plain frame for this has no
  * field for an identity, so a message with a principal or with forwarded headers travels over RPC instead.
  */
 export function withAuthenticatedHandoffs(plain: LinkedHandoffs, rpc: Rpc, transfer?: InboundTransfer): Handoffs {

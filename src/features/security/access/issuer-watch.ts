@@ -7,7 +7,6 @@
  * it succeeds.
  */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Policy } from './core/policy.ts'
@@ -50,15 +49,11 @@ export class IssuerWatch {
   }
 
   noteIgnoredScopes(): void {
-    if (this.#mayGossip) this.#ports.gossip(ignoredScopesKey, 'true')
+    this.#ports.gossip(ignoredScopesKey, 'true')
   }
 
   stop(): void {
     this.#loop.stop()
-  }
-
-  get #mayGossip(): boolean {
-    return this.#ports.policies.state.featureLevel >= levelOf.issuerGossip
   }
 
   #followSettings(): void {
@@ -69,7 +64,6 @@ export class IssuerWatch {
   }
 
   async #tryIssuers(): Promise<void> {
-    if (!this.#mayGossip) return this.#loop.trigger(retryMs)
     const problem = (await this.#firstProblem()).slice(0, problemLengthMax)
     if (problem !== this.#problem) this.#ports.gossip(problemKey, problem)
     this.#problem = problem

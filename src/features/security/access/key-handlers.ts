@@ -3,7 +3,6 @@
  * secret, and ends with a revocation. "Holdings" are what belongs to a key, such as sessions, runs and volumes.
  */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { keyNameOf, systemContext, type RequestContext } from '../../../model/identity/principal.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -103,7 +102,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     const change = { name, from, hash, overlapMs, endsGrants: endGrants }
     // Other nodes start to end these as soon as they see the rotation.
     const pending = endGrants ? holdings.of(principalOf(old), endsOnLeak) : []
-    const command = endGrants && state.supports('rotateLeaked') ? 'rotateLeaked' : 'rotateKey'
+    const command = endGrants ? 'rotateLeaked' : 'rotateKey'
     const rotated = await state.propose(command, change, { timeoutMs })
     if (rotated === 'secret-taken') throw secretTaken()
     if (rotated === 'changed')
@@ -115,7 +114,6 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
   })
 
   operations.register(keyUpdate, async ({ name, roles, force }, { request, timeoutMs }) => {
-    await state.requireLevel(levelOf.directory, "changing a key's roles", timeoutMs)
     await state.barrier(timeoutMs)
     checkGrantable(access, roles)
     const named = activeKeysNamed(access, name)
@@ -146,12 +144,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     if (admins?.length === 0) throw lastAdmin(name)
     const ids = principalsNamed(ports, name)
     const doomed = outlivingExpiry(holdings, ids)
-    const names = admins && admins.flatMap(({ id }) => keyNameOf(id) ?? [])
-    const result = state.supports('revokeUnlessLastAdmin')
-      ? await state.propose('revokeUnlessLastAdmin', { name, admins }, { timeoutMs })
-      : state.supports('revokeUnlessLast')
-        ? await state.propose('revokeUnlessLast', { name, admins: names }, { timeoutMs })
-        : await state.propose('revokeKey', name, { timeoutMs })
+    const result = await state.propose('revokeUnlessLastAdmin', { name, admins }, { timeoutMs })
     if (result === 'last-admin') throw lastAdmin(name)
     if (!result && isListed) throw noSuchKey()
     await Promise.all([holdings.end(doomed), ports.keptKeys.release(ids)]).catch((error: unknown) => {
@@ -185,7 +178,7 @@ function leftByEndedKeys(ports: KeyPorts, name: string): HoldingViews {
  * must still get the new secret.
  */
 async function endLeak(
-  { holdings, access }: KeyPorts,
+  { holdings }: KeyPorts,
   key: CreatedKey,
   before: readonly Holding[],
   isAdmin: boolean,
@@ -204,11 +197,7 @@ async function endLeak(
   const unattributed = holdings.unattributed(principal, { names: isAdmin })
   if (key.rotation?.outgoing !== undefined)
     warnings.push('the leaked secret keeps its rights during the overlap; rotate again without one to end it')
-  if (!access.policies.state.supports('rotateLeaked'))
-    warnings.push(
-      'below feature level 6, no join token is ended, and a node of 0.5.0 may let a request in flight through',
-    )
-  else if (unattributed.some(({ kind }) => kind === 'join-tokens'))
+  if (unattributed.some(({ kind }) => kind === 'join-tokens'))
     warnings.push('join tokens without a recorded author still work; end them with "quorate token revoke"')
   return { ended: viewsOf(ended), stays: viewsOf(stays), unattributed, warnings }
 }

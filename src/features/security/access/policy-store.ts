@@ -6,7 +6,6 @@
 import { hasAuthentication, type AuthConfig, type JwtConfig, type LoginConfig } from '../../../config/sections/auth.ts'
 import { declaredSettings } from '../../../config/sections/authorization-server.ts'
 import type { StoredSections } from '../../../config/stored-sections.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { belongsToCluster } from '../../../model/cluster/settings.ts'
 import { FileSection } from '../../../state/file-section.ts'
@@ -15,7 +14,6 @@ import type { Sealer } from '../../../state/sealer.ts'
 import type { AddressGuard } from '../../../std/os/address-guard.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { commandFor, declarationAt, extendedKeysIn } from './core/extended-keys.ts'
 import { isReplicated, Policy, type OwnDeclaration, type StoredAccess } from './core/policy.ts'
 import type { accessState, Declaration } from './state.ts'
 
@@ -116,15 +114,8 @@ export class PolicyStore extends FileSection<Policy> {
     return this.#login
   }
 
-  protected dependsOnLevel(): boolean {
-    const { declaration } = this.#own
-    return declaration !== null && extendedKeysIn(declaration).length > 0
-  }
-
   #ownInForce(): OwnDeclaration {
-    const { node, declaration } = this.#own
-    const inForce = declaration && declarationAt(this.state.featureLevel, declaration)
-    return { node, declaration: inForce, keepsEarlier: this.isHeld }
+    return { ...this.#own, keepsEarlier: this.isHeld }
   }
 
   get hasHook(): boolean {
@@ -133,7 +124,7 @@ export class PolicyStore extends FileSection<Policy> {
 
   reload(auth: AuthConfig): void {
     const declaration = { ...declarationOf(auth, this.#options.hasHook) }
-    // Below feature level 2 nothing else remembers that authentication is on.
+    // Until the cluster has stored the flag, nothing else remembers that authentication is on.
     declaration.enablesAuthentication ||= this.current.isEnabled && !this.state.tables.flags.has('enabled')
     this.#own = { ...this.#own, declaration }
     this.#login = auth.login
@@ -169,15 +160,11 @@ export class PolicyStore extends FileSection<Policy> {
 
   async publish(): Promise<void> {
     const { state } = this
-    if (!state.isEnabled || this.isHeld) return
+    if (this.isHeld) return
     await this.#sealLogin()
     await this.#sealClients()
-    const { node, declaration: own } = this.#ownInForce()
-    if (own === null) return
-    const declaration =
-      state.featureLevel >= levelOf.audienceClaim ? own : { ...own, jwt: own.jwt && withoutAudienceClaim(own.jwt) }
-    if (isReplicated(state.tables, { node, declaration })) return
-    await state.propose(commandFor(declaration), { node, declaration })
+    const { node, declaration } = this.#own
+    if (declaration !== null && !this.isPublished) await state.propose('declare', { node, declaration })
   }
 
   /** A node that cannot seal must still replicate its keys and roles. */
@@ -185,7 +172,7 @@ export class PolicyStore extends FileSection<Policy> {
     const { sealer } = this.#options
     const { node, declaration } = this.#own
     if (this.#login === null || declaration === null || declaration.login !== undefined) return
-    if (this.state.featureLevel < levelOf.dashboardLogin || sealer.isLocked) return
+    if (sealer.isLocked) return
     const login = await sealer.seal(JSON.stringify(this.#login), loginContext)
     if (declaration !== this.#own.declaration) return this.#sealLogin()
     this.#own = { node, declaration: { ...declaration, login } }
@@ -197,7 +184,7 @@ export class PolicyStore extends FileSection<Policy> {
     const { node, declaration } = this.#own
     const server = declaration?.authorizationServer
     if (!declaration || server?.assertions === undefined || server.assertions.sealed !== undefined) return
-    if (this.state.featureLevel < levelOf.assertions || sealer.isLocked) return
+    if (sealer.isLocked) return
     const sealed = await sealer.seal(JSON.stringify(this.#clientProofs), clientProofsContext)
     if (declaration !== this.#own.declaration) return this.#sealClients()
     const authorizationServer = { ...server, assertions: { ...server.assertions, sealed } }
@@ -228,17 +215,7 @@ export class PolicyStore extends FileSection<Policy> {
   }
 
   #fileWarnings(): string[] {
-    if (this.current.isEnabled && !this.state.isEnabled)
-      return [
-        'authentication binds only nodes whose file has an auth section until the cluster reaches feature level 2',
-      ]
-    if (this.#own.declaration !== null)
-      return extendedKeysIn(this.#own.declaration)
-        .filter(({ level }) => level > this.state.featureLevel)
-        .map(
-          ({ key, level, meanwhile }) =>
-            `${key} needs feature level ${level}, and until then ${meanwhile}; run "quorate upgrade status"`,
-        )
+    if (this.#own.declaration !== null) return []
     const stored = this.state.tables.declarations.get(this.#own.node)?.declaration
     if (stored?.enablesAuthentication !== true) return []
     return ['this node has no auth section, but its earlier keys, issuer and roles still apply; see "quorate key list"']

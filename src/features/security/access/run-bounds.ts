@@ -14,7 +14,6 @@ import type { Call } from '../../../mcp/calls/call.ts'
 import { scopeOfPath } from '../../../mcp/gateway/shared/scope.ts'
 import { credentialKey, credentialKeyOf } from '../../../model/identity/caller.ts'
 import { isMachineKey } from '../../../model/identity/machine-key.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { keyNameOf, type Principal, type RequestContext } from '../../../model/identity/principal.ts'
 import { isInRealm } from '../../../model/identity/realm.ts'
@@ -45,10 +44,8 @@ export class RunBounds {
    * bound.
    */
   confine(context: RequestContext): RequestContext {
-    const { tables, featureLevel } = this.#ports.authorization
-    if (context.grant === undefined || context.workflow !== undefined || featureLevel < levelOf.runBounds)
-      return context
-    const grant = tables.grants.get(context.grant)
+    if (context.grant === undefined || context.workflow !== undefined) return context
+    const grant = this.#ports.authorization.tables.grants.get(context.grant)
     if (grant === undefined) throw new OperatingError('denied', "the token's grant has ended; connect the client again")
     const group = scopeOfPath(grant.endpoint)?.group
     return group ? { ...context, confinedTo: group } : context

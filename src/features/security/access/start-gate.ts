@@ -1,5 +1,3 @@
-import { levelOf } from '../../../model/cluster/feature-level.ts'
-import type { PeerHello } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -51,7 +49,7 @@ export class StartGate {
     const { clock, start, isEnabled, isDialing, peers } = this.#options
     // Read first: a dial that succeeds meanwhile adds a peer that was not asked.
     const wasDialing = isDialing()
-    const answers = new Map(await Promise.all(peers().map(async (peer) => [peer.node, await this.#ask(peer)] as const)))
+    const answers = new Map(await Promise.all(peers().map(async (peer) => [peer, await this.#ask(peer)] as const)))
     const settings = [...answers.values()]
     this.#isOnElsewhere ||= settings.includes('on')
     if (this.#isOnElsewhere && !isEnabled()) return false
@@ -65,9 +63,8 @@ export class StartGate {
     return isSearchOver || !wasDialing
   }
 
-  /** Null if the peer does not answer. A level 1 node has no authentication. */
-  async #ask({ node, featureLevel = 1 }: Peer): Promise<Setting | null> {
-    if (featureLevel < levelOf.authentication) return 'off'
+  /** Null if the peer does not answer. */
+  #ask(node: NodeId): Promise<Setting | null> {
     return this.#options.rpc.request(node, readSetting, null, { timeoutMs: 500 }).catch(() => null)
   }
 }
@@ -106,13 +103,12 @@ export type StartGateOptions = {
   /** Whether the node is still making its first attempt to reach some peer. */
   readonly isDialing: () => boolean
   readonly awaitsLinks: () => boolean
-  readonly peers: () => readonly Peer[]
+  readonly peers: () => readonly NodeId[]
   readonly leader: () => NodeId | null
   readonly rpc: Rpc
   readonly clock: Clock
 }
 
-type Peer = Pick<PeerHello, 'node' | 'featureLevel'>
 type Setting = 'on' | 'off' | 'unknown'
 
 const readSetting: RpcMethod<null, Setting> = { name: 'access.setting' }

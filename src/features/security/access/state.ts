@@ -15,7 +15,7 @@ export type CreatedKey = FileKey & {
   readonly createdAt: number
   readonly createdBy: string
   readonly expiresAt: number | null
-  /** Its principal differs from that of earlier keys of its name. From feature level 5, like `rotation`. */
+  /** Its principal differs from that of earlier keys of its name. */
   readonly isFresh?: true | undefined
   readonly rotation?: Rotation
 }
@@ -53,9 +53,8 @@ export type Declaration = {
   readonly jwt: JwtConfig | null
   readonly roles: Readonly<Record<string, Role>>
   readonly staleMaxMs?: number
-  /** The sealed `auth.login` of `jwt.issuer`. From feature level 3, like `jwt.audienceClaim`. */
+  /** The sealed `auth.login` of `jwt.issuer`. */
   readonly login?: string
-  /** From feature level 4. */
   readonly authorizationServer?: AuthorizationServerConfig
 }
 
@@ -94,11 +93,11 @@ const specs = {
   declarations: table<{ readonly index: number; readonly declaration: Declaration }>(),
   /** By name. */
   keys: table<CreatedKey>({ expiresAt: ({ expiresAt }) => (expiresAt === null ? null : expiresAt + retentionMs) }),
-  /** Since feature level 6. By name: the key's secrets from before rotation number `count` have leaked. */
+  /** By name: the key's secrets from before rotation number `count` have leaked. */
   leaks: table<{ readonly firstHash: string; readonly count: number }>(),
   /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
   revoked: table<true>(),
-  /** Level 6, like the next three tables. By principal id. */
+  /** By principal id. */
   removals: table<Removal>(),
   /** By credential key, except for API keys, which have ended if they are not active. */
   removedCredentials: table<true>(),
@@ -140,7 +139,7 @@ export const accessState = defineModule({
   },
   commands: {
     declare,
-    /** For declarations with keys that an older node would ignore. */
+    /** These four names are only in the logs that earlier releases wrote. */
     declareExtended: declare,
     declareRefreshGrace: declare,
     declareMapped: declare,

@@ -11,7 +11,6 @@ import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
 import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
 import type { CallerRights } from '../../../mcp/upstream/connection/caller-rights.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Authorizer } from './authorizer.ts'
@@ -42,10 +41,9 @@ export class WaitingRights implements CallerRights {
    */
   readonly markLocalRules: Stage<Receive> = (next) => (call, caller, delivery) => {
     const { policies } = this.#access
-    const { current, state } = policies
+    const { current } = policies
     if (current !== this.#published && policies.isPublished) this.#published = current
-    const isMarked = current !== this.#published && state.featureLevel >= levelOf.localRules
-    return next(isMarked ? { ...call, hasLocalRules: true } : call, caller, delivery)
+    return next(current === this.#published ? call : { ...call, hasLocalRules: true }, caller, delivery)
   }
 
   /**
@@ -74,12 +72,11 @@ export class WaitingRights implements CallerRights {
   recheck(call: Call): Outcome | null {
     const principal = call.context?.principal
     if (!principal) return null
-    const { current, state } = this.#access.policies
-    if (current.isRemoved(principal)) {
+    if (this.#access.policies.current.isRemoved(principal)) {
       const error = new OperatingError('denied', `${principal.id} has been removed`)
       return { kind: 'rejected', error }
     }
-    const error = call.hasLocalRules || !state.isEnabled ? null : this.#refusalOf(call)
+    const error = call.hasLocalRules ? null : this.#refusalOf(call)
     return error && { kind: 'rejected', error }
   }
 

@@ -16,7 +16,6 @@ import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
 import { notificationText, rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { emptyObject, patched, textAt } from '../../../mcp/protocol/modern.ts'
 import { callerKeys, callerOf, nameOf } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { acrossElection } from '../../../state/across-election.ts'
@@ -163,9 +162,7 @@ export class HeldCalls {
     const isNeeded = approvals.length > 0
     if (!isNeeded && open.earlierOf(identity, clock.now())?.isCollected !== false) return null
     if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
-    await state.requireLevel(levelOf.approvals, 'holding a call for approval')
     const id = this.#options.random.bytes(6).toString('hex')
-    const recordsCaller = state.featureLevel >= levelOf.callerIdentity
     const request: HoldRequest = {
       ...identity,
       id,
@@ -173,12 +170,9 @@ export class HeldCalls {
       requirements: approvals.map(({ name, approval }) => ({ policy: name, roles: approval?.roles ?? [] })),
       timeoutMs: isNeeded ? Math.min(...approvals.map(({ approval }) => approval?.timeoutMs ?? 0)) : 0,
       round: call.continuation?.round ?? 0,
-      call: isNeeded ? await sealCall(sealer, id, call, recordsCaller ? hold.inputSchema : undefined) : null,
+      call: isNeeded ? await sealCall(sealer, id, call, hold.inputSchema) : null,
     }
-    const propose = () =>
-      recordsCaller
-        ? state.propose('holdFor', { ...request, caller: callerKeys.heldCall(callerOf(call)) })
-        : state.propose('hold', request)
+    const propose = () => state.propose('holdFor', { ...request, caller: callerKeys.heldCall(callerOf(call)) })
     const proposal = acrossElection(propose, { clock })
     void waiters.watchUnconfirmed(proposal, { call, caller, find: this.#finderOf(id, identity, call) })
     const held = await proposal
@@ -213,15 +207,14 @@ export class HeldCalls {
   }
 
   /**
-   * Chooses the identity under which the call is held. Older nodes and their records identify a call by its caller's
-   * name alone. That identity is used if it finds this caller's own call, or if the feature level still requires it.
+   * Chooses the identity under which the call is held. Records from before feature level 4 identify a call by its
+   * caller's name alone. That identity is used if it finds this caller's own call.
    */
   #choose({ byCaller, byName }: Identities, call: Call): CallIdentity {
-    const { state, open, sealer, clock } = this.#options
+    const { open, sealer, clock } = this.#options
     if (open.earlierOf(byCaller, clock.now()) !== undefined) return byCaller
     const earlier = open.earlierOf(byName, clock.now())
-    const isByName = earlier ? isCallOf(sealer, earlier, callerOf(call)) : state.featureLevel < levelOf.callerIdentity
-    return isByName ? byName : byCaller
+    return earlier && isCallOf(sealer, earlier, callerOf(call)) ? byName : byCaller
   }
 
   async #wait(id: string, waiter: Waiter): Promise<Outcome> {

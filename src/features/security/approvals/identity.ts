@@ -23,7 +23,7 @@ import type { Approval, CallIdentity } from './core/approval.ts'
 import { openCall } from './stored-call.ts'
 
 /**
- * `byName` leaves out the credential and the headers. Approvals from before `levelOf.callerIdentity` have that
+ * `byName` leaves out the credential and the headers. Approvals from before feature level 4 have that
  * identity.
  */
 export type Identities = { readonly byCaller: CallIdentity; readonly byName: CallIdentity }

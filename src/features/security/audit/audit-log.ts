@@ -98,7 +98,7 @@ export class AuditLog {
     // A long loss of quorum must not fill the disk.
     if (all.length > 2 * filesMax) await rotateOut()
     await this.#reopenChain()
-    if (state.isEnabled) await state.propose('checkpoint', { node, start, head: this.#head }, { timeoutMs })
+    await state.propose('checkpoint', { node, start, head: this.#head }, { timeoutMs })
     await rotateOut()
   }
 

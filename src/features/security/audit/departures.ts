@@ -13,7 +13,6 @@ import { lastSeqOf, type auditState, type Chain } from './state.ts'
 type State = ModuleHandle<typeof auditState>
 
 export async function closeDepartedChains(state: State, isMember: (node: string) => boolean): Promise<void> {
-  if (!state.supports('close')) return
   for (const [node, chain] of state.tables.chains.entries())
     if (!isMember(node)) await state.propose('close', { node, hash: chain.checkpoints.at(-1)?.hash ?? null })
 }

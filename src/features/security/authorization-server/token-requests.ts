@@ -58,10 +58,8 @@ export class TokenRequests {
       throw ended("the client's redirect URI is no longer in auth.authorizationServer.allowRedirects")
     }
     const lifeMs = Math.ceil(Math.min(settings.refreshTokenMs, this.#loginRemainsMs(id, grant)))
-    const use = { id, serial: token.serial, lifeMs }
-    const verdict = state.supports('useWithGrace')
-      ? await log.propose('useWithGrace', { ...use, graceMs: settings.refreshGraceMs ?? refreshGraceDefaultMs })
-      : await log.propose('use', use)
+    const graceMs = settings.refreshGraceMs ?? refreshGraceDefaultMs
+    const verdict = await log.propose('useWithGrace', { id, serial: token.serial, lifeMs, graceMs })
     if (verdict === 'unknown') throw ended(`the ${name} has expired or was revoked`)
     if (verdict === 'reused') {
       log.record('grant.end', id, grant, { code: 'reused', address })

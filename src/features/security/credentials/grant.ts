@@ -5,7 +5,6 @@
  */
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { withCredentialValues } from '../../../model/server/credential-references.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { OAuthSettings } from '../../../model/server/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { TlsSettings } from '../../../model/server/server-tls.ts'
@@ -95,11 +94,6 @@ export function accountOfGrant(key: string): string {
 export function isUsable(grant: Grant, stored: { readonly isRevoked?: boolean } | undefined, now: number): boolean {
   if (stored?.isRevoked === true) return false
   return grant.refreshToken !== undefined || (grant.refusal === undefined && now < (grant.expiresAt ?? Infinity))
-}
-
-/** The grant without the fields that the cluster cannot store yet. */
-export function grantAt(featureLevel: number, grant: Grant): Grant {
-  return featureLevel >= levelOf.loginFindings ? grant : { ...grant, scope: undefined, isRejected: undefined }
 }
 
 export function sealGrant(sealer: Sealer, key: string, grant: Grant): Promise<string> {

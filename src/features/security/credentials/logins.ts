@@ -5,7 +5,7 @@ import type { View } from '../../../operations/operation.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import type { Challenges } from './challenges.ts'
-import { forAccount, grantAt, grantPrefix, isUsable, openGrant, sealGrant, targetOf, type Target } from './grant.ts'
+import { forAccount, grantPrefix, isUsable, openGrant, sealGrant, targetOf, type Target } from './grant.ts'
 import type { PendingLogin } from './issuer.ts'
 import type { OAuthHttp } from './oauth-http.ts'
 import type { serverCredentials, serverLogin, serverLogout } from './operations.ts'
@@ -71,7 +71,7 @@ export class Logins {
     const grant = await finishLogin(httpOf(target), this.#openTicket(target, ticket), new URL(callbackUrl), clock.now())
     await state.propose('login', {
       key: target.key,
-      sealed: await sealGrant(sealer, target.key, grantAt(state.featureLevel, grant)),
+      sealed: await sealGrant(sealer, target.key, grant),
     })
     await this.#reconnect(subject, true)
     return this.status(subject)

@@ -1,13 +1,12 @@
 import { randomUUID } from 'node:crypto'
 import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { renewalLeaseMs } from '../../../state/machine/lease.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { grantAt, openGrant, sealGrant, type Grant, type Target } from './grant.ts'
+import { openGrant, sealGrant, type Grant, type Target } from './grant.ts'
 import type { TokenRefreshClaim, credentialsState, StoredGrant } from './state.ts'
 
 /**
@@ -70,7 +69,6 @@ export class ServerTokens implements TokenSource {
     const wasRejected = grant.isRejected === true
     const isRejected = !isAccepted && (wasRejected || this.#firstRejected !== token || !this.#canRefresh)
     if (isRejected === wasRejected || this.#isRecording) return
-    if (this.#ports.state.featureLevel < levelOf.loginFindings) return
     this.#isRecording = true
     void this.#record(token, isRejected).finally(() => (this.#isRecording = false))
   }
@@ -129,7 +127,7 @@ export class ServerTokens implements TokenSource {
     const lease = await this.#acquire(claim)
     if (lease === 'stale') return
     try {
-      const grant = grantAt(state.featureLevel, { ...(await renew(previous)), isRejected: previous?.isRejected })
+      const grant = { ...(await renew(previous)), isRejected: previous?.isRejected }
       this.#cached = { version: claim.version, grant }
       report('refreshed')
       if (lease === 'granted') this.#saving = track(this.#save(claim, grant))

@@ -123,7 +123,7 @@ export class Holdings {
   async #note(operation: string, output: unknown, principal: Principal): Promise<void> {
     const sources = this.#options.sources.filter(({ authored }) => authored?.operation === operation)
     const written = sources[0]?.authored?.written(output as never)
-    if (written === undefined || !this.#authors.isEnabled) return
+    if (written === undefined) return
     const prefix = `${operation}/`
     const present = new Set(sources.flatMap((source) => this.#authored(source).map(({ id }) => prefix + id)))
     const outdated = this.#authors.tables.writes.keys({ prefix }).filter((key) => !present.has(key))

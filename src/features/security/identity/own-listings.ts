@@ -17,7 +17,6 @@ import { ownListMethod, ownListWaitMs, type ListKind } from '../../../mcp/upstre
 import { forwardedNames } from '../../../model/identity/caller-headers.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import { acceptsServerRequests, isIsolated } from '../../../model/server/isolation.ts'
 import { listsForAnsweringClients } from '../../../model/server/questions.ts'
@@ -40,7 +39,6 @@ export type OwnListingsOptions = {
   readonly policyOf: PolicyLookup
   readonly sessions: Pick<Pins<SessionId>, 'pinOf'> & { asks(session: SessionId): boolean }
   readonly principals: Pick<Pins<string>, 'pinOf'>
-  readonly featureLevel: () => number
   readonly rpc: Rpc
   readonly upstreams: Upstreams
   readonly calls: Calls
@@ -115,9 +113,8 @@ export class OwnListings implements OwnListingsPort {
 
   /** The node that may have a connection of the client's own. */
   #holderOf({ server, isolations }: ServerCatalog, context: Viewing, asks: boolean): NodeId | undefined {
-    const { sessions, principals, policyOf, featureLevel } = this.#options
-    if (featureLevel() < levelOf.ownToolLists || !isolations.some((each) => isIsolated(each, { asks })))
-      return undefined
+    const { sessions, principals, policyOf } = this.#options
+    if (!isolations.some((each) => isIsolated(each, { asks }))) return undefined
     const client = context[clientKey]
     const isolation = policyOf(server)?.isolation
     if (typeof client === 'string' && isolation !== 'principal') return sessions.pinOf(client, server)

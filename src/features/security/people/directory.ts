@@ -13,7 +13,6 @@ import type { Identity } from '../access/authenticator.ts'
 import { principalOf } from '../access/core/policy.ts'
 import type { PolicyStore } from '../access/policy-store.ts'
 import { merged, peopleMax, type peopleState, type Sighting } from './state.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 
 export type Notes = readonly (readonly [id: string, sighting: Sighting])[]
 
@@ -65,9 +64,8 @@ export class PeopleDirectory {
   }
 
   #storable(grounds: Sighting['grounds']): Pick<Sighting, 'grounds'> {
-    const { state, policies } = this.#ports
-    if (grounds === undefined || state.featureLevel < levelOf.roleGrounds) return {}
-    const { jwt, roles } = policies.current
+    if (grounds === undefined) return {}
+    const { jwt, roles } = this.#ports.policies.current
     const values = grounds.values.filter((value) => jwt?.roleMap !== undefined || roles.has(value))
     return values.length > rolesMax ? {} : { grounds: { ...grounds, values } }
   }
@@ -100,10 +98,9 @@ export class PeopleDirectory {
     ])
   }
 
-  /** Writes the notes that exist now. Below the feature level, they stay in memory. */
+  /** Writes the notes that exist now. */
   async write(): Promise<void> {
     const { state } = this.#ports
-    if (!state.isEnabled) return this.#loop.trigger(newsDelayMs)
     for (let rest = this.unwritten; rest.length > 0;) {
       const batch = firstBatch(rest)
       const notes = batch.map(([id]) => this.#unwritten.get(id))

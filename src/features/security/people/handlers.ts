@@ -1,6 +1,5 @@
 /** Handles the operations on people. */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { keyNameOf, type RequestContext } from '../../../model/identity/principal.ts'
@@ -88,7 +87,6 @@ export function handlePeople(operations: OperationRegistry, ports: Ports): void 
   operations.register(personRemove, async ({ id: given, force = false }, { request, timeoutMs }) => {
     if (!access.isEnabled)
       throw new OperatingError('not-configured', 'authentication is off, so there is nobody to remove')
-    await state.requireLevel(levelOf.directory, 'removing a person', timeoutMs)
     await policies.publish()
     const { roster } = await read(() => state.barrier(timeoutMs))
     const id = idOf(roster, request, given)
@@ -109,7 +107,6 @@ export function handlePeople(operations: OperationRegistry, ports: Ports): void 
   })
 
   operations.register(personReadmit, async ({ id: given }, { request, timeoutMs }) => {
-    await state.requireLevel(levelOf.directory, 'readmitting a person', timeoutMs)
     const { roster } = await read(() => state.barrier(timeoutMs))
     const id = idOf(roster, request, given)
     if (!roster.ids().has(id)) throw noSuchPerson()

@@ -1,7 +1,6 @@
 /** Policies can be stored in the cluster, and declared in the file of any node. This file merges them into one list. */
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { StoredSections } from '../../../config/stored-sections.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { belongsToCluster, nodeOfFile, withLostFiles } from '../../../model/cluster/settings.ts'
 import { FileSection } from '../../../state/file-section.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -47,18 +46,8 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
   }
 
   get isPublished(): boolean {
-    const own = this.#ownInForce()
+    const own = this.#own
     return own === null || sameValue(this.state.tables.declarations.get(this.#node)?.policies, own)
-  }
-
-  protected dependsOnLevel(): boolean {
-    return this.#own?.some(readsClaims) === true
-  }
-
-  /** Below level 4 no node has claims, and a condition such as `has(principal.claims.x)` would let every call pass. */
-  #ownInForce(): readonly PolicyConfig[] | null {
-    if (this.#own === null || this.state.featureLevel >= levelOf.claimsInPolicies) return this.#own
-    return this.#own.map((policy) => (readsClaims(policy) ? { ...policy, ...awaitingClaims } : policy))
   }
 
   reload(policies: readonly PolicyConfig[] | null): void {
@@ -68,9 +57,9 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
 
   async replicate(members: readonly string[]): Promise<void> {
     const node = this.#node
-    const policies = this.#ownInForce()
+    const policies = this.#own
     if (policies === null || this.isPublished || this.isHeld) return
-    if (!this.state.isEnabled || !members.includes(node)) return
+    if (!members.includes(node)) return
     // Another node may keep a lost file meanwhile.
     const kept = withLostFiles(members, this.state.tables.declarations.keys())
     await this.state.propose('declare', { node, policies, members: kept })
@@ -78,10 +67,6 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
 
   warnings(members: readonly string[]): string[] {
     const { current, state } = this
-    if (current.length > 0 && !state.isEnabled)
-      return [
-        'until the cluster reaches feature level 3, policies bind only upgraded nodes whose file has them, and calls that need approval are refused',
-      ]
     const stored = this.#stored?.get('policies') ?? []
     const warnings = current
       .filter(({ nodes }) => nodes.length > 0 && !nodes.some((file) => belongsToCluster(file, members)))
@@ -90,8 +75,6 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
         ({ name, nodes }) =>
           `policy "${name}" comes from the former member ${nodes.at(-1)} and ends with the next change of a file's policies; to keep it, run "quorate config adopt --node ${nodeOfFile(nodes.at(-1) ?? '')}"`,
       )
-    for (const { name } of current.filter(({ deny }) => deny === awaitingClaims.deny))
-      warnings.push(`policy "${name}" denies every call of its tools: ${awaitingClaims.deny}`)
     if (this.#own === null && !this.isHeld && state.tables.declarations.get(this.#node)?.policies.length)
       warnings.push(
         `this node has no policies section, but its earlier policies still apply; store them with "quorate config adopt --node ${this.#node}", or end them with "policies: []"`,
@@ -100,7 +83,7 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
   }
 
   protected merge(): DeclaredPolicy[] {
-    const own = this.isPublished ? null : this.#ownInForce()
+    const own = this.isPublished ? null : this.#own
     const files = this.state.tables.declarations
       .entries()
       .filter(([node]) => own === null || this.isHeld || node !== this.#node)
@@ -118,15 +101,4 @@ export class DeclaredPolicies extends FileSection<readonly DeclaredPolicy[]> {
       }
     return [...merged.values()]
   }
-}
-
-const awaitingClaims = {
-  when: null,
-  deny: 'principal.claims needs feature level 4; run "quorate upgrade status"',
-  approval: null,
-  check: null,
-}
-
-function readsClaims({ when }: PolicyConfig): boolean {
-  return /(?<![.\w])principal\s*(?:\.\s*\??\s*claims\b|\[\s*\??\s*["']claims["'])/.test(when ?? '')
 }

@@ -13,7 +13,6 @@ import { setImmediate as afterIo } from 'node:timers/promises'
 import type { Call, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
@@ -31,7 +30,7 @@ import type { DeclaredPolicies } from './declared-policies.ts'
 import type { PolicyDecision } from './enforcer.ts'
 
 export type RunStartsOptions = {
-  readonly declared: Pick<DeclaredPolicies, 'current' | 'state'>
+  readonly declared: Pick<DeclaredPolicies, 'current'>
   readonly catalog: () => Catalog
   readonly calls: Calls
   /** Whether a held call of the tool may be waiting for its caller to repeat it. */
@@ -69,8 +68,7 @@ export class RunStarts {
   async start(workflow: string, inputs: unknown, context: OperationContext): Promise<string> {
     const { validate, start } = this.#options
     const tool = toolOf(workflow)
-    if (this.#passesAtOnce(tool, inputs, context.request, levelOf.heldRunStarts))
-      return start(workflow, inputs, context)
+    if (this.#passesAtOnce(tool, context.request)) return start(workflow, inputs, context)
     // Nobody is asked to approve a run that cannot start.
     await validate(workflow, inputs, context)
     const outcome = await this.#send(tool, inputs, context)
@@ -83,8 +81,7 @@ export class RunStarts {
   async execute(oneOff: OneOffStart, context: OperationContext): Promise<StartedOneOff> {
     const { validateOneOff, execute } = this.#options
     const given = oneOff.inputs === undefined ? { definition: oneOff.definition } : oneOff
-    if (context.mcp !== undefined || this.#passesAtOnce(executeTool, given, context.request, levelOf.runBounds))
-      return execute(oneOff, context)
+    if (context.mcp !== undefined || this.#passesAtOnce(executeTool, context.request)) return execute(oneOff, context)
     await validateOneOff(oneOff, context)
     const outcome = await this.#send(executeTool, given, context)
     const text = outcome.kind === 'result' ? textAt(outcome.result, 'structuredContent') : undefined
@@ -95,7 +92,16 @@ export class RunStarts {
 
   /** For a start that cannot wait. Throws `denied`. */
   admit(workflow: string, inputs: unknown, context: RequestContext): void {
-    this.#admit(toolOf(workflow), inputs, context)
+    const tool = toolOf(workflow)
+    if (!this.#isBound(tool, context)) return
+    const rules = this.#rulesOf(tool)
+    const call = this.#callOf(tool, inputs, context, null)
+    const findings = evaluatePolicies(rules, call.params, context.principal)
+    const denial = denialAmong(findings)
+    for (const finding of findings)
+      if (finding === denial || (finding.effect === 'deny' && finding.policy.mode === 'report'))
+        this.#options.onDecision({ call, tool: rules.tool, policy: finding.policy, decision: 'deny' })
+    if (denial !== undefined) throw policyDenial(denial.policy, rules.tool, denial.reason)
   }
 
   /** Whether a policy denies the operation to this caller, whatever the inputs are. It records no decision. */
@@ -107,13 +113,9 @@ export class RunStarts {
     return denialAmong(evaluatePolicies({ ...all, rules }, toJsonText({ name: workflow }), principal)) !== undefined
   }
 
-  /** Whether the start needs no stand-in call. Below `level`, an older node could not serve an approved one. */
-  #passesAtOnce(tool: Tool, given: unknown, request: RequestContext, level: number): boolean {
-    const { declared, hasUncollected } = this.#options
-    if (!this.#isBound(tool, request) && !hasUncollected(`${tool.server}__${tool.own}`)) return true
-    if (declared.state.featureLevel >= level) return false
-    this.#admit(tool, given, request)
-    return true
+  /** Whether the start needs no stand-in call. */
+  #passesAtOnce(tool: Tool, request: RequestContext): boolean {
+    return !this.#isBound(tool, request) && !this.#options.hasUncollected(`${tool.server}__${tool.own}`)
   }
 
   async #send(tool: Tool, given: unknown, context: OperationContext): Promise<Outcome> {
@@ -125,18 +127,6 @@ export class RunStarts {
     }
     await yieldIfLarge(call)
     return this.#options.calls.call(call, { onEvent: () => undefined, cancelled: signal, left: null })
-  }
-
-  #admit(tool: Tool, given: unknown, context: RequestContext): void {
-    if (!this.#isBound(tool, context)) return
-    const rules = this.#rulesOf(tool)
-    const call = this.#callOf(tool, given, context, null)
-    const findings = evaluatePolicies(rules, call.params, context.principal)
-    const denial = denialAmong(findings)
-    for (const finding of findings)
-      if (finding === denial || (finding.effect === 'deny' && finding.policy.mode === 'report'))
-        this.#options.onDecision({ call, tool: rules.tool, policy: finding.policy, decision: 'deny' })
-    if (denial !== undefined) throw policyDenial(denial.policy, rules.tool, denial.reason)
   }
 
   /** Serves a stand-in call that has passed the policies. */

@@ -2,7 +2,7 @@
  * What the status and the alert `certificate_expiring` say about certificates that end soon.
  *
  * Each node gossips the end dates of its chain, and every node checks all dates against its own clock and threshold. So
- * the alert needs no leader and no feature level: an older node ignores the gossip.
+ * the alert needs no leader.
  */
 import type { NodeId } from '../../../model/ids.ts'
 import { plural } from '../../../std/text/plural.ts'
@@ -24,7 +24,7 @@ type Expiring = { readonly rule: 'certificate_expiring'; readonly subject: NodeI
 
 /** Its value is a JSON list of `CertificateEnd`. */
 export const certificateEndsKey = 'tls.ends'
-/** Likewise, for the kind `client`, which an older node could not describe. */
+/** Likewise, for the kind `client`. */
 export const clientEndsKey = 'tls.clientEnds'
 
 export function expiringCertificates(nodes: readonly NodeCertificates[], window: ExpiryWindow): Expiring[] {

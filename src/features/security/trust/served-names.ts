@@ -53,13 +53,13 @@ export class ServedNames {
   }
 
   catalogChanged(delayMs: number): void {
-    if (this.#ports.state.supports('serveNames')) this.#loop.trigger(delayMs)
+    this.#loop.trigger(delayMs)
   }
 
   /** A personal server lists its tools only in each caller's own catalog. */
   ownCatalogBuilt(catalog: Catalog): void {
     if (catalog.overlay === undefined || this.#overlays.size >= overlaysMax) return
-    if (!this.#ports.state.supports('serveNames') || !this.#ports.isNeeded()) return
+    if (!this.#ports.isNeeded()) return
     this.#overlays.add(catalog)
     this.#loop.trigger()
   }

@@ -5,7 +5,6 @@
  */
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { toPolicy } from '../../../model/server/server-policy.ts'
@@ -113,7 +112,7 @@ export class ServerTrust implements ChangeAuthority {
   async authorizeSwitch(name: string, disabled: boolean, request: RequestContext): Promise<() => Promise<void>> {
     const { access, registry, state, named } = this.#ports
     const nothing = (): Promise<void> => Promise.resolve()
-    if (!access.policies.current.isEnabled || !state.supports('setDisabledByOperator')) return nothing
+    if (!access.policies.current.isEnabled) return nothing
     await Promise.all([registry.state.barrier(), named.prepare()])
     const entry = registry.entries.get(name)
     if (entry?.source !== 'api') return nothing
@@ -204,12 +203,10 @@ export class ServerTrust implements ChangeAuthority {
       if (reservedNames.has(name)) await state.propose('reserveName', { name, heirs: null })
       return
     }
-    const isFull = reservedNames.size >= reservedNamesMax && !reservedNames.has(name)
-    if (isFull || state.featureLevel < levelOf.reservedNames) {
-      const cause = isFull ? `beyond ${reservedNamesMax} names` : `below feature level ${levelOf.reservedNames}`
+    if (reservedNames.size >= reservedNamesMax && !reservedNames.has(name)) {
       throw new OperatingError(
         'denied',
-        `server "${name}" sees secrets that you may not use, and the cluster cannot reserve its name ${cause}; disable it, or ask an admin to remove it`,
+        `server "${name}" sees secrets that you may not use, and the cluster cannot reserve its name beyond ${reservedNamesMax} names; disable it, or ask an admin to remove it`,
       )
     }
     const authors = new Set(this.#exposure.historyOf(name).flatMap(({ by }) => by ?? []))

@@ -39,12 +39,12 @@ export const trustState = defineModule({
   level: 4,
   tables: {
     volumeHeirs: table<VolumeHeir>(),
-    /** Since feature level 5. The heirs of each name. */
+    /** The heirs of each name. */
     reservedNames: table<readonly string[]>(),
-    /** Since feature level 6. By `servedNameKey`. */
+    /** By `servedNameKey`. */
     servedNames: table<true>(),
     /**
-     * Since feature level 6. The protected servers that were last disabled by a principal who may not widen access to
+     * The protected servers that were last disabled by a principal who may not widen access to
      * them.
      */
     disabledByOperator: table<true>(),

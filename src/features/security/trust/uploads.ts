@@ -26,5 +26,5 @@ export function isUploadOf({ packages, entries, state }: Registry, digest: strin
     // The oldest version that is left may only have kept the upload.
     return first === undefined ? [] : [first.by === caller && (first.version === 1 || first !== history[0])]
   })
-  return isFirstUser.length > 0 ? isFirstUser.every(Boolean) : packages?.supports('addUploadBy') !== true
+  return isFirstUser.length > 0 && isFirstUser.every(Boolean)
 }

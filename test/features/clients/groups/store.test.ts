@@ -30,18 +30,3 @@ it('applies the last change of any file, and forgets a group with its last file'
   await n1.replicate(['n1'])
   expect(n1.current.size).toBe(0)
 })
-
-it('leaves out a tool with defaults until every node can apply them', async () => {
-  const state = memoryState(groupsState)
-  const find = { tool: 'tracker__search', arguments: { project: 'SUP' }, defaults: { limit: 50 } }
-  const g = { ...saying(null), include: ['*'], tools: { find } }
-  const store = new GroupStore(state.handle, { node: 'n1', groups: { g } })
-  const definitions = () => [store.current.get('g').definition, state.tables.declared.get('g/n1').definition]
-  await store.replicate(members)
-  const reduced = { ...g, tools: {}, exclude: ['tracker__search'] }
-  expect([...definitions(), store.warnings().length]).toEqual([reduced, reduced, 1])
-  state.raiseLevel(4)
-  store.levelRaised()
-  await store.replicate(members)
-  expect([...definitions(), store.warnings().length]).toEqual([g, g, 0])
-})

@@ -224,14 +224,13 @@ it.each([
   [{ start: 'restart', peer: 'on', leader: 'n1', isEnabled: true }, 'never'],
   [{ start: 'restart', peer: 'unknown', leader: 'n1' }, 'never'],
   [{ start: 'restart', peer: 'off', leader: 'n1' }, 'at once'],
-  [{ start: 'restart', peer: 'silent', featureLevel: 1, leader: 'n1' }, 'at once'],
   [{ start: 'join', peer: 'off' }, 'at once'],
   [{ start: 'join', peer: 'on' }, 'never'],
   [{ start: 'join', peer: 'silent' }, 'never'],
   [{ start: 'bootstrap', isDialing: true }, 'at once'],
   [{ start: 'bootstrap', peer: 'on' }, 'never'],
 ])('before catching up, a node with %j serves %s', async (situation, expected) => {
-  const { start, peer, featureLevel = 2, leader = null, isEnabled = false, isDialing = false } = situation
+  const { start, peer, leader = null, isEnabled = false, isDialing = false } = situation
   let now = 0
   const after = (_, fire) => {
     now += 500
@@ -245,7 +244,7 @@ it.each([
     isEnabled: () => isEnabled,
     isDialing: () => isDialing,
     awaitsLinks: () => false,
-    peers: () => (peer ? [{ node: 'n1', featureLevel }] : []),
+    peers: () => (peer ? ['n1'] : []),
     clock: { monotonic: () => now, after },
     rpc: {
       handle() {},
@@ -285,23 +284,10 @@ it("the loader accepts a key's role that may be stored, and points out a likely 
 describe('a role that is restricted to groups', () => {
   const auth = { apiKeys: [key('a', ['r'])], roles: { r: { groups: ['g'], tools: ['sql__*'] } } }
 
-  it('has nothing on any node until feature level 4, and then only within its group', async () => {
+  it('applies only within its group, on every node', async () => {
     const state = memoryState(accessState)
-    state.raiseLevel(3)
     const [own, other] = [storeOn(state, 'n1', auth), storeOn(state, 'n2', {})]
     const grantsOn = (store) => store.current.grantsOf(principalOf(store, 'a'))
-    await own.publish()
-    expect(state.tables.declarations.get('n1').declaration.roles.r).toEqual({
-      tools: [],
-      resources: [],
-      prompts: [],
-      operations: [],
-      rateLimit: null,
-    })
-    expect([grantsOn(own).role.tools, grantsOn(own).within('g')]).toEqual([[], undefined])
-    expect(own.warnings()).toEqual([expect.stringContaining('auth.roles.r.groups needs feature level 4')])
-    state.raiseLevel(4)
-    own.levelRaised()
     await own.publish()
     for (const grants of [grantsOn(own), grantsOn(other)])
       expect([grants.role.tools, grants.within('g').role.tools, grants.within('h')]).toEqual([

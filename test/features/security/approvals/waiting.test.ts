@@ -1,8 +1,10 @@
 /** How long each kind of caller waits for a decision, and which approval a caller attaches to across an upgrade. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { HeldCalls } from '../../../../src/features/security/approvals/held-calls.ts'
+import { identitiesOf } from '../../../../src/features/security/approvals/identity.ts'
 import { OpenApprovals } from '../../../../src/features/security/approvals/open-approvals.ts'
 import { approvalsState } from '../../../../src/features/security/approvals/state.ts'
+import { sealCall } from '../../../../src/features/security/approvals/stored-call.ts'
 import { Waiters } from '../../../../src/features/security/approvals/waiters.ts'
 import { WaitingCalls } from '../../../../src/mcp/calls/waiting-calls.ts'
 import { realClock } from '../../../../src/std/clock.ts'
@@ -15,9 +17,10 @@ afterEach(() => void vi.useRealTimers())
 
 const clock = { ...realClock, now: () => Date.now(), monotonic: () => Date.now() }
 const origin = { session: 's', requestId: '1' }
+const refund = { server: 'pay', method: 'tools/call', params: '{"name":"refund"}', origin: null, timeoutMs: null }
 
 function setUp() {
-  const { handle: state, sealer, raiseLevel } = memoryState(approvalsState, clock)
+  const { handle: state, sealer } = memoryState(approvalsState, clock)
   const common = {
     state,
     sealer,
@@ -37,14 +40,7 @@ function setUp() {
 
   /** What the caller has after that time. */
   async function waitFor(ms, changes) {
-    const call = {
-      server: 'pay',
-      method: 'tools/call',
-      params: '{"name":"refund"}',
-      origin: null,
-      timeoutMs: null,
-      ...changes,
-    }
+    const call = { ...refund, ...changes }
     const got = { error: undefined, events: [] }
     const caller = {
       onEvent: ({ message }) => got.events.push(JSON.parse(message)),
@@ -56,7 +52,7 @@ function setUp() {
     await vi.advanceTimersByTimeAsync(ms)
     return got
   }
-  return { waitFor, raiseLevel, approvals: state.tables.approvals }
+  return { waitFor, state, sealer, approvals: state.tables.approvals }
 }
 
 it.each([{ origin }, { client: { capabilities: '{}' } }])(
@@ -88,13 +84,15 @@ it.each([{}, { origin, timeoutMs: 900_000 }])(
 )
 
 it('attaches only the same credential and headers, also to an approval from before feature level 4', async () => {
-  const { waitFor, raiseLevel, approvals } = setUp()
+  const { waitFor, state, sealer } = setUp()
+  const callerOf = ([keyId, tenant]) => ({
+    context: { principal: { id: 'key:ci', keyId } },
+    forwardedHeaders: { 'x-tenant': tenant },
+  })
   const idsOf = async (...callers) => {
     const ids = []
-    for (const [keyId, tenant] of callers) {
-      const caller = { context: { principal: { id: 'key:ci', keyId } }, forwardedHeaders: { 'x-tenant': tenant } }
-      ids.push((await waitFor(100, { ...caller, timeoutMs: 10 })).error.details.approval)
-    }
+    for (const caller of callers)
+      ids.push((await waitFor(100, { ...callerOf(caller), timeoutMs: 10 })).error.details.approval)
     return ids
   }
   const callers = [
@@ -102,9 +100,18 @@ it('attaches only the same credential and headers, also to an approval from befo
     ['old', 'b'],
     ['new', 'a'],
   ]
+  const call = { ...refund, ...callerOf(callers[0]) }
+  await state.propose('hold', {
+    ...identitiesOf(call, 'pay__refund', { only: null }).byName,
+    id: 'earlier',
+    tool: 'pay__refund',
+    requirements: [{ policy: 'p', roles: [] }],
+    timeoutMs: 3_600_000,
+    round: 0,
+    call: await sealCall(sealer, 'earlier', call, undefined),
+  })
   const before = await idsOf(...callers)
-  expect(approvals.values().filter((each) => 'caller' in each)).toEqual([])
-  raiseLevel(4)
+  expect(before[0]).toBe('earlier')
   expect(await idsOf(...callers)).toEqual(before)
   expect(new Set([...before, ...(await idsOf(['new', 'b']))]).size).toBe(4)
 })

@@ -15,11 +15,10 @@ const jwt = { issuer: 'https://id.example.org', audience: 'cluster' }
 const written = { apiKeys: [{ name: 'ada', key: 'secret', roles: ['client'] }], jwt, authorizationServer: true }
 const id = grantIdOf('handle')
 
-async function setUp({ level = 4, claims } = {}) {
+async function setUp({ claims } = {}) {
   const clock = { time: 0, now: () => clock.time }
   const [access, grants] = [memoryState(accessState), memoryState(authorizationState)]
   const { sealer } = grants
-  access.raiseLevel(level)
   const policies = new PolicyStore({
     node: 'n1',
     auth: authSection.parse(written),
@@ -82,7 +81,7 @@ it("yields an issuer's user under the current settings, with the token for an ex
 })
 
 it("ends a user's grant when the subject claim changes", async () => {
-  const { identify, reload } = await setUp({ level: 7, claims: { sub: 'bob', oid: 'bob' } })
+  const { identify, reload } = await setUp({ claims: { sub: 'bob', oid: 'bob' } })
   expect(identify().principal.id).toBe('jwt:bob')
   reload({ jwt: { ...jwt, subjectClaim: 'oid' } })
   await expect(identify()).rejects.toThrow('its grant has ended')
@@ -120,11 +119,4 @@ it('ends a grant whose data key was discarded', async () => {
   await sealer.prepare()
   const restored = new GrantHolders({ state: grants.handle, policies, sealer, clock })
   expect([holders, restored].map((each) => each.hasEnded(id, grants.tables.grants.get(id)))).toEqual([false, true])
-})
-
-it('is neither on nor replicated below feature level 4', async () => {
-  const { policies, access } = await setUp({ level: 3 })
-  expect(policies.current.authorizationServer).toBeNull()
-  expect(access.tables.declarations.get('n1').declaration).not.toHaveProperty('authorizationServer')
-  expect(policies.warnings()).toEqual([expect.stringContaining('auth.authorizationServer needs feature level 4')])
 })

@@ -3,7 +3,6 @@ import { openGrant, sealGrant } from '../../../../src/features/security/credenti
 import { ServerTokens } from '../../../../src/features/security/credentials/server-tokens.ts'
 import { renewalLeaseMs } from '../../../../src/state/machine/lease.ts'
 import { credentialsState } from '../../../../src/features/security/credentials/state.ts'
-import { levelOf } from '../../../../src/model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -24,7 +23,6 @@ async function setUp(oauth = {}) {
     expiresAt: now() + lifeMs,
   })
   memory.apply('login', { key, sealed: await sealGrant(memory.sealer, key, grant(0)) })
-  memory.raiseLevel(levelOf.loginFindings)
   const stop = new AbortController()
   onTestFinished(() => stop.abort())
   const propose = (...command) =>

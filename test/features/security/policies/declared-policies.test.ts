@@ -49,27 +49,3 @@ it("keeps a former member's policies until the next change", async () => {
   await n2.replicate(['n2'])
   expect(n2.current).toEqual([])
 })
-
-it('enforces its own file, warns and proposes nothing while older nodes are members', async () => {
-  const { handle } = memoryState(policiesState)
-  const own = new DeclaredPolicies('n1', [{ name: 'a', deny: 'own' }], { ...handle, isEnabled: false })
-  await own.replicate(members)
-  expect([summary(own), handle.tables.declarations.size]).toEqual([['a own n1'], 0])
-  expect(own.warnings(members)).toEqual([expect.stringContaining('feature level 3')])
-})
-
-it('denies with a policy that reads claims until every node has them', async () => {
-  const state = memoryState(policiesState)
-  const own = [
-    { name: 'a', when: 'has(principal.claims.tenant)', deny: 'No' },
-    { name: 'b', when: 'has(arguments.principal.claims)', deny: 'No' },
-  ]
-  const [n1, n2] = [new DeclaredPolicies('n1', own, state.handle), new DeclaredPolicies('n2', null, state.handle)]
-  await n1.replicate(members)
-  expect(n2.current.map(({ when }) => when)).toEqual([null, own[1].when])
-  expect(n2.warnings(members)).toEqual([expect.stringMatching(/"a" denies every call.*feature level 4/)])
-  state.raiseLevel(4)
-  n1.levelRaised()
-  await n1.replicate(members)
-  expect(n2.current).toMatchObject(own)
-})

@@ -23,8 +23,7 @@ async function setUp(name, edit = () => {}, publicUrl = null) {
   edit(written.auth)
   const auth = authSection.parse(written.auth)
   checkAuth(auth, { reject: (_, problem) => expect.fail(problem), warn: (_, problem) => expect.fail(problem) })
-  const { handle: state, sealer, tables, raiseLevel } = memoryState(accessState)
-  if (auth.jwt.subjectClaim) raiseLevel(7)
+  const { handle: state, sealer, tables } = memoryState(accessState)
   const policies = new PolicyStore({ node: 'n1', auth, hasHook: false, state, sealer, clock })
   const authenticator = new Authenticator({ policies, publicUrl, hook: undefined, clock, log })
   const verify = (token) => authenticator.verifyToken(token)
@@ -57,7 +56,7 @@ async function setUp(name, edit = () => {}, publicUrl = null) {
         headers: token && { authorization: `Bearer ${token}` },
       })
   }
-  return { standIn, auth, state, sealer, tables, raiseLevel, policies, client, verify, signIn, serve }
+  return { standIn, auth, state, sealer, tables, policies, client, verify, signIn, serve }
 }
 
 it.each(Object.keys(providers))('signs in and refreshes at %s', async (name) => {
@@ -96,13 +95,10 @@ it("refuses Cognito's token for another client, and its ID token", async () => {
   await expect(verify(await standIn.sign({ aud: 'CLIENT_ID' }))).rejects.toThrow('"client_id" claim is missing')
 })
 
-it('replicates the client sealed, and nothing new below feature level 3', async () => {
-  const { auth, state, sealer, tables, raiseLevel, policies } = await setUp('Cognito')
+it('replicates the client sealed', async () => {
+  const { auth, state, sealer, tables, policies } = await setUp('Cognito')
   const storeOf = (node, section) => new PolicyStore({ node, auth: section, hasHook: false, state, sealer, clock })
-  await policies.publish()
-  expect(JSON.stringify(tables.declarations.get('n1'))).not.toMatch(/audienceClaim|login/)
   expect(policies.loginSettings()).toEqual({ jwt: auth.jwt, login: auth.login })
-  raiseLevel(3)
   await policies.publish()
   expect(JSON.stringify(tables.declarations.get('n1'))).not.toContain(clientSecret)
   expect(storeOf('n2', authSection.parse({})).loginSettings()).toEqual(policies.loginSettings())

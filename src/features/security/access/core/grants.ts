@@ -11,7 +11,7 @@ import { matchesWildcard } from '../../../../std/text/wildcard.ts'
 /** Patterns for what a role may use. `operations` also takes permission names. */
 export type Role = Readonly<Record<PatternList, readonly string[]>> & {
   readonly rateLimit: RateLimit | null
-  /** Restricts the role to these groups: its tools, resources and prompts apply only there. From feature level 4. */
+  /** Restricts the role to these groups: its tools, resources and prompts apply only there. */
   readonly groups?: readonly string[] | undefined
 }
 

@@ -1,7 +1,6 @@
 /** Handles the operations on named credentials. */
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
 import { callerKeys, nameOfAuthor } from '../../../../model/identity/caller.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { View } from '../../../../operations/operation.ts'
@@ -35,7 +34,6 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     new OperatingError('denied', `another principal set credential "${name}"; only it or an admin can change that`)
 
   operations.register(credentialSet, async ({ name, value, servers = [], ifSetAt }, { request, timeoutMs }) => {
-    await state.requireLevel(levelOf.storedCredentials, 'credential set', timeoutMs)
     await state.barrier(timeoutMs)
     const users = usersByCredential(registry, 'credential').get(name) ?? []
     checkNamedServers(servers, users, `\${credential:${name}}`)

@@ -1,6 +1,5 @@
 /** Handles the operations on the caller's own credentials. */
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
@@ -33,7 +32,6 @@ export function handlePersonalCredentials(operations: OperationRegistry, ports: 
 
   operations.register(personalCredentialSet, async ({ name, value, servers = [] }, { request, timeoutMs }) => {
     const { account, principal } = owners.require(request.principal)
-    await state.requireLevel(levelOf.storedCredentials, 'credential set', timeoutMs)
     await state.barrier(timeoutMs)
     const users = usersOf(name)
     const visible = users.filter((server) => maySee(request, server))

@@ -14,7 +14,7 @@ export class Owners {
   /** Null without authentication, and for a key that is no longer valid. */
   accountOf(principal: Principal | null | undefined): string | null {
     if (!principal || this.#policy().isRemoved(principal)) return null
-    // A node of an older release forwards a token's principal without its issuer.
+    // A run that an earlier release has stored may have a token's principal without its issuer.
     const account = callerKeys.account({ principal: this.#policy().refresh(principal) })
     return account === null || this.hasEnded(account) ? null : account
   }
