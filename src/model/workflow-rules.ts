@@ -1,4 +1,4 @@
-/** The alert rules that need the records of workflows, and so feature level 8. */
+/** The alert rules that need the records of workflows. */
 export const workflowRules = [
   'webhook_run_failed',
   'delivery_lost',

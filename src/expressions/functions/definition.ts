@@ -5,10 +5,10 @@
 import type { CostBudget } from '../budget.ts'
 
 /** The feature levels that added to the syntax of expressions and workflows. New syntax takes the newest. */
-export type SyntaxLevel = 2 | 3 | 7 | 8 | 9
+export type SyntaxLevel = 2 | 3 | 7 | 8 | 9 | 13
 
 export type CelFunction = {
-  /** The feature level of the first release that had this overload. */
+  /** The feature level of the first release that had this overload. Above 3, only workflows may call it. */
   readonly level: SyntaxLevel
   /**
    * `name(TYPES): TYPE`, `TYPE.name(TYPES): TYPE` or `namespace.name(TYPES): TYPE`. The types are `string`, `bytes`,

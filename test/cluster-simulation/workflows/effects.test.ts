@@ -120,11 +120,8 @@ it('still knows of a possible write after a retry whose call has failed', async 
   expect((await cluster.call('run.retry', { id, dryRun: true })).repeats).toMatchObject([{ effect: 'possible' }])
 })
 
-it.each([
-  [9, 1],
-  [8, 41],
-])('at level %i, a termination during a wait keeps %i of 41 keys, one of which has a write', async (level, kept) => {
-  const cluster = await startWorkflows({ behavior: reading, config: { cluster: { featureLevelMax: level } } })
+it('keeps only the one of 41 keys that has a write, after a termination during a wait', async () => {
+  const cluster = await startWorkflows({ behavior: reading })
   cluster.serve = ({ tool }) => (tool === 'send' ? { status: 429, retryAfterMs: 600_000 } : { content: [] })
   const steps = {
     a: { tool: 'quote' },
@@ -135,7 +132,7 @@ it.each([
   await cluster.advance(5000)
   await cluster.call('run.terminate', { id })
   const { keys, failed } = await memoryOf(cluster)
-  expect([keys, failed.length]).toEqual([kept, kept])
+  expect([keys, failed.length]).toEqual([1, 1])
   expect(failed.map(({ task }) => task)).toContain('each[0]')
 })
 

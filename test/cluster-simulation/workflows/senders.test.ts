@@ -111,16 +111,6 @@ it('reads a multipart form, and refuses one that is cut off', async () => {
   })
 })
 
-it('refuses the new schemes below feature level 8', () =>
-  withTeam({ config: { cluster: { featureLevelMax: 7 } } }, async ({ send }) => {
-    for (const webhook of [
-      { verify: 'jira' },
-      { verify: { token: { basic: true } } },
-      { verify: 'token', key: 'body.id' },
-    ])
-      expect((await send('ana', 'PUT /workflows/w', { webhook, steps: { a: note('a') } })).text).toContain('level 8')
-  }))
-
 const multipartOf = (...parts: [name: string, bytes: string, type?: string][]) =>
   parts
     .map(([name, bytes, type]) => {

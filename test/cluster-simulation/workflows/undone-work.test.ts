@@ -143,13 +143,6 @@ it('shows the runs of a guard only to an admin', () => {
   })
 })
 
-it('stores no setting of a new rule while an older node may read it', () =>
-  withTeam({ config: { cluster: { featureLevelMax: 7 } } }, async ({ send }) => {
-    const store = (rule) => send('admin', 'PUT /settings/alerts', { rules: { [rule]: { enabled: false } } })
-    expect((await store('run_failed')).status).toBe(200)
-    expect((await store('delivery_lost')).body.error.code).toBe('upgrade-required')
-  }))
-
 it('names the run behind which a schedule queues, until it goes on', () =>
   withTeam({}, async ({ cluster, must, reach }) => {
     const waiting = { a: { approval: {}, when: 'has(inputs.waits)' } }

@@ -271,14 +271,10 @@ it('accepts nothing on a node that is cut off, and starts one run if the leader 
     expect(await runs()).toHaveLength(1)
   }))
 
-it('refuses the new keys below feature level 7, and mistakes in them', () =>
-  withTeam({ config: { cluster: { featureLevelMax: 6 } } }, async ({ send }) => {
+it('refuses mistakes in the keys of webhooks, approvals and exposure', () =>
+  withTeam({}, async ({ send }) => {
     const approval = (keys) => ({ steps: { a: { approval: keys } } })
     for (const [keys, error] of [
-      [byToken, 'upgrade-required'],
-      [{ expose: { waitMs: 0 } }, 'upgrade-required'],
-      [approval({ roles: ['finance'] }), 'upgrade-required'],
-      [approval({ allowSelf: false }), 'upgrade-required'],
       [approval({ roles: ['${{ inputs.role }}'] }), 'without an expression'],
       [{ webhook: {} }, 'webhook.verify'],
       [{ webhook: { verify: 'token', when: 'inputs.a' } }, 'available here: body, headers'],

@@ -12,7 +12,7 @@ it('pauses a run that kills two owners, raises an alert, and keeps it paused acr
   })
   const { nodes } = cluster
   const steps = { nap: { sleepMs: 2000 }, bad: { sleepMs: '${{ math.sqrt(1234567) }}', dependsOn: ['nap'] } }
-  await waitFor('level 3', () => api(nodes[0], 'PUT /v1/workflows/bad', { steps }).catch(() => null), 60_000)
+  await api(nodes[0], 'PUT /v1/workflows/bad', { steps })
   const { id } = await api(nodes[0], 'POST /v1/workflows/bad/runs')
   const dead = () => nodes.filter(({ isRunning }) => !isRunning)
   await waitFor('two nodes to die', () => dead().length === 2, 60_000)

@@ -38,7 +38,7 @@ describe('the history of a workflow', () => {
         code: 'denied',
       })
 
-    const nearlyFull = { state: { featureLevel: 7, tables: cluster.tables }, storedLimits: () => 1000 }
+    const nearlyFull = { state: { tables: cluster.tables }, storedLimits: () => 1000 }
     const { history, historyWarnings } = planHistory(nearlyFull, { name: 'w', digest: 'new' }, { principal: null })
     expect(history.keep).toBeLessThan(9)
     expect(historyWarnings.join()).toContain(`only ${history.keep} earlier versions`)
@@ -47,14 +47,6 @@ describe('the history of a workflow', () => {
     expect((await cluster.call('workflow.history', { name: 'w', version: 3 })).yaml).toContain('value: 3')
     await cluster.call('workflow.delete', { name: 'w' })
     expect(cluster.tables.versions.size).toBe(0)
-  })
-
-  it('is not written below feature level 7', async () => {
-    const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 6 } } })
-    for (const n of [1, 2]) await cluster.apply(version(n))
-    expect(cluster.tables.versions.size).toBe(0)
-    expect((await cluster.call('workflow.history', { name: 'w' })).versions).toMatchObject([{ version: 2, by: null }])
-    await expect(cluster.call('workflow.rollback', { name: 'w' })).rejects.toThrow('no earlier version')
   })
 })
 

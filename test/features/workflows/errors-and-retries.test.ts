@@ -257,27 +257,3 @@ describe('run retry', () => {
     })
   })
 })
-
-describe('feature level 2', () => {
-  beforeEach(() => useCluster({ config: { cluster: { featureLevelMax: 2 } } }))
-
-  it.each([
-    [{ steps: { a: { tool: 'a', continueOnError: false } } }, '"continueOnError"'],
-    [{ steps: { a: { tool: 'a', compensate: { tool: 'b', retry: { when: 'true' } } } } }, '"compensate.retry.when"'],
-    [{ steps: { a: { tool: 'a' } }, concurrency: { max: 1 } }, '"concurrency"'],
-    [{ steps: { a: { tool: 'a' } }, outputs: 'steps.a.items' }, '"items"'],
-    [{ steps: { a: { tool: 'a' } }, schedule: '0/5 * * * *' }, '"0/5 * * * *"'],
-  ])('refuses a definition that an older node cannot compile (%#)', async (definition, name) => {
-    await expect(cluster.apply(definition)).rejects.toThrow(`${name} needs feature level 3`)
-  })
-
-  it('retries with the released command unless that would keep an outdated step', async () => {
-    const { id } = await cluster.run({
-      steps: { a: { tool: 'a', compensate }, b: { tool: 'b', dependsOn: 'a' }, c: { tool: 'fail', dependsOn: 'b' } },
-      finally: { z: { tool: 'z' } },
-    })
-    await expect(cluster.call('run.retry', { id })).rejects.toThrow(/step "b".*needs feature level 3/)
-    await cluster.call('run.retry', { id, keep: ['b'] })
-    expect(cluster.log.map(({ command }) => command).filter((name) => name?.startsWith('re'))).toEqual(['request'])
-  })
-})

@@ -3,54 +3,44 @@ import { expect, it } from 'vitest'
 import { overloads } from '../../../src/expressions/functions/table.ts'
 import { compileWorkflow } from '../../../src/features/workflows/definition/compile.ts'
 import { highestNeed } from '../../../src/features/workflows/definition/level-needs.ts'
+import { lowestFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 
-const needOf = (step, rest = {}) =>
-  highestNeed(compileWorkflow({ name: 'w', steps: { a: { tool: 't' }, b: { tool: 't', ...step } }, ...rest }).needs)
+const needsOf = (step, rest = {}) =>
+  compileWorkflow({ name: 'w', steps: { a: { tool: 't' }, b: { tool: 't', ...step } }, ...rest }).needs
 
 it.each([
-  ['inputs.sum() > 1', 3, 'the function "sum"'],
-  ['int(timestamp(inputs)) > int(inputs)', 3, 'the function "int"'],
-  ['inputs.map(x, string(duration(x)))', 3, 'the function "string"'],
-  ['inputs.sortBy(x, x)', 3, 'the function "sortBy"'],
-  ['steps.a.items', 3, 'the step field "items"'],
-  ['has(inputs.groupBy(x, x.sum()).a)', 7, 'the function "groupBy"'],
-  ['regex.replace(inputs, "a", "b")', 7, 'the function "regex.replace"'],
-  ['inputs.chunk("of the wrong type")', 7, 'the function "chunk"'],
-  ['fromCsv(inputs.text, inputs.delimiter)', 7, 'the function "fromCsv"'],
-  ['cel.bind(s, steps.a, s.text)', 7, 'the step field "text"'],
-  ['fromCsv(inputs, {"header": false}) + fromCsv(inputs)', 8, 'the function "fromCsv"'],
-  ['decodeText(inputs, "latin1")', 8, 'the function "decodeText"'],
-  ['text == ""', 7, 'the variable "text"'],
-])('%s needs level %d', (until, level, use) => {
-  expect(needOf({ until })).toEqual({ level, use })
+  ['inputs.sum() > 1', 'sum', 3],
+  ['int(inputs) + int(1.5) + int("1")', 'int', 2],
+  ['int(timestamp(inputs)) > int(inputs)', 'int', 3],
+  ['has(inputs.groupBy(x, x.sum()).a)', 'groupBy', 7],
+  ['regex.replace(inputs, "a", "b")', 'regex.replace', 7],
+  ['inputs.map(regex, regex.replace("a", "b"))', 'replace', 2],
+  ['fromCsv(inputs.text, inputs.delimiter)', 'fromCsv', 7],
+  ['fromCsv(inputs, {"header": false}) + fromCsv(inputs)', 'fromCsv', 8],
+])('%s calls an overload of %s from level %d', (until, name, level) => {
+  expect(needsOf({ until }).get(`the function "${name}"`)).toBe(level)
 })
 
-it.each([
-  'int(inputs) + int(1.5) + int("1") > size(string(timestamp(inputs)).split("-"))',
-  'inputs.map(regex, regex.replace("a", "b"))',
-  'duration(inputs).getHours() + size([string(1)])',
-])('%s runs on every release', (until) => {
-  expect(needOf({ until })).toBeNull()
-})
-
-const newest = '${{ addDays("2026-01-01", 1) }}'
+const addDays = '${{ addDays("2026-01-01", 1) }}'
 
 it.each([
-  { outputs: newest },
-  { concurrency: { max: 1, key: newest } },
-  { webhook: { verify: 'github', inputs: { day: newest } } },
-  { finally: { block: { when: true, steps: { inner: { value: newest } } } } },
+  { outputs: addDays },
+  { concurrency: { max: 1, key: addDays } },
+  { webhook: { verify: 'github', inputs: { day: addDays } } },
+  { finally: { block: { when: true, steps: { inner: { value: addDays } } } } },
 ])('finds the function in %j', (rest) => {
-  expect(needOf({}, rest)).toEqual({ level: 8, use: 'the function "addDays"' })
+  expect(needsOf({}, rest).get('the function "addDays"')).toBe(8)
+})
+
+it('asks the cluster only for a level that a node may lack', () => {
+  const needs = new Map(needsOf({}, { outputs: addDays }))
+  expect(highestNeed(needs)).toBeNull()
+  needs.set('the key "new"', lowestFeatureLevel + 1)
+  expect(highestNeed(needs)).toEqual({ use: 'the key "new"', level: lowestFeatureLevel + 1 })
 })
 
 it('adds no function to a released level', () => {
   const released = overloads.filter(({ level }) => level > 2 && level <= 7)
   const lines = released.map(({ level, signature }) => `${level} ${signature}`).sort()
   expect(createHash('sha256').update(lines.join()).digest('hex').slice(0, 16)).toBe('4cb24a5574988094')
-})
-
-it('needs level 8 for the prefill of an approval', () => {
-  const steps = { a: { approval: { schema: {}, data: {} } } }
-  expect(needOf({}, { steps })).toEqual({ level: 8, use: 'the key "approval.data"' })
 })

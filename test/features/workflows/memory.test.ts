@@ -225,10 +225,6 @@ describe('once', () => {
     const { error } = await cluster.reach(id)
     expect([done(), error?.message]).toEqual([[1, 2], expect.stringContaining('was deleted')])
   })
-
-  it('needs feature level 8', async () => {
-    await expect(start(poller(), { config: { cluster: { featureLevelMax: 7 } } })).rejects.toThrow('the key "once"')
-  })
 })
 
 describe('a retry of a run with done keys', () => {

@@ -137,29 +137,3 @@ it('drops an unjudged result when the step gets another tool', async () => {
   await cluster.reach(id, 'succeeded')
   expect(cluster.effects.map(({ tool }) => tool)).toEqual(['t', 'u'])
 })
-
-it('needs feature level 7 for every new key, variable and function', async () => {
-  const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 6 } } })
-  const a = { tool: 't' }
-  const newer = [
-    { ...a, pages },
-    { ...a, failWhen: 'true' },
-    { ...a, compensate: { ...a, failWhen: 'true' } },
-    { ...a, until: 'text == ""' },
-    { ...a, until: 'cel.bind(own, steps.a, own.text == "")' },
-    { ...a, until: '[steps.a].all(own, own["text"] == "")' },
-    { ...a, forEach: [], as: 'row' },
-    { steps: { c: a } },
-    { model: { prompt: 'Hi' } },
-    { value: '${{ steps.a.text }}' },
-    { value: '${{ regex.replace("", "", "") }}' },
-  ]
-  for (const definition of [...newer.map((b) => ({ steps: { a, b } })), { steps: { a }, ownSession: true }]) {
-    await expect(cluster.apply(definition)).rejects.toThrow('level 7')
-    await expect(cluster.call('run.execute', { definition })).rejects.toThrow('level 7')
-  }
-  await expect(cluster.apply({ steps: { a }, concurrency: { max: 1, key: '${{ inputs.keys() }}' } })).rejects.toThrow(
-    'level 7',
-  )
-  expect((await cluster.run({ steps: { a: { value: '${{ "a".replace("a", "b") }}' } } })).status).toBe('succeeded')
-})

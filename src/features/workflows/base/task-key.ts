@@ -2,7 +2,7 @@
  * A _task_ is the unit of work in a run: a step, one item of a `forEach` step, or the compensation that undoes either.
  * Its key says which: `upload`, `upload[3]`, `upload:compensate` or `upload[3]:compensate`.
  *
- * From feature level 7, a task can have _parts_: the steps of a block, pages, or a model's requests and tool calls.
+ * A task can have _parts_: the steps of a block, pages, or a model's requests and tool calls.
  * Their keys extend its own, as in `each[2].save[0]`. There, `each[2].save` is the step's _path_ in the run, and
  * `each.save` is its _name_ in the definition.
  */

@@ -1,18 +1,7 @@
 /** How a webhook verifies its deliveries, as a definition writes it. webhooks/schemes.ts has the rules. */
 
-/** With the feature level of each. */
-export const schemeLevels = {
-  github: 7,
-  standard: 7,
-  token: 7,
-  slack: 8,
-  stripe: 8,
-  gitlab: 8,
-  shopify: 8,
-  jira: 8,
-} as const
-export type SchemeName = keyof typeof schemeLevels
-export const schemeNames = Object.keys(schemeLevels) as [SchemeName, ...SchemeName[]]
+export const schemeNames = ['github', 'standard', 'token', 'slack', 'stripe', 'gitlab', 'shopify', 'jira'] as const
+export type SchemeName = (typeof schemeNames)[number]
 
 export type BodySignature = {
   readonly header: string
@@ -23,7 +12,6 @@ export type BodySignature = {
 
 export type TokenPlace = { readonly header: string } | { readonly query: string } | { readonly basic: true }
 
-/** The forms with options need level 8. */
 export type Verification = SchemeName | { readonly hmac: BodySignature } | { readonly token: TokenPlace }
 
 export function nameOfVerification(verify: Verification): SchemeName | 'hmac' {

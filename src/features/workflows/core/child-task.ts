@@ -73,7 +73,7 @@ export function recordChildOutcome(draft: Draft, ref: TaskRef, outcome: ChildOut
   const isUnrepeatable = outcome.hasUnrepeatableTask || status === 'cancelled'
   if (isUnrepeatable) draft.update(ref, { isUnrepeatable })
   if (outcome.isInDoubt && !ref.isCompensation) draft.update(ref, { isInDoubt: true })
-  if (outcome.isRejected && draft.ports.supports?.('rejectedChildren')) draft.update(ref, { isChildRejected: true })
+  if (outcome.isRejected) draft.update(ref, { isChildRejected: true })
   if (status === 'compensation-failed') draft.fail(ref, error)
   else if (ref.isCompensation) draft.finish(ref, status === 'failed' ? 'skipped' : 'succeeded')
   else if (status === 'succeeded')

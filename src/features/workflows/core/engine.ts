@@ -119,7 +119,7 @@ export class RunEngine {
         isChildRejected: error?.step === undefined ? undefined : draft.get(error.step).isChildRejected,
         outputs,
         remembered,
-        finishedAt: phase === 'done' && draft.ports.supports?.('runEndTimes') ? now : undefined,
+        finishedAt: phase === 'done' ? now : undefined,
       },
       wantsSlot,
       controlsHandled,

@@ -12,11 +12,10 @@
  * `attempt` effect with a `StepCall`. The driver commits the record, and sends the call. The node's answer is an
  * `AttemptOutcome`, which reaches the engine in an `attempt` event.
  *
- * `StepCall` and `AttemptReport` travel between nodes, which may run different releases. A field that is marked with a
- * feature level may therefore be missing.
+ * `StepCall` and `AttemptReport` travel between nodes, which may run different releases. A new field must therefore be
+ * optional.
  */
 import type { Host } from '../../../expressions/budget.ts'
-import type { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/step.ts'
 import type {
@@ -53,8 +52,6 @@ export type EnginePorts = StoredValues & {
   readonly host: Host
   readonly memory: MemoryPorts
   readonly masking?: MaskingPorts
-  /** Whether the cluster has reached the feature's level. */
-  supports?(feature: keyof typeof levelOf): boolean
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
   store(value: unknown): Payload
   /**
@@ -81,8 +78,8 @@ export type EnginePorts = StoredValues & {
   toleratesLostState?(task: Task): boolean
   /** A server whose process has ended with the child run, although a retry of the child would need it. */
   endedSessionOf?(child: string): string | undefined
-  /** Whether every node reports its `Pace`. Otherwise all open items get an attempt at once. */
-  queuesItems?(): boolean
+  /** Whether the driver's attempts report their `Pace`. Otherwise all open items get an attempt at once. */
+  readonly queuesItems?: boolean
   /** Why the run must stop, or null. */
   quotaExceeded?(run: Run): string | null
   /** Whether a policy holds the task's call for a decision. */
@@ -157,7 +154,7 @@ export type CallFiles = FileRequest & { readonly server: string; readonly isColl
 /**
  * What a node has learned about a server from the calls of `forEach` items. If the server works on one call at a time,
  * 100 calls at once would only time out in its queue. The executing node finds how many it can take
- * (executor/item-pacer.ts), and the engine starts about that many attempts (item-queues.ts). Since feature level 8.
+ * (executor/item-pacer.ts), and the engine starts about that many attempts (item-queues.ts).
  */
 export type Pace = {
   /** The calls that the server gets at once. */
@@ -170,7 +167,7 @@ export type Pace = {
 
 /**
  * What an attempt says about when to make the next ones. For example, an API answers one item with 429 and
- * `Retry-After: 30`. The other items should then wait too (server-waits.ts). Since feature level 8.
+ * `Retry-After: 30`. The other items should then wait too (server-waits.ts).
  */
 export type Timing = {
   /** The server itself has refused the call. */
@@ -185,7 +182,7 @@ export type Timing = {
 /**
  * What the executing node knows about a call that has failed. An error alone does not say whether the call has changed
  * anything: an API may have rejected the request, or a policy may have blocked the result of a write that succeeded.
- * Retries and rollbacks must tell those apart (record-effect.ts). Since feature level 9.
+ * Retries and rollbacks must tell those apart (record-effect.ts).
  */
 export type FailureFacts = {
   /** Set on an error that hides an effect, such as that for a blocked result. */
@@ -212,9 +209,9 @@ type AttemptEnd =
       readonly result: Payload
       readonly ms: number
       readonly stored?: StoredFiles
-      /** Since feature level 9. See redacted-data/masked-data.ts. */
+      /** See redacted-data/masked-data.ts. */
       readonly hasMaskedSetting?: true
-      /** Since feature level 10. See state/masked-read.ts. */
+      /** See state/masked-read.ts. */
       readonly maskedFrom?: string
     }
   | {
@@ -224,7 +221,7 @@ type AttemptEnd =
       readonly ms: number
       /** The code of a JSON-RPC error, for the owner's circuit breaker. */
       readonly rpcCode?: number
-      /** The wait that a model's provider or, from level 10, an HTTP API has asked for. */
+      /** The wait that a model's provider or an HTTP API has asked for. */
       readonly retryAfterMs?: number | undefined
     }
   /** The call timed out, or its server died. `limit` names a limit that ended it, for the owner's circuit breaker. */
@@ -237,7 +234,7 @@ type AttemptEnd =
 export type TaskStarted = { readonly kind: 'task'; readonly toolTask: ToolTask }
 
 /**
- * Since feature level 8. Precedes the outcome of a paced attempt if its server could work on more calls than have an
+ * Precedes the outcome of a paced attempt if its server could work on more calls than have an
  * attempt.
  */
 export type PaceRaised = { readonly kind: 'pace'; readonly pace: Pace }
@@ -275,9 +272,9 @@ export type StepCall = {
   readonly isPolled: boolean
   /** The executing node holds it back while its server is busy with other items. Earlier releases ignore this. */
   readonly isPaced?: true | undefined
-  /** Since feature level 8. What the executing node last reported for this step. */
+  /** What the executing node last reported for this step. */
   readonly pace?: Pace | undefined
-  /** Since feature level 7. The attempt is a model request. */
+  /** The attempt is a model request. */
   readonly model?: ToolAction['model'] | undefined
   readonly files?: CallFiles | undefined
   readonly toolTask?: ToolTask | undefined

@@ -13,7 +13,6 @@ import type { ToolRef } from './tool-task.ts'
 
 /** The fields to commit with an attempt. */
 export function effectAtSend({ ports, spec }: Draft, { action }: ToolRef, task: Task): Partial<Task> {
-  if (!ports.supports?.('recordedEffects')) return {}
   const earlier = ownEffectOf(task)
   // The tool may no longer be listed when the run's keys are settled. A child may work under its parent's key.
   const mayHaveKey = spec.memory !== undefined || spec.parent !== undefined

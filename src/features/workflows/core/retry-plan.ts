@@ -30,8 +30,6 @@ export type RetrySetup = {
   /** The definition that it continues on. */
   readonly after: CompiledWorkflow
   readonly keep: readonly string[]
-  /** Whether the cluster has reached the level of `exactRetries`. */
-  readonly isExact: boolean
   /** The current definition of a workflow, and those that the run's descendants have used. */
   readonly definitionsOf: (workflow: string) => readonly Definition[]
 }
@@ -99,7 +97,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     const hasOutdatedState =
       (isOutdated && (withResults.has(path) || hasParts)) ||
       (isUpstreamRenewed && withParts(step).some(({ action }) => action.kind === 'signal'))
-    // A retry at feature level 2 repeats these `finally` steps too, so the plan need not name them.
+    // Every retry repeats these `finally` steps (state/reset.ts), so the plan need not name them.
     const isRepeatedAnyway = step.isFinally && progress.stop !== undefined && before === after
     if (hasOutdatedState && !isKept && !isRepeatedAnyway) plan.stale.push(path)
     const isDownstream = around.isDownstream || dependencies.some((other) => downstream.has(other))
@@ -115,7 +113,7 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
     downstream.add(path)
     // The steps of a block that has not started are not visited.
     for (const { name } of hasParts ? [step] : withParts(step)) kept.running.add(name)
-    if (isKept && around.isRepeated && path.includes('.') && setup.isExact) continued.push(path)
+    if (isKept && around.isRepeated && path.includes('.')) continued.push(path)
     if (task !== undefined && task.status !== 'pending') plan.rerun.push(path)
     if (isEdited) reopened.add(path)
     const inside = {
@@ -207,7 +205,7 @@ function instancesByPath(tasks: ReadonlyMap<string, Task>): Map<string, string[]
 }
 
 /** The rollback goes on where it failed, so every step that has run must keep its shape and its compensation. */
-function planRollback({ tasks, before, after, keep, isExact }: RetrySetup): PlannedRetry {
+function planRollback({ tasks, before, after, keep }: RetrySetup): PlannedRetry {
   if (keep.length > 0) throw conflict('this retry only repeats the failed compensations, so there is no step to keep')
   const rerun: string[] = []
   for (const [key, task] of tasks) {
@@ -225,10 +223,6 @@ function planRollback({ tasks, before, after, keep, isExact }: RetrySetup): Plan
     const [old, latest] = [before, after].map(({ definition }) => sourceOf(definition, stepNameOf(key))?.compensate)
     return tasks.get(key)?.isUnjudged === true && !hasSameEffect(old, latest)
   })
-  if (stale.length > 0 && !isExact)
-    throw conflict(
-      `"${stale[0]}" has been called, and has changed since; resolve it, or finish the cluster's upgrade first`,
-    )
   return { stale, settled: [], removed: [], rerun, keptOutdated: new Set(), altered: new Set(), running: new Set() }
 }
 

@@ -44,7 +44,7 @@ export function advanceTool(draft: Draft, ref: ToolRef): void {
 function followAttempt(draft: Draft, ref: ToolRef, task: Task, attempt: NonNullable<Task['attempt']>): void {
   const isRunCancelled = draft.isStopping && draft.progress.stop === 'cancelled'
   const isInterrupted = isRunCancelled && !mayNeedUndoing(ref)
-  if (isInterrupted && draft.ports.supports?.('interruptedTasks')) draft.update(ref, { isInterrupted })
+  if (isInterrupted) draft.update(ref, { isInterrupted })
 
   const isGivenUp = isInterrupted || draft.abandoned.delete(ref.key)
   if (!isGivenUp) return draft.watch({ kind: 'attempt', task: ref.key, attempt, call: null })
@@ -74,7 +74,7 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   // Checking again costs no commit. The approval's own deadline ends the wait.
   if (wasHeld && draft.ports.awaitsApproval?.(key)) return void draft.isDue(key, draft.now + approvalPollMs)
   const queue = draft.itemQueues.of(ref)
-  const isQueued = queue !== null && draft.ports.queuesItems?.() === true
+  const isQueued = queue !== null && draft.ports.queuesItems === true
   const mustWaitInQueue = isQueued && !isUnderWay(ref, task) && !queue.enter(key, task)
   if (mustWaitInQueue) {
     // A time in the past would make the step look overdue.
@@ -268,10 +268,7 @@ function recordAnswer(draft: Draft, ref: ToolRef, before: Task, outcome: Outcome
 function recordResult(draft: Draft, ref: ToolRef, before: Task, outcome: OutcomeOf<'result'>): void {
   const { hasMaskedSetting, maskedFrom } = outcome
   if (hasMaskedSetting && before.server !== undefined) draft.update(ref, { maskedBy: [before.server] })
-  if (maskedFrom !== undefined) {
-    const isSecret = !hasMaskedSetting && draft.ports.supports?.('placeholderWrites') === true
-    draft.update(ref, isSecret ? { secretFrom: maskedFrom } : { maskedFrom })
-  }
+  if (maskedFrom !== undefined) draft.update(ref, hasMaskedSetting ? { maskedFrom } : { secretFrom: maskedFrom })
 
   const error = errorInResult(draft, ref, outcome.result)
   if (error === null) return finishOrPoll(draft, ref, outcome.stored)

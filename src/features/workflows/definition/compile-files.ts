@@ -1,7 +1,5 @@
 /** Checks the `files` of a tool step. */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { fileArgumentOf } from '../../../model/server/http-api.ts'
-import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Path, Report } from './problems.ts'
 import type { StepDefinition } from './schema.ts'
 import type { Template } from './template.ts'
@@ -18,11 +16,7 @@ function streamingArguments({ arguments: given }: StepDefinition): string[] {
 export function compileFiles(
   step: StepDefinition,
   args: Template,
-  {
-    template,
-    report,
-    needs,
-  }: { template: (value: unknown, path: Path) => Template; report: Report; needs: LevelNeeds },
+  { template, report }: { template: (value: unknown, path: Path) => Template; report: Report },
 ): FileTemplates | null {
   const { files } = step
   const isLocated = args.variables.has('step')
@@ -32,7 +26,6 @@ export function compileFiles(
       ['files'],
       'the tool cannot find the files; pass it step.dir or step.url in "arguments", or to an HTTP API, file or saveAs',
     )
-  else if (!isLocated) noteNeed(needs, 'files for an HTTP API', levelOf.streamedFiles)
   const { in: inputs = {}, out = [] } = files ?? {}
   const check = (name: string, path: Path): void => {
     const problem = fileNameProblem(name)

@@ -6,7 +6,7 @@ import { unreachable } from '../../../std/assert.ts'
 import { compileFiles } from './compile-files.ts'
 import { limits } from '../base/limits.ts'
 import { lineageOf, pathIn, type PartName } from '../base/task-key.ts'
-import { noteNeed, variableLevels, type LevelNeeds, type Variable } from './level-needs.ts'
+import type { LevelNeeds } from './level-needs.ts'
 import { compileSchemaAt, DefinitionError, suggest, type Path, type Report } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'
 import { checkItemName, checkOptions, kindKeysOf } from './step-options.ts'
@@ -96,7 +96,7 @@ export function compileStep(
       kind: 'tool',
       tool: call.tool ?? '',
       ...common(call, args, path),
-      files: compileFiles(call, args, { template, report: reportHere, needs: context.needs }),
+      files: compileFiles(call, args, { template, report: reportHere }),
       resources: call.resources && parseResources(call.resources, [...path, 'resources'], reportHere),
       failWhen: call.failWhen === undefined ? null : template(call.failWhen, [...path, 'failWhen']),
       idempotent: call.idempotent,
@@ -258,6 +258,20 @@ export function compileStep(
   return { step, dependencies: [...dependencies] }
 }
 
+/** The variables of a run. Those that name an item come with the keys `forEach` and `as`. */
+type Variable =
+  | 'inputs'
+  | 'steps'
+  | 'run'
+  | 'output'
+  | 'result'
+  | 'error'
+  | 'attempt'
+  | 'step'
+  | 'text'
+  | 'page'
+  | 'memory'
+
 /** Returns a function that compiles one field, and reports the steps and variables that are not available in it. */
 export function templateCompiler(
   visible: ReadonlySet<string>,
@@ -280,8 +294,6 @@ export function templateCompiler(
         for (const name of recalled)
           if (remember !== undefined && !Object.hasOwn(remember, name))
             throw new ValueError(`"remember" has no value "${name}"${suggest(name, new Set(Object.keys(remember)))}`)
-        for (const name of [...everywhere, ...extra])
-          if (variables.has(name)) noteNeed(needs, `the variable "${name}"`, variableLevels[name])
         for (const step of steps) if (!visible.has(step)) throw new ValueError(unknownStep(step, visible))
         for (const variable of variables)
           if (!known.includes(variable))

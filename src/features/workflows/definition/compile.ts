@@ -23,9 +23,9 @@ import { traitsOf } from '../base/step-kinds.ts'
 import { compileStep, templateCompiler, type StepContext } from './compile-step.ts'
 import { findCycle, withRequirements, type Edges, type Requirements } from './graph.ts'
 import { needsOfKeys } from './key-levels.ts'
-import { noteNeed, type LevelNeeds } from './level-needs.ts'
+import type { LevelNeeds } from './level-needs.ts'
 import { compileSchemaAt, DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
-import { hasOpenStep, nextFiring, scheduleOf } from './schedule.ts'
+import { nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
 import { signalsIssuedBy } from './signal-target.ts'
 import { withParts, type Step } from './step.ts'
@@ -75,7 +75,6 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
 
   const needs = needsOfKeys(definition)
   const schedule = scheduleOf(definition)
-  if (schedule !== null && hasOpenStep(schedule)) noteNeed(needs, `the schedule "${schedule.cron}"`, 3)
   const steps = new Map<string, Step>()
   const templates: Template[] = []
   const blocks = new Map<string, Map<string, string[]>>()

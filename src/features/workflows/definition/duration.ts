@@ -5,7 +5,7 @@ import { limits } from '../base/limits.ts'
 
 export const durationHint = 'milliseconds, or a duration such as 90s, 2h or 7d'
 
-/** Text becomes a number here, so a stored definition is readable at every feature level. */
+/** Text becomes a number here, so a stored definition has only numbers. */
 export function duration(minMs: number): z.ZodType<number, number | string> {
   return z.union([z.number(), z.string()], `expected ${durationHint}`).transform((given, context) => {
     const ms = typeof given === 'string' ? parseDuration(given) : given

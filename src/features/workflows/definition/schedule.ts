@@ -67,11 +67,6 @@ export function upcomingFirings(schedule: Schedule, after: number, count: number
   return next === null ? [] : [next, ...upcomingFirings(schedule, next, count - 1)]
 }
 
-/** Whether a step starts from a single value, as in `0/5`. A node of feature level 2 refuses that. */
-export function hasOpenStep({ cron }: Schedule): boolean {
-  return /(?:^|[\s,])[a-z\d]*\//i.test(cron)
-}
-
 /** Why the pattern probably does not mean what its author intends, or null. */
 export function scheduleWarning({ cron }: Schedule): string | null {
   const fields = cron.trim().split(/\s+/)

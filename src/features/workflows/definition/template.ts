@@ -35,7 +35,7 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
     expression(source) {
       const expression = parseExpression(quoteStepNames(source, checks.stepNames))
       checks.check(expression)
-      for (const [use, level] of expression.needs) noteNeed(checks.needs, use, level)
+      for (const [name, level] of expression.calls) noteNeed(checks.needs, `the function "${name}"`, level)
       for (const name of expression.steps) steps.add(name)
       for (const name of expression.variables) variables.add(name)
       paths.push(...expression.paths)

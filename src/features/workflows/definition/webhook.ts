@@ -2,9 +2,8 @@
 import { ValueError } from '../../../expressions/budget.ts'
 import { isInterpolated } from '../../../expressions/template-syntax.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { schemeLevels } from '../base/verification.ts'
 import { compileKey, type KeyTemplates } from './key.ts'
-import { noteNeed, type LevelNeeds } from './level-needs.ts'
+import type { LevelNeeds } from './level-needs.ts'
 import type { Report } from './problems.ts'
 import type { Definition } from './schema.ts'
 import { compileTemplate, type Template } from './template.ts'
@@ -27,7 +26,6 @@ export function compileWebhook(
   const { webhook } = definition
   if (webhook === undefined) return null
   const { verify, when = true, inputs = 'body' } = webhook
-  if (typeof verify === 'string') noteNeed(needs, `"verify: ${verify}"`, schemeLevels[verify])
   if (typeof when === 'string' && isInterpolated(when))
     report(['webhook', 'when'], 'text around "${{ }}" makes this a string; write the whole value as one expression')
 

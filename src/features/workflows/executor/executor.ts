@@ -16,7 +16,6 @@
 import { builtinServerName } from '../../../model/server/builtin-server.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
@@ -245,7 +244,7 @@ export class Executor {
     const ms = Math.round(clock.monotonic() - startedAt)
 
     this.#lease.renewAhead()
-    const timing = state.featureLevel >= levelOf.serverWaits ? timingOf(outcome) : null
+    const timing = timingOf(outcome)
     const waitMs = timing?.requestedWaitMs
     if (waitMs !== undefined) this.#waits.add(run, this.#serverOf(call), waitMs || ownerHearsMs)
     slot?.release(callEndOf(outcome))
@@ -254,14 +253,13 @@ export class Executor {
     return this.#withDetails(end, call, outcome, timing)
   }
 
-  /** Adds what the owner needs to know about the call's outcome, as far as the cluster's feature level allows. */
+  /** Adds what the owner needs to know about the call's outcome. */
   #withDetails(given: AttemptOutcome, call: ToolCall, outcome: Outcome, timing: Timing | null): AttemptOutcome {
-    const { featureLevel } = this.#options.state
     let end = given
     const hasFailed = end.kind === 'error' || end.kind === 'unknown'
-    if (hasFailed && featureLevel >= levelOf.recordedEffects) end = { ...end, ...failureFactsOf(outcome) }
-    if (this.#serverOf(call) === builtinServerName) end = withBuiltinNote(end, outcome, featureLevel)
-    if (timing === null) return withApiNotes(end, outcome, featureLevel)
+    if (hasFailed) end = { ...end, ...failureFactsOf(outcome) }
+    if (this.#serverOf(call) === builtinServerName) end = withBuiltinNote(end, outcome)
+    if (timing === null) return withApiNotes(end, outcome)
 
     const isAskedToWait = end.kind === 'not-sent' && timing.requestedWaitMs !== undefined
     return { ...end, ...timing, ...(isAskedToWait && { cause: 'busy' as const }) }

@@ -14,15 +14,12 @@ export async function deleteExpiredRuns(options: RuntimeOptions, order: Deletion
   if (needsRecords(state)) await state.propose('seedRecords', null)
   if (state.tables.finished.size === 0) return null
   const { ids, delayMs } = dueRuns(options, order)
-  if (ids.length > 0)
-    await (state.supports('expire')
-      ? state.propose('expire', { ids, keyTtlMs: retention.idempotencyTtlMs })
-      : state.propose('delete', ids))
+  if (ids.length > 0) await state.propose('expire', { ids, keyTtlMs: retention.idempotencyTtlMs })
   return ids.length >= batch.runs ? 0 : Math.max(250, delayMs)
 }
 
 export function needsRecords(state: RuntimeOptions['state']): boolean {
-  return state.tables.records.size < state.tables.workflows.size && state.supports('seedRecords')
+  return state.tables.records.size < state.tables.workflows.size
 }
 
 function dueRuns(

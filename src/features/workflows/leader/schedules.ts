@@ -6,7 +6,6 @@ import type { Schedule } from '../definition/schema.ts'
 import type { NewRun, ScheduleState } from '../state/records.ts'
 import type { RunServices } from '../owner/owned-run.ts'
 import { quotaOwnerOf } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { FiringReport } from '../state/record/triggers.ts'
 
 /** How often a firing that is still due is tried again. */
@@ -73,10 +72,9 @@ export class Schedules {
       const latest = latestFiring(this.#scheduleOf(name), at, now)
       const missed = missedFirings(this.#scheduleOf(name), at, latest)
       const { run, skip } = await this.#prepare(name, record, latest)
-      const report = state.featureLevel >= levelOf.workflowRecords ? { skip, missed } : undefined
       // The state accepts only a time after `firedUntil`. It still refuses a second proposal that is based on the same
       // record.
-      await state.propose('fire', { name, at: Math.max(latest, record.firedUntil + 1), run, report })
+      await state.propose('fire', { name, at: Math.max(latest, record.firedUntil + 1), run, report: { skip, missed } })
     })
     await Promise.all(firings)
     return earliest === Infinity ? null : Math.min(earliest - clock.now(), sleepMaxMs)

@@ -3,7 +3,6 @@
  * then asks that node for the outcome until it has one. executor/executor.ts is the other side.
  */
 import { silentPeerError } from '../../../mcp/calls/peer-responsiveness.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
@@ -132,8 +131,7 @@ export class Attempts {
     const { id, node, generation } = effect.attempt
     const key = `${run}/${task}`
     const isWanted = (): boolean => !stopped.aborted && state.tables.tasks.get(key)?.attempt?.id === id
-    const mayStartToolTask = state.featureLevel >= levelOf.toolTasks && !state.tables.tasks.get(key)?.toolTask
-    let wantsTask = mayStartToolTask || undefined
+    let wantsTask = !state.tables.tasks.get(key)?.toolTask || undefined
     for (let tries = 0; isWanted(); tries++) {
       // Only the first request carries the call. The others ask what became of it.
       const sendsCall = tries === 0 && effect.call !== null

@@ -13,7 +13,6 @@
  * memory, and probation.ts contains a run that kills its owners.
  */
 import { quotaOwnerOf } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
@@ -119,7 +118,7 @@ export class OwnedRun {
 
   constructor(spec: RunSpec, { epoch, isTakenOver }: { epoch: number; isTakenOver: boolean }, services: RunServices) {
     this.epoch = epoch
-    this.#probationTurns = isTakenOver && services.options.state.supports('probe') ? probationTurns : 0
+    this.#probationTurns = isTakenOver ? probationTurns : 0
     this.#spec = spec
     this.#services = services
     this.#adoptedBytes = services.capacity.bytesOf(spec.id)
@@ -307,7 +306,6 @@ export class OwnedRun {
         signalUrl: (step) => this.#signalUrl(step),
         reveal: (excerpt) => this.#reveal(excerpt),
       },
-      supports: (feature) => options.state.featureLevel >= levelOf[feature],
       memory: runMemory(this.#services, spec, () => this.#mask),
       masking: {
         ...options.tools.maskedValues,
@@ -326,8 +324,8 @@ export class OwnedRun {
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       withdraw: (task, attempt) => this.#services.attempts.withdraw(spec.id, task, attempt),
       isUnderParentKey: () => (this.#isUnderParentKey ??= isUnderParentKey(tables, spec)),
-      marksPrivate: (server) => options.state.featureLevel >= levelOf.privateTasks && !options.answersAlike(server),
-      queuesItems: () => options.state.featureLevel >= levelOf.itemQueues,
+      marksPrivate: (server) => !options.answersAlike(server),
+      queuesItems: true,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       textBodiesOf: (tool) => options.tools.textBodiesOf(tool, spec.context),
       isReadOnly: (tool) => options.tools.isReadOnly(tool, spec.context),
@@ -359,11 +357,7 @@ export class OwnedRun {
   #reveal(excerpt: string): string | null {
     const { options, definitions } = this.#services
     const spec = this.#spec
-    // Below that level, the child of a run with secret inputs is not marked.
-    const mayHaveSecrets =
-      spec.isSealed === true ||
-      options.state.featureLevel < levelOf.secretInputs ||
-      hasSecretInputs(definitions.compiled(spec).definition)
+    const mayHaveSecrets = spec.isSealed === true || hasSecretInputs(definitions.compiled(spec).definition)
     this.#hidesValues ??= mayHaveSecrets || isPrivate(options, spec)
     return this.#hidesValues ? null : excerpt.replaceAll(signalTokens, redacted)
   }
@@ -413,10 +407,10 @@ export class OwnedRun {
   }
 
   #reopenChild(id: string, kind: 'retry' | 'rollback'): RunRequest {
-    const { tables, options } = this.#services
+    const { tables } = this.#services
     const spec = tables.specs.get(id)
     const run = tables.runs.get(id)
-    if (spec === undefined || run === undefined || !options.state.supports('retry')) return { kind }
+    if (spec === undefined || run === undefined) return { kind }
     const followsLatest = tables.runs.get(this.#spec.id)?.followsLatest === true
     const isMended = followsLatest && run.progress.status === 'compensation-failed'
     if (kind === 'rollback' ? !isMended : !canRetry(run)) return { kind }

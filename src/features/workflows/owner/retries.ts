@@ -3,7 +3,6 @@
  * child.
  */
 import { isLostState } from '../../../model/failure-phrases.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { endedSessions, type EndedSession } from '../core/lost-work.ts'
 import type { WritePorts } from '../core/repeated-writes.ts'
 import { planRetry, type RetrySetup } from '../core/retry-plan.ts'
@@ -79,7 +78,6 @@ function setupOf(services: Services, { spec, run }: FoundRun, latest?: CompiledW
     before,
     after: latest ?? before,
     keep: [],
-    isExact: services.options.state.featureLevel >= levelOf.exactRetries,
     definitionsOf: (workflow) => definitionsOf(services, spec.id, workflow),
   }
 }

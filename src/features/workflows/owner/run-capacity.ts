@@ -76,8 +76,7 @@ export class RunCapacity {
       if (idempotency !== undefined) {
         // Commit an entry that changes nothing. This node may not have seen the key of a repeated start yet, and old
         // keys expire only when a new entry advances the log's time.
-        if (refusal() !== null && state.supports('expire'))
-          await state.propose('expire', { ids: [], keyTtlMs: retention.idempotencyTtlMs })
+        if (refusal() !== null) await state.propose('expire', { ids: [], keyTtlMs: retention.idempotencyTtlMs })
         if (state.tables.runKeys.has(idempotency.key) || state.tables.expiredRuns.has(idempotency.key)) return
       }
       const error = refusal()
@@ -121,7 +120,7 @@ export class RunCapacity {
     if (this.#deleting !== undefined) return this.#deleting
     const nowMs = clock.monotonic()
     for (const [each, at] of this.#nextSearch) if (at <= nowMs) this.#nextSearch.delete(each)
-    if (this.#nextSearch.has(holder) || !state.supports('expire')) return undefined
+    if (this.#nextSearch.has(holder)) return undefined
     const bytesAbove = (part: number): number => this.#bytes.used + bytes - part * limit
     // A budget admits anybody up to nine tenths of its limit.
     const ids = this.#dispensable(holder, { wantedBytes: bytesAbove(0.85), neededBytes: bytesAbove(0.89) })

@@ -2,7 +2,6 @@
 import { hashOf } from '../../../blobs/keys.ts'
 import { ValueError } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
@@ -107,8 +106,7 @@ export class Definitions {
       digest: workflow.digest,
       requirements,
       createdAt: this.#options.clock.now(),
-      isSealed:
-        (hasSecretInputs(compiled.definition) && this.#options.state.featureLevel >= levelOf.secretInputs) || undefined,
+      isSealed: hasSecretInputs(compiled.definition) || undefined,
       isReversible: compiled.isReversible,
       ...(compiled.definition.ownSession === true && { hasOwnSession: true as const }),
       finallySteps: [...compiled.edges.finally.keys()],

@@ -12,7 +12,7 @@ export type AttemptRequest = {
   readonly index: number
   /** Sent once, by the owner that committed the attempt. Every later request only asks for the outcome. */
   readonly call: (StepCall & { readonly context: RequestContext; readonly isSealed?: true | undefined }) | null
-  /** Since feature level 3. Asks for an early answer if the call starts an MCP task that another node could follow. */
+  /** Asks for an early answer if the call starts an MCP task that another node could follow. */
   readonly wantsTask?: true | undefined
 }
 

@@ -5,7 +5,6 @@
 import { isLostStateRefusal } from '../../../mcp/calls/verdict.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { asksToWait, errorStatusOf, requestedWaitMaxMs } from '../../../model/requested-wait.ts'
 import { redacted } from '../../../model/secrets.ts'
@@ -63,28 +62,27 @@ export function timingOf(outcome: Outcome): Timing | null {
   }
 }
 
-/** What the adapter of an HTTP API has noted in a result's `_meta`, as far as the cluster's level can carry it. */
-export function withApiNotes(end: AttemptOutcome, outcome: Outcome, level: number): AttemptOutcome {
+/** What the adapter of an HTTP API has noted in a result's `_meta`. */
+export function withApiNotes(end: AttemptOutcome, outcome: Outcome): AttemptOutcome {
   const outline = outcome.kind === 'result' ? resultOutline(outcome) : ''
   if (!outline.includes('"quorate/')) return end
-  const note = (key: string, feature: keyof typeof levelOf): JsonScalar =>
-    level >= levelOf[feature] ? jsonScalarAt(outline, '_meta', key) : undefined
+  const note = (key: string): JsonScalar => jsonScalarAt(outline, '_meta', key)
   if (end.kind === 'error') {
-    const ms = note(retryAfterKey, 'errorWaits')
+    const ms = note(retryAfterKey)
     return typeof ms === 'number' && ms >= 0 ? { ...end, retryAfterMs: Math.min(ms, requestedWaitMaxMs) } : end
   }
   if (end.kind !== 'result') return end
-  const maskedFrom = maskedSettingsIn(String(note(maskedFromKey, 'maskedResults'))).join(', ')
+  const maskedFrom = maskedSettingsIn(String(note(maskedFromKey))).join(', ')
   return {
     ...end,
-    ...(note(maskedSettingKey, 'maskedSettings') === true && { hasMaskedSetting: true }),
+    ...(note(maskedSettingKey) === true && { hasMaskedSetting: true }),
     ...(maskedFrom !== '' && { maskedFrom }),
   }
 }
 
 /** A built-in tool such as `run_workflow` passes on masked values without such notes. See state/masked-read.ts. */
-export function withBuiltinNote(end: AttemptOutcome, outcome: Outcome, level: number): AttemptOutcome {
-  if (end.kind !== 'result' || outcome.kind !== 'result' || level < levelOf.placeholderWrites) return end
+export function withBuiltinNote(end: AttemptOutcome, outcome: Outcome): AttemptOutcome {
+  if (end.kind !== 'result' || outcome.kind !== 'result') return end
   return outcome.result.includes(redacted) ? { maskedFrom: fromBuiltinTool, ...end } : end
 }
 

@@ -3,7 +3,6 @@
  * request, and wait for the run's owner to act on it. Terminate, delete and most retries change the replicated state
  * directly.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -78,8 +77,7 @@ export class RunControls {
     const { options } = this.#runtime
     this.#refuseChild(id, 'terminate')
     const wasFinished = isFinished(this.#runs.find(id).run)
-    const command = options.state.supports('terminateAndFree') ? 'terminateAndFree' : 'terminate'
-    const result = await options.state.propose(command, id, { timeoutMs })
+    const result = await options.state.propose('terminateAndFree', id, { timeoutMs })
     const { spec, run } = this.#runs.find(id)
     const { epoch, sequence, progress } = run
     if (!progress.isTerminated) throw conflict(`cannot terminate run ${id}: it has ended as ${progress.status}`)
@@ -111,13 +109,6 @@ export class RunControls {
     const plan = prepared.plan(
       inputs === undefined ? undefined : await blobs.put(id, textWithinBudget('inputs', inputs)),
     )
-    const [stale] = plan.stale
-    const isKeptAnyway = found.run.progress.stop === undefined || plan.settled.length === 0
-    if (!options.state.supports('retry') && latest === null && stale === undefined && isKeptAnyway)
-      return { ...(await this.request(id, { kind: 'retry' }, context)), ...preview }
-    const action =
-      stale === undefined ? 'this retry' : `a retry that repeats the finished step "${stale}" instead of keeping it`
-    await options.state.requireLevel(levelOf.plannedRetry, action, context.timeoutMs)
     if ((await options.state.propose('retry', { run: id, plan }, { timeoutMs: context.timeoutMs })) !== 'accepted')
       throw conflict(`run ${id} or its workflow changed meanwhile; check the run, then try again`)
     return { ...(await this.#runs.show(id, { values: false })), ...preview }

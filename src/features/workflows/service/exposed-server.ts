@@ -14,7 +14,6 @@ import { operationContext } from '../../../operations/registry.ts'
 import { parseExact, stringifyExact } from '../../../std/json/exact-json.ts'
 import type { WorkflowServices } from './index.ts'
 import { McpTasks, type Approver } from './mcp-tasks.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { workflowOfResultName } from '../../../model/server/result-tool.ts'
 import type { Workflow } from '../state/records.ts'
 import { workflowWithResultTool } from '../state/result-tools.ts'
@@ -194,10 +193,9 @@ export class ExposedServer {
    */
   async #cancelIfAsked(run: string, signal: AbortSignal): Promise<void> {
     const { state, self, isDraining, clock, log } = this.#services.runtime.options
-    const isOfCall = state.featureLevel >= levelOf.cancelledCalls || undefined
     for (let tries = 1; signal.aborted && !isDraining(self.node); tries++) {
       try {
-        await state.propose('request', { run, request: { kind: 'cancel', isOfCall } })
+        await state.propose('request', { run, request: { kind: 'cancel', isOfCall: true } })
         return
       } catch (error) {
         if (tries === cancelTriesMax || (error as OperatingError).code === 'stopped')

@@ -1,7 +1,6 @@
 /** Starts runs, waits for them and shows them. */
 import { canonicalize } from 'json-canonicalize'
 import { callerKeys, quotaOwnerOf } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
 import { refusingOverBudget } from '../../../model/over-budget.ts'
@@ -92,7 +91,7 @@ export class RunService {
         ? undefined
         : {
             key: runKey(request, name, idempotencyKey),
-            ...(options.state.featureLevel >= levelOf.holders && { holder: quotaOwnerOf(request) }),
+            holder: quotaOwnerOf(request),
             inputsHash: await pacer.run(() =>
               hashOf(
                 (oneOff?.text ?? '') +

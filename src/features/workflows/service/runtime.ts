@@ -142,7 +142,7 @@ export class WorkflowRuntime implements RunServices {
   #prepare(spec: RunSpec): RunUpdate | null {
     const isPlain = typeof spec.inputs === 'string' && !spec.isSealed && spec.concurrency === undefined
     // Before the commit, this node may still hold a key that has been freed or forgotten.
-    if (!isPlain || spec.memory !== undefined || !this.options.state.supports('startWithTurn')) return null
+    if (!isPlain || spec.memory !== undefined) return null
     const owned = new OwnedRun(spec, { epoch: 1, isTakenOver: false }, this)
     const update = owned.takeFirstTurn()
     if (update === null) owned.stop()

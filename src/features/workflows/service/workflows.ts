@@ -4,7 +4,6 @@
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { nameOf } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
@@ -62,12 +61,8 @@ export class WorkflowService {
   ): Promise<WorkflowView & { warnings: string[] }> {
     const { state } = this.#runtime.options
     const { compiled, findWarnings } = await this.#compile(name, source, request)
-    if (ifDigest !== undefined)
-      await state.requireLevel(levelOf.conditionalDefine, 'a conditional change of a workflow', timeoutMs)
     await this.requireLevels(compiled, timeoutMs)
     const { definition, isPaused } = splitPause(compiled.definition)
-    if (isPaused !== undefined)
-      await state.requireLevel(levelOf.declaredPause, 'a workflow with schedule.paused', timeoutMs)
     await this.prepareKey(compiled)
     const { description = '', concurrencyMax = defaultConcurrencyMax, schedule, webhook } = definition
     const text = JSON.stringify(definition)
@@ -88,9 +83,9 @@ export class WorkflowService {
       workflow,
       text,
       history,
-      hasRecord: state.supports('seedRecords') || undefined,
-      keepTimes: state.featureLevel >= levelOf.prolongedKeys ? keepTimesOf(compiled) : undefined,
-      keepsDueFiring: state.featureLevel >= levelOf.dueFirings || undefined,
+      hasRecord: true,
+      keepTimes: keepTimesOf(compiled),
+      keepsDueFiring: true,
       scheduledBy: schedule === undefined ? null : request,
       webhook: webhook && { verify: webhook.verify, context: request },
     }
@@ -157,10 +152,7 @@ export class WorkflowService {
 
   /** Creates the cluster's data key if the definition's runs need it. */
   async prepareKey(compiled: CompiledWorkflow): Promise<void> {
-    const { state, sealer } = this.#runtime.options
-    const needsKey =
-      usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= levelOf.secretInputs)
-    if (needsKey) await sealer.prepare()
+    if (usesSignalUrl(compiled) || hasSecretInputs(compiled.definition)) await this.#runtime.options.sealer.prepare()
   }
 
   warningsOf(compiled: CompiledWorkflow, caller: RequestContext, written?: ParsedDocument): Promise<string[]> {
@@ -274,9 +266,7 @@ export class WorkflowService {
         'conflict',
         `the ${orphan.kind} of workflow "${name}" ran as ${nameOf(orphan.context)}, who has been removed; apply the workflow again with "quorate workflow apply", and it runs as you`,
       )
-    const hasTrigger = options.state.supports('pauseTriggers')
-      ? await options.state.propose('pauseTriggers', { name, isPaused, kinds }, { timeoutMs })
-      : trigger !== 'webhook' && (await options.state.propose('pauseSchedule', { name, isPaused }, { timeoutMs }))
+    const hasTrigger = await options.state.propose('pauseTriggers', { name, isPaused, kinds }, { timeoutMs })
     const workflow = definitions.find(name)
     if (!hasTrigger) throw new OperatingError('conflict', `workflow "${name}" has no ${kinds.join(' or ')}`)
     return this.view(workflow)

@@ -1,7 +1,7 @@
 /**
  * Enforces a workflow's `concurrency`. The runs with the same concurrency key form a _group_, of which only so many are
  * admitted at once. A run holds its place from its first step to its end, also while it waits or is paused.
- * `concurrencyMax` is a separate limit, whose places are called slots (runs.ts). Groups need feature level 3.
+ * `concurrencyMax` is a separate limit, whose places are called slots (runs.ts).
  */
 import { withRecalledValues } from './memory/values.ts'
 import { isFinished, type Context, type Run, type RunSpec } from './records.ts'

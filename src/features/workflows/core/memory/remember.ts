@@ -23,6 +23,6 @@ export function evaluateRemembered(draft: Draft): Progress['remembered'] {
   return {
     ...draft.ports.memory.remembered(values),
     ...maskingOf(draft, remember, values),
-    ...placeholderNoteOf(draft, values),
+    ...placeholderNoteOf(values),
   }
 }

@@ -87,15 +87,13 @@ function readsOfArguments({ workflow }: Draft, step: Step): { stepName: string; 
 export function notePlaceholderWrite(draft: Draft, ref: TaskRef, given: unknown): void {
   const { action } = ref
   if (action.kind !== 'tool' || action.model !== undefined) return
-  if (!draft.ports.supports?.('placeholderWrites')) return
   const writesPlaceholder = mayHavePlaceholder(given) && isWriting(draft, action)
   const willBeSent = draft.get(ref.key).status === 'delayed'
   if (writesPlaceholder && willBeSent) draft.update(ref, { writesPlaceholder: true })
 }
 
 /** A later run would use a remembered placeholder without reading it, so remembering it counts as a write. */
-export function placeholderNoteOf({ ports }: Draft, remembered: unknown): { readonly hasPlaceholder?: true } {
-  if (!ports.supports?.('placeholderWrites')) return {}
+export function placeholderNoteOf(remembered: unknown): { readonly hasPlaceholder?: true } {
   return mayHavePlaceholder(remembered) ? { hasPlaceholder: true } : {}
 }
 

@@ -151,7 +151,7 @@ function checkUnmaskedKey(draft: Draft, listed: ListedKey, id: string, shownAs: 
   const pending = draft.keys.find((change) => change.kind === 'show' && change.id === id)
   const first = draft.ports.memory.key(id)?.shownAs ?? (pending?.kind === 'show' ? pending.shownAs : undefined)
   if (first === undefined) {
-    if (draft.ports.supports?.('maskedSettings')) draft.changeKey({ kind: 'show', id, shownAs: hashIn(shownAs) })
+    draft.changeKey({ kind: 'show', id, shownAs: hashIn(shownAs) })
   } else if (![shownAs, ...maskedIds(draft, listed)].some((each) => hashIn(each) === first))
     throw new ValueError(
       `the deduplication key and another item's both match a key that was stored with ${redacted} in it, so only one of the two was handled; check which, and leave that one out with "when"; then forget the stored key with "quorate workflow memory ${draft.spec.workflow} --forget --key KEY", with ${redacted} in KEY`,

@@ -1,6 +1,5 @@
 /** Shows the versions of a workflow, and decides how many of them are kept. */
 import { nameOf } from '../../../../model/identity/caller.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import { largerHeap } from '../../../../model/cluster/stored-limits.ts'
@@ -24,14 +23,10 @@ export function planHistory(
   { state, storedLimits }: Pick<RuntimeOptions, 'state' | 'storedLimits'>,
   { name, digest, isPaused = false }: Pick<Workflow, 'name' | 'digest'> & { readonly isPaused: boolean | undefined },
   caller: RequestContext,
-): { history?: HistoryChange; historyWarnings: string[] } {
-  if (state.featureLevel < levelOf.workflowHistory) return { historyWarnings: [] }
+): { history: HistoryChange; historyWarnings: string[] } {
   const { bytes } = state.tables.versions.usage
   const limit = storedLimits('workflows') / 4
-  const applied = {
-    by: nameOf(caller),
-    ...(state.featureLevel >= levelOf.pausedVersions && { declaresPause: isPaused }),
-  }
+  const applied = { by: nameOf(caller), declaresPause: isPaused }
   const earlierMax = limits.versions - 1
   const newestFirst = versionsOf(state.tables, name).slice(-earlierMax).toReversed()
   let used = bytes.used - bytes.heldBy(name)

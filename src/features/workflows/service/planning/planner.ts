@@ -10,7 +10,6 @@ import { hashOf } from '../../../../blobs/keys.ts'
 import type { ParsedDocument } from '../../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../../config/document/thread.ts'
 import { callerKeys } from '../../../../model/identity/caller.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import type { OperationContext, View } from '../../../../operations/operation.ts'
@@ -91,13 +90,8 @@ export class Planner {
     inputs: unknown,
     context: OperationContext,
   ): Promise<{ id: string; workflow: string; warnings: string[] }> {
-    const { runtime, workflows, runs } = this.#services
+    const { workflows, runs } = this.#services
     const { request, timeoutMs } = context
-    await runtime.options.state.requireLevel(
-      levelOf.unstoredRuns,
-      'a run of a definition that is not stored',
-      timeoutMs,
-    )
     const parsed = await this.#admit(definition, inputs, request)
     const { compiled, written, hasQuota } = parsed
     const warnings = await workflows.warningsOf(compiled, request, written)
@@ -105,7 +99,7 @@ export class Planner {
     await workflows.prepareKey(compiled)
     const workflow = oneOffPrefix + compiled.definition.name
     // Mark the context as that of a one-off run. If a step starts this run, it keeps the context of that step's run.
-    const isMarked = request.workflow === undefined && runtime.options.state.featureLevel >= levelOf.runBounds
+    const isMarked = request.workflow === undefined
     const bound: OperationContext = isMarked ? { ...context, request: { ...request, isOneOff: true } } : context
     const id = await runs.start(workflow, inputs, bound, {
       compiled,

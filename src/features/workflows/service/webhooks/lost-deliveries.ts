@@ -7,7 +7,6 @@ import { pause } from '../../../../std/pause.ts'
 import type { Signal } from '../../../../std/signal.ts'
 import type { RuntimeOptions } from '../../runtime/options.ts'
 import { lossOf, lostKeysMax, type Losses } from '../../state/record/triggers.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 
 type Ports = Pick<RuntimeOptions, 'state' | 'clock' | 'random' | 'traffic'> & { readonly stopped: Signal }
 
@@ -24,12 +23,11 @@ export class LostDeliveries {
   }
 
   add(workflow: string, key: string | undefined, code: string, alias?: string): void {
-    if (!this.#ports.state.supports('recordLosses')) return
     const losses = { ...this.#pendingOf(workflow), code }
     if (key !== undefined && losses.keys.includes(key)) return
     if (key === undefined || losses.keys.length === lostKeysMax) this.#queue({ ...losses, others: losses.others + 1 })
     else {
-      const hasAlias = alias !== undefined && alias !== key && this.#ports.state.featureLevel >= levelOf.lossAliases
+      const hasAlias = alias !== undefined && alias !== key
       const aliases = hasAlias && { aliases: { ...losses.aliases, [key]: alias } }
       this.#queue({ ...losses, keys: [...losses.keys, key], ...aliases })
     }
