@@ -9,8 +9,6 @@ export const releaseSoakFiles = [
   'cluster/join-refusals',
   'cluster/strangers',
   'security/access-restart',
-  'security/access-upgrade',
-  'security/policies-upgrade',
   'security/secret-rotation',
   'security/server-login',
   'security/tls-upgrade',

@@ -34,7 +34,6 @@ import { serveSessionServers } from '../mcp/calls/session-servers.ts'
 import { refuseSlowReaders } from '../mcp/calls/transit-limit.ts'
 import { SubscriptionOwners } from '../features/clients/events/subscription-owners.ts'
 import { subscriptionsState } from '../features/clients/events/state.ts'
-import { refuseEarlyStreams } from '../features/clients/events/stream-level.ts'
 
 /** The objects that exist only to provide stages. */
 type StageProviders = {
@@ -126,7 +125,6 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Roles, then their rate limits. Before deduplication, so that an answer is replayed only to a caller who is
     // still allowed.
     guarding(authorizeCalls(access, limiter), waiting),
-    refuseEarlyStreams(subscriptions),
     // A guard's call passes no policy, so it must reach only the servers that the policy's author chose.
     parts.trust.guardCalls,
     // Before policies, so that a call that is held for approval keeps its headers.
@@ -183,7 +181,6 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // A server cannot tell principals apart, so the node hides each principal's tasks and subscriptions.
     checkTaskOwnership(),
     owners.keepApart,
-    refuseEarlyStreams(subscriptions),
     servers.bindings.keepNearFiles,
   ]
   // The connection to the server follows.

@@ -2,7 +2,6 @@ import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { waitFor } from '../wait.ts'
 import { button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
 import { keyOf, request, sandbox, sql } from './cluster.ts'
 import { execCli } from '../e2e/built-cli.ts'
@@ -17,7 +16,6 @@ beforeAll(async () => {
   const config = { auth: { apiKeys, roles }, policies, registry: { allowCommands: true } }
   cluster = await startLocalCluster({ nodes: 1, servers: { sql }, config })
   url = cluster.nodes[0].url
-  await waitFor('level 6', async () => (await api('status')).featureLevel >= 6, 60_000)
 })
 afterAll(() => cluster?.stop())
 

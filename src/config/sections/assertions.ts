@@ -61,7 +61,6 @@ export type AssertionSettings = {
   readonly roles: readonly string[]
   /** A hash of each client's secret, in the order of `clients`. It is empty for a client without one. */
   readonly sealed?: string
-  /** This field and the following ones need feature level 7. */
   readonly issuer?: string
   readonly subjectClaim?: string
   readonly scopes?: Readonly<Record<string, readonly string[]>>

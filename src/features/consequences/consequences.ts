@@ -15,7 +15,6 @@
  *
  * "Stranded" files and accounts are still stored, but their owners can no longer reach them.
  */
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/identity/principal.ts'
 import type { Proposal } from '../../model/cluster/proposal.ts'
@@ -85,15 +84,13 @@ export class Consequences {
   /** It reads this node's state, so the caller passes the read barrier first. */
   async of(proposal: Proposal, context: OperationContext): Promise<Comparison> {
     const { request } = context
-    const { state } = this.#ports.registry
     const before = this.#present.situation()
     const after = await proposedSituation(this.#ports, before, proposal, context)
     const { stored, caveats } = await this.#storedAtRisk(before, after)
     const added = [...after.servers.keys()].filter((name) => !before.servers.has(name))
     const leftBehind = await filesOfPredecessors(this.#ports, added)
     const showsPeople = this.#may(request, personList)
-    const keepsRemoved = state.featureLevel >= levelOf.keptFiles
-    const { consequences, broken } = compareSituations(before, after, stored, { showsPeople, keepsRemoved })
+    const { consequences, broken } = compareSituations(before, after, stored, { showsPeople })
     const volumes = hasSameUsers(before, after) ? this.#present.volumesOfFormerUsers(before) : []
     return {
       consequences: this.#readable([...consequences, ...leftBehind, ...caveats], request),

@@ -5,7 +5,6 @@
  * therefore exist without its object, as it also does after a deletion by hand. Whoever else then creates the object
  * ends the claim first: a request of `apply` names its `owner`, and no other request does.
  */
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { isSetting, managedKey, type ManagedKind, type ManagedObject } from '../../model/cluster/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { OperationContext } from '../../operations/operation.ts'
@@ -40,13 +39,12 @@ export function handleClaims(operations: OperationRegistry, ports: ClaimPorts): 
     const { items, next } = pageOf(matching, page, { key: managedKey })
     return {
       objects: items.map(({ isPrunable, ...claim }) => ({ ...claim, exists: exists(claim), prunable: isPrunable })),
-      recordsSources: state.supports('claimFrom'),
+      recordsSources: true,
       next,
     }
   })
   operations.register(managedClaim, async ({ owner, source, objects, takeOver, dryRun }, context) => {
     const { timeoutMs } = context
-    await state.requireLevel(levelOf.managedObjects, 'apply', timeoutMs)
     await state.barrier(timeoutMs)
     for (const object of objects) {
       await authorize(object, context)
@@ -112,7 +110,7 @@ export function endStaleClaims({ state, exists }: ClaimPorts): Stage<Invoke> {
   return (next) => (invocation) => {
     const { operation, input } = invocation
     const kind = creatingOperations.get(operation.name)
-    if (kind === undefined || !state.isEnabled || input === null || input['dryRun'] === true) return next(invocation)
+    if (kind === undefined || input === null || input['dryRun'] === true) return next(invocation)
     return invoke(kind, invocation, next)
   }
 }

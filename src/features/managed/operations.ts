@@ -51,10 +51,7 @@ export const managedList = defineOperation({
           prunable: z.boolean().describe('Whether the owner has created it or taken it over.'),
         }),
       ),
-      recordsSources: z
-        .boolean()
-        .optional()
-        .describe('Whether a claim may have a source, which needs feature level 7.'),
+      recordsSources: z.boolean().describe('Always true: a claim may have a source.'),
       ...pageOutput,
     }),
   permission: 'read',

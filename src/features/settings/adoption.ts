@@ -4,7 +4,6 @@
  * any more. With `discard`, nothing is copied.
  */
 import type { NodeId } from '../../model/ids.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { isLostFile, nodeOfFile, settingSections } from '../../model/cluster/settings.ts'
 import type { OperationContext } from '../../operations/operation.ts'
@@ -29,7 +28,6 @@ type Found = DeclaredFile & { readonly section: DeclaredFiles; readonly isLeftOv
 export async function adoptFile(ports: SettingsPorts, adoption: Adoption, context: OperationContext): Promise<Outcome> {
   const { node, discard, dryRun } = adoption
   const { stored, nodeFiles } = ports
-  await stored.state.requireLevel(levelOf.storedSettings, 'store settings', context.timeoutMs)
   await stored.state.barrier(context.timeoutMs)
   const isMember = ports.members().includes(node)
   const present = isMember ? await nodeFiles.read(node) : null

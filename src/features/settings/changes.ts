@@ -2,7 +2,6 @@
  * Changes the stored sections. One log entry holds the whole change, and counts only at the revision that it was
  * checked against.
  */
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { SettingSection } from '../../model/cluster/settings.ts'
 import type { OperationContext, View } from '../../operations/operation.ts'
@@ -15,8 +14,6 @@ import { localSectionNames } from './local-sections.ts'
 import { affectedKeysMax, type settingsSet } from './operations.ts'
 import type { SettingsPorts } from './ports.ts'
 import type { Content } from './state.ts'
-import { workflowRules } from '../../model/workflow-rules.ts'
-import { isObject } from '../../std/is-object.ts'
 
 export type Outcome = View<typeof settingsSet.output>
 
@@ -38,7 +35,6 @@ export async function changeSettings(
 ): Promise<Outcome> {
   const { state } = ports.stored
   const { request, timeoutMs } = context
-  await state.requireLevel(levelOf.storedSettings, 'store settings', timeoutMs)
   for (let attempt = 1; attempt <= attemptsMax; attempt += 1) {
     await state.barrier(timeoutMs)
     const { revision } = ports.stored
@@ -61,8 +57,7 @@ export async function changeSettings(
       warnings: [...checked.warnings],
       overridden: await overriddenIn(ports, checked),
     }
-    await requireKnownRules(ports, changed, timeoutMs)
-    outcome.warnings.push(...(await tryIssuer(ports, changed, timeoutMs)))
+    outcome.warnings.push(...(await tryIssuer(ports, changed)))
     if (change.dryRun || changed.length === 0) return { revision, ...outcome, unconfirmed: [] }
     const sections: [SettingSection, Content | null][] = []
     for (const { section, written } of changed)
@@ -71,27 +66,6 @@ export async function changeSettings(
     if (index !== null) return { revision: index, ...outcome, unconfirmed: await ports.confirmEverywhere() }
   }
   throw new OperatingError('conflict', 'other changes of the settings came first, and this one was not made; try again')
-}
-
-/** An older node could not read a section that names a newer alert rule. */
-async function requireKnownRules(
-  { stored }: SettingsPorts,
-  sections: Checked['sections'],
-  timeoutMs: number,
-): Promise<void> {
-  const alerts = sections.find(({ section }) => section === 'alerts')?.written
-  const rules = isObject(alerts) ? alerts['rules'] : undefined
-  if (!isObject(rules)) return
-  for (const [rule, level] of Object.entries(ruleLevels))
-    if (rule in rules) await stored.state.requireLevel(level, `alerts.rules.${rule}`, timeoutMs)
-}
-
-/** An older node could not read stored settings that name one of these rules. */
-const ruleLevels: Readonly<Record<string, number>> = {
-  ...Object.fromEntries(workflowRules.map((rule) => [rule, levelOf.workflowRecords])),
-  link_down: levelOf.linkRelays,
-  backup_failed: levelOf.backupAlert,
-  server_calls_failing: levelOf.failingCalls,
 }
 
 function differencesOf(

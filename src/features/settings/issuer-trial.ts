@@ -3,7 +3,6 @@
  * because the issuer's discovery document names further addresses.
  */
 import type { JwtConfig, LoginConfig } from '../../config/sections/auth.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { fetchIssuerMetadata, tryKeysOf } from '../security/access/issuer-metadata.ts'
 import { tokenSigner } from '../security/access/signer-keys.ts'
@@ -15,19 +14,13 @@ import type { SettingsPorts } from './ports.ts'
  * other failure may pass, and must not keep an admin from changing the roles during an outage, so it is returned as a
  * warning.
  */
-export async function tryIssuer(
-  ports: SettingsPorts,
-  changed: Checked['sections'],
-  timeoutMs: number,
-): Promise<string[]> {
+export async function tryIssuer(ports: SettingsPorts, changed: Checked['sections']): Promise<string[]> {
   const { stored, fetchJson } = ports
   if (!changed.some(({ section, value }) => /^auth\.(?:jwt|login)$/.test(section) && value !== undefined)) return []
   const { value: next } = changed.find(({ section }) => section === 'auth.jwt') ?? stored.read('auth.jwt')
   // It is tried even while a file wins, because it takes over without a further check when that file changes.
   const jwt = next as JwtConfig | undefined
   if (jwt === undefined) return []
-  if (jwt.subjectClaim !== undefined)
-    await stored.state.requireLevel(levelOf.subjectClaim, 'auth.jwt.subjectClaim', timeoutMs)
 
   const failure = await tryKeysOf(tokenSigner(jwt, stored.guard), fetchJson)
   if (failure?.code === 'denied') throw refusal("auth.jwt: the issuer's keys cannot be fetched", failure)

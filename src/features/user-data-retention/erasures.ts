@@ -34,8 +34,7 @@ export class Erasures implements OtherCopies {
   }
 
   async keptFor(server: string): ReturnType<OtherCopies['keptFor']> {
-    const { state, inventory, owners } = this.#ports
-    if (!state.isEnabled) return []
+    const { inventory, owners } = this.#ports
     const { found } = await inventory.find({ servers: [server] })
     const kept = new Set(found.flatMap(({ owner, isOfRemoved }) => (isOfRemoved ? [owner] : [])))
     const ids = owners.all()
@@ -44,7 +43,6 @@ export class Erasures implements OtherCopies {
 
   async erase(server: string, owner: string | null): Promise<void> {
     const { state, registry, inventory, members } = this.#ports
-    if (!state.isEnabled) return
     const policy = registry.entries.get(server)?.policy
     const hasVolume = owner === null ? hasSharedVolume(policy) : hasUserVolumes(policy)
     const spared: Erasure['spared'][number][] = []

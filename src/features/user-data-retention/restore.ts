@@ -4,7 +4,6 @@
  * files or secrets that it could not see before.
  */
 import { callerKeys, nameOf, nameOfAuthor } from '../../model/identity/caller.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { systemContext, type RequestContext } from '../../model/identity/principal.ts'
 import type { ReplicaIndex } from '../../model/server/replica-table.ts'
@@ -77,7 +76,6 @@ export async function restoreServer(
   { request, timeoutMs }: OperationContext,
 ): Promise<Restored> {
   const { registry, named, mover, owners } = ports
-  await registry.state.requireLevel(levelOf.keptFiles, 'restoring a server', timeoutMs)
   await named.prepare()
   const removed = removalsOf(registry.state.tables, name).find((each) => each.id === (id ?? each.id))
   if (removed === undefined) throw notKept(name)

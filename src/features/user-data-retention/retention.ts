@@ -58,7 +58,6 @@ export class Retention {
 
   async #pass(): Promise<void> {
     const { state, registry, owners, isLeader, isCaughtUp, clock } = this.#ports
-    if (!state.isEnabled) return
     if (!isCaughtUp()) return this.trigger()
     const revisions = state.tables.tracked.values().map(({ revision }) => revision)
     this.#seenAt = new Map(revisions.map((each) => [each, this.#seenAt.get(each) ?? clock.monotonic()]))

@@ -3,7 +3,6 @@
  * Stored accounts are rights at other services, so they never move. Each step may be interrupted and repeated.
  */
 import pLimit from 'p-limit'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { keyNameOf, type RequestContext } from '../../model/identity/principal.ts'
 import { partsOfRealm, realmOf } from '../../model/identity/realm.ts'
@@ -42,12 +41,11 @@ const cautions = [
 export async function transferFiles(
   ports: TransferPorts,
   input: Input,
-  { request, timeoutMs }: OperationContext,
+  { request }: OperationContext,
 ): Promise<Result> {
   const { access, people, owners, inventory, mover, volumes } = ports
   if (!access.isEnabled)
     throw new OperatingError('not-configured', 'authentication is off, so no files belong to a person')
-  await volumes.state.requireLevel(levelOf.keptFiles, "transferring a person's files", timeoutMs)
   await ports.gatherPeople()
   const { pairs, skipped } = candidatesOf(ports, input, request)
 

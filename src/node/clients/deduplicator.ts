@@ -3,7 +3,6 @@ import { Deduplicator } from '../../features/clients/idempotency/deduplicator.ts
 import { callKeysState } from '../../features/clients/idempotency/state.ts'
 import { RunOnceClaims } from '../../features/clients/run-once/claims.ts'
 import type { Router } from '../../mcp/routing/router.ts'
-import type { NodeId } from '../../model/ids.ts'
 import { LightSignal } from '../../std/signal.ts'
 import type { Parts } from '../parts.ts'
 
@@ -16,18 +15,13 @@ export function wireDeduplicator(
   const { rpc } = peers
   const ttlMs = config.orchestration.idempotencyTtlMs
   const state = cluster.module(callKeysState)
-  const reachable = (): NodeId[] =>
-    cluster.state
-      .members()
-      .map((member) => member.node)
-      .filter((other) => other !== node && peers.reachable(other))
   const { sealer } = parts.consensus
   const stopped = new LightSignal()
   stops.add('keyed-calls', () => stopped.abort())
   return new Deduplicator({
     node,
     state,
-    answers: new AnswerStore({ node, peers: reachable, rpc, blobs: parts.blobs, state, sealer, log }),
+    answers: new AnswerStore({ node, rpc, blobs: parts.blobs, state, sealer, log }),
     claims: new RunOnceClaims({ during: (work) => traffic.during(work), stopped, clock, random: parts.random, log }),
     rpc,
     resumableCalls: servers.resumableCalls,

@@ -37,7 +37,6 @@ import { volumesState } from '../../features/servers/volumes/state.ts'
 import { userVolumesViews } from '../../features/servers/volumes/per-user/views.ts'
 import { sharedVolumeView } from '../../features/servers/volumes/views.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { downSinceOf } from './health.ts'
 import { memberIds } from './history.ts'
@@ -135,33 +134,25 @@ export function startAlerts(
       certificateWarnings(memberCertificates(parts), { ...rule, now: clock.now() }),
     observe(open) {
       const { rules, intervalMs } = settings()
-      // The conditions of this node itself. `shared.exchange` tells the other nodes of them, but only of the rules that
-      // the feature level allows.
-      const own = [
-        ...highLatency(node, recorder.recentCalls(rules.high_latency.windowMs), rules.high_latency),
-        ...resourcesExhausted(node, observeResources(parts, processes.total, limits), rules.resource_exhaustion),
-      ]
       const { pool, programs } = parts.servers.connections
       const { incidents } = programs.resources
       const evictedSince = clock.monotonic() - rules.processes_evicted.windowMs
-      const newer = [
+      // The conditions of this node itself. `shared.exchange` tells the other nodes of them.
+      const own = [
+        ...highLatency(node, recorder.recentCalls(rules.high_latency.windowMs), rules.high_latency),
+        ...resourcesExhausted(node, observeResources(parts, processes.total, limits), rules.resource_exhaustion),
         ...processesEvicted(node, pool, evictedSince),
         ...processesStopped(node, incidents.stops, evictedSince),
         ...serversGrowing(node, incidents.warningsAt(clock.monotonic())),
         ...nodeOverloaded(node, parts.shedder.lastShed, clock.monotonic() - rules.node_overloaded.windowMs),
+        ...slowDisk({
+          node,
+          dataDir: config.node.dataDir,
+          electionTimeoutMs: config.consensus.electionTimeoutMs,
+          counters: parts.consensus.status().counters,
+        }),
+        ...parts.backups.conditions(),
       ]
-      // An older node does not know these rules.
-      const told = cluster.state.featureLevel >= levelOf.userProcesses ? [...own, ...newer] : own
-      const { counters } = parts.consensus.status()
-      const ofDisk = slowDisk({
-        node,
-        dataDir: config.node.dataDir,
-        electionTimeoutMs: config.consensus.electionTimeoutMs,
-        counters,
-      })
-      const toldOfDisk = cluster.state.featureLevel >= levelOf.slowDiskAlert ? ofDisk : []
-      const ofBackups = parts.backups.conditions()
-      const toldOfBackups = cluster.state.featureLevel >= levelOf.backupAlert ? ofBackups : []
       const others = memberIds(parts).filter((id) => id !== node && peers.reachable(id))
       return [
         ...membershipConditions(parts),
@@ -173,11 +164,8 @@ export function startAlerts(
         })),
         // Until it has caught up, a node's state is from before its restart, and those problems may be over.
         ...(parts.catchUp.isDone ? stateConditions(open) : []),
-        ...shared.exchange([...told, ...toldOfDisk, ...toldOfBackups], others, intervalMs),
+        ...shared.exchange(own, others, intervalMs),
         ...own,
-        ...newer,
-        ...ofDisk,
-        ...ofBackups,
       ]
     },
   })

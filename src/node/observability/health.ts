@@ -5,7 +5,6 @@ import { downSince } from '../../features/cluster/membership/directory/down-sinc
 import { historiesState, isUnresolved } from '../../features/cluster/membership/histories/state.ts'
 import { outagesState } from '../../features/cluster/membership/state/outages.ts'
 import { commonLevel } from '../../features/cluster/upgrades/core/readiness.ts'
-import { reportsFullDisk } from '../../features/observability/alerts/core/rules.ts'
 import type { Alert } from '../../features/observability/alerts/operations.ts'
 import type { HealthFacts, MemberFacts, OtherHistoryFacts } from '../../features/observability/status/core/facts.ts'
 import type { QuorumFacts } from '../../features/observability/status/core/quorum.ts'
@@ -17,7 +16,6 @@ import { failingServers, impairedServers, type ServerViewParts } from '../../fea
 import { volumesState } from '../../features/servers/volumes/state.ts'
 import { isMachineKey } from '../../model/identity/machine-key.ts'
 import { hasSharedVolume } from '../../model/server/volume.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
 import type { Parts } from '../parts.ts'
@@ -46,7 +44,7 @@ export function healthFacts(
     hasJoinLinks: parts.authority.stored !== undefined,
     isCaughtUp: parts.catchUp.isDone,
     closed: parts.draining.acceptsCalls ? null : parts.draining.isStopping ? 'stopping' : 'drained',
-    failedChecks: quorum.members.flatMap((member) => failedChecks(parts, member, alerts)),
+    failedChecks: quorum.members.flatMap((member) => failedChecks(parts, member)),
     divergedNonMembers: divergedNonMembers(parts),
     fetchingVoters: parts.missingCopies.unconfirmedVoters(),
     leaderTolerance: autopilot?.failureTolerance ?? null,
@@ -64,15 +62,11 @@ export function healthFacts(
 function failedChecks(
   parts: MemberParts & Parts<'selfChecks'>,
   { id, contact }: MemberFacts,
-  alerts: readonly Alert[],
 ): HealthFacts['failedChecks'] {
   const node = id as NodeId
   if (contact !== 'up' || isGossipOutdated(parts, node)) return []
   const checks = parts.selfChecks.failedOn(node)
-  // A member of an older release shares no checks, so a follower learns of its full disk only from its alert.
-  const isAlerted =
-    parts.cluster.state.featureLevel < levelOf.selfChecks && alerts.some((alert) => reportsFullDisk(alert, node))
-  if ((isAlerted || hasFullDisk(parts, node)) && !checks.some(({ kind }) => kind === 'disk'))
+  if (hasFullDisk(parts, node) && !checks.some(({ kind }) => kind === 'disk'))
     checks.unshift({ kind: 'disk', severity: 'critical', ...diskFinding(node), since: null })
   return checks.map((check) => ({ ...check, node }))
 }

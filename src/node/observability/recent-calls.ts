@@ -11,7 +11,6 @@ import { handleNodeLogs } from '../../features/observability/logs/handlers.ts'
 import { isConcealedDenial } from '../../features/security/access/enforcement.ts'
 import type { CallEnd, Receive } from '../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../model/server/builtin-server.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { isGuardCall, type RequestContext } from '../../model/identity/principal.ts'
 import type { Permission } from '../../operations/operation.ts'
@@ -49,7 +48,7 @@ export function startRecentCalls(
   >,
   audit: Audit,
 ): CallRecords {
-  const { node, generation, config, access, cluster, operations, peers, reloader, servers, clock, log } = parts
+  const { node, generation, config, access, operations, peers, reloader, servers, clock, log } = parts
   const { hasRunSecrets, hasWriteOnlyArgument, writeOnlyValues } = secretArgumentsOf(parts)
   const whyWithheld = (end: CallEnd): string | null => {
     const { call } = end
@@ -128,8 +127,6 @@ export function startRecentCalls(
       })
       return searcher.share(query, signal)
     },
-    isUpgraded: () => cluster.state.featureLevel >= levelOf.storedCalls,
-    sharesReasons: () => cluster.state.featureLevel >= levelOf.routeReasons,
     departures: () =>
       audit
         .lostLogs()

@@ -29,7 +29,7 @@ export function startSelfChecks(
   return checks
 }
 
-/** The leader hears of a full disk through Raft, sooner than by gossip, and also from a node of an older release. */
+/** The leader hears of a full disk through Raft, sooner than by gossip. */
 export function hasFullDisk({ consensus, selfChecks }: Parts<'consensus' | 'selfChecks'>, member: NodeId): boolean {
   const progress = consensus.status().raft?.progress.find(({ node }) => node === member)
   return progress?.isDiskFull === true || selfChecks.isFailing(member, 'disk')

@@ -114,9 +114,3 @@ it('exports a pause, which then holds in another cluster from the first moment',
     expect((await cluster.admin('GET /workflows/tick')).schedule).toMatchObject({ paused: false, runsAs: 'key:admin' })
   })
 })
-
-it('refuses a declared pause that an older node would not know', () =>
-  simulate({ ...one, config: { cluster: { featureLevelMax: 6 } } }, async (cluster) => {
-    const paused = { ...ticking, schedule: { cron: ticking.schedule, paused: true } }
-    await expect(apply(cluster, paused)).rejects.toMatchObject({ code: 'upgrade-required' })
-  }))

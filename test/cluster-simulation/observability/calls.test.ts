@@ -190,12 +190,6 @@ it.each([{ keepMs: 0 }, { enabled: false }])('stores nothing with %j, and says s
   }),
 )
 
-it("asks only for other nodes' memory below feature level 8", () =>
-  inOffice({ nodes: 2, cluster: { featureLevelMax: 7 } }, async ({ call, list }) => {
-    for (const tool of ['ok', 'fail']) await call('ada', tool)
-    expect(await list('ada')).toMatchObject({ calls: { length: 2 }, gaps: [{ reason: 'older-release' }] })
-  }))
-
 it("audits a held call as held, and counts it once against its server's rate limit", () => {
   const policies = [{ name: 'p', tools: ['a__ok'], approval: { timeoutMs: 600_000 } }]
   return inOffice({ policies, server: { rateLimit: { requests: 2, perMs: hourMs } } }, async ({ cluster, call }) => {

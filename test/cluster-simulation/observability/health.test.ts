@@ -131,23 +131,11 @@ describe('the verdict', () => {
       await verdictWhen(cluster, /^Healthy/)
     }))
 
-  it('reports a broken link only at its ends while the feature level is too low for relays', () =>
-    simulate({ config: { cluster: { featureLevelMax: 8 } } }, async (cluster) => {
-      const [middle, ...ends] = cluster.machines
-        .toSorted((a, b) => b.parts.isLeader() - a.parts.isLeader())
-        .map(({ id }) => id)
-      cluster.network.cut([ends[0]], [ends[1]])
-      await cluster.time.sleep(minuteMs)
-      expect(await get(cluster, '/status', middle)).toMatchObject({ links: [], verdict: { state: 'healthy' } })
-      const { verdict } = await get(cluster, '/status', ends[0])
-      expect(verdict.summary).toContain(`Degraded: ${ends[1]} is not responding to ${ends[0]}.`)
-    }))
-
   it('names the feature level and the API keys that depend on a member that is down', () =>
     simulate(
       {
         configure: ({ id, config }) => {
-          if (id === 'n3') config.cluster.featureLevelMax = 9
+          if (id === 'n3') config.cluster.featureLevelMax = 12
           const key = (name) => ({ name, key: `the-key-of-${name}-0123456789`, roles: ['viewer'] })
           if (id === 'n3') config.auth.apiKeys.push(key('only-here'), key('revoked'))
         },
@@ -161,7 +149,7 @@ describe('the verdict', () => {
         const { problems } = (await get(cluster, '/status')).verdict
         expect(problems.map(({ message }) => message)).toEqual([
           'n3 has been down for 2 minutes.',
-          expect.stringMatching(/^The cluster stays at feature level 9 of \d+ while n3 is down/),
+          expect.stringMatching(/^The cluster stays at feature level 12 of \d+ while n3 is down/),
           "The configuration file of n3 defines API keys that no running node's file has: only-here.",
         ])
         expect(problems[1].advice).toContain('quorate node remove n3')
@@ -169,13 +157,13 @@ describe('the verdict', () => {
     ))
 
   it('does not blame a dead member for a level that the others hold, and gives a removal that works', () =>
-    simulate({ config: { cluster: { featureLevelMax: 9 } } }, async (cluster) => {
+    simulate({ config: { cluster: { featureLevelMax: 12 } } }, async (cluster) => {
       for (const machine of cluster.machines) machine.kill()
       await Promise.all(cluster.machines.slice(0, 2).map((machine) => machine.start()))
       await cluster.time.sleep(minuteMs)
       const { problems } = (await get(cluster, '/status')).verdict
-      expect(problems).toMatchObject([{ advice: expect.stringContaining('"quorate node remove n3 --force"') }])
-      await cluster.admin('DELETE /nodes/n3?force=true', undefined, { machine: cluster.machine('n1') })
+      expect(problems).toMatchObject([{ advice: expect.stringContaining('"quorate node remove n3"') }])
+      await cluster.admin('DELETE /nodes/n3', undefined, { machine: cluster.machine('n1') })
       await verdictWhen(cluster, /^Healthy: both/)
     }))
 

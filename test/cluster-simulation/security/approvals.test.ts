@@ -202,7 +202,7 @@ class Bank {
   }
 }
 
-async function underFaults(cluster, seed) {
+async function underFaults(cluster) {
   const { random, time } = cluster
   const bank = new Bank(cluster)
   cluster.scripts.pay = (process) => ({ tools: { refund: bank.refund(process) } })
@@ -290,7 +290,7 @@ it.each(seeds)(
   'runs an approved call at most once, no other call at all, and reports what happened (seed %i)',
   (seed) =>
     simulate({ seed, config: { policies: [holding] } }, async (cluster) => {
-      const bank = await underFaults(cluster, seed)
+      const bank = await underFaults(cluster)
       expect([...violationsOf(bank)]).toEqual([])
       for (const { status, decisions } of bank.approvals.values())
         seen.add(status === 'cancelled' ? decisions.at(-1).comment : status)

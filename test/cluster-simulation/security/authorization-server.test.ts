@@ -2,8 +2,7 @@ import { expect, it } from 'vitest'
 import { adminKey, simulate } from '../world/cluster.ts'
 import { authorize, isAccepted, publicUrl, signIn } from './oauth-client.ts'
 
-const configOf = (authorizationServer, cluster = {}) => ({
-  cluster,
+const configOf = (authorizationServer) => ({
   http: { publicUrl },
   auth: { apiKeys: [{ name: 'admin', key: adminKey, roles: ['admin'] }], authorizationServer },
 })

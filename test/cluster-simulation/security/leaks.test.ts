@@ -3,6 +3,7 @@ import { expect, it, vi } from 'vitest'
 import { accessState } from '../../../src/features/security/access/state.ts'
 import { drawKey, tokenOf } from '../people.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
+import { rewriteCommands } from '../world/inside.ts'
 import { isAccepted, publicUrl, signIn } from './oauth-client.ts'
 
 vi.setConfig({ testTimeout: 300_000 })
@@ -167,6 +168,17 @@ it('lists a stored setting, also after another admin has changed its section', (
     expect(textsOf((await remedy()).stays)).toContain('1 stored setting (auth.roles)')
     await cluster.admin('PUT /settings/auth.roles', { ...roles, narrow: { tools: ['desk__note'] } })
     expect(textsOf((await remedy()).stays)).toContain('1 stored setting (auth.roles)')
+  }))
+
+it('names a group that has no recorded author to an admin', () =>
+  play({}, async ({ cluster, ada }) => {
+    // Releases up to 0.5.0 noted no author.
+    rewriteCommands(cluster, 'authors', ({ name, input }) => ({ name, input: { ...input, key: 'unrelated' } }))
+    await cluster.must(ada, 'PUT /groups/front', { include: ['desk__*'] })
+    const { unattributed } = await cluster.admin('POST /keys/ada/rotate', { endGrants: true })
+    expect(kindsOf(unattributed)).toEqual(['groups', 'other'])
+    const { key } = await cluster.admin('POST /keys', { name: 'bob', roles: ['client'] })
+    expect((await cluster.must(key, 'POST /keys/bob/rotate', { endGrants: true })).unattributed).toEqual([])
   }))
 
 it("keeps a link ended when a new key gets its inviter's name", () =>

@@ -2,6 +2,7 @@
 import { expect, it, vi } from 'vitest'
 import { grantTo, publicUrl } from '../sign-in.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
+import { dropField } from '../world/inside.ts'
 
 vi.setConfig({ testTimeout: 300_000 })
 
@@ -209,29 +210,26 @@ it("shows a viewer no value of a one-off run, or of a run that used a user's own
     expect(runs.map(({ error }) => error.message.includes('withheld'))).toEqual([true, true, true])
   }))
 
-it.each([5, 4])('checks a step by its server as it was then, at feature level %i', (featureLevelMax) =>
-  play(
-    async ({ cluster, ada }) => {
-      await cluster.admin('PUT /workflows/personal', { steps: { a: note('planted', 'own') } })
-      async function runAfter(route, body) {
-        await cluster.admin(route, body)
-        await cluster.time.sleep(2000)
-        await cluster.serverWhen('own', ({ isServing }) => isServing)
-        return (await cluster.must(ada, 'POST /workflows/personal/runs?wait=true', {})).id
-      }
-      const isShown = async (id) =>
-        JSON.stringify(await cluster.must(keyOf('viewer'), `GET /runs/${id}/steps/a`)).includes('noted planted')
+it.each(['this release', '0.4.0'])('checks a step of %s by its server as it was then', (release) =>
+  play(async ({ cluster, ada }) => {
+    if (release === '0.4.0') dropField(cluster, 'workflows', 'isPrivate')
+    await cluster.admin('PUT /workflows/personal', { steps: { a: note('planted', 'own') } })
+    async function runAfter(route, body) {
+      await cluster.admin(route, body)
+      await cluster.time.sleep(2000)
+      await cluster.serverWhen('own', ({ isServing }) => isServing)
+      return (await cluster.must(ada, 'POST /workflows/personal/runs?wait=true', {})).id
+    }
+    const isShown = async (id) =>
+      JSON.stringify(await cluster.must(keyOf('viewer'), `GET /runs/${id}/steps/a`)).includes('noted planted')
 
-      const before = await runAfter('GET /servers/own', undefined)
-      const after = await runAfter('PATCH /servers/own?force=true', { isolation: 'shared' })
-      expect([await isShown(before), await isShown(after)]).toEqual([false, true])
-      await cluster.admin('DELETE /servers/own')
-      const anew = await runAfter('POST /servers', { name: 'own', command: 'script', isolation: 'shared' })
-      expect([await isShown(before), await isShown(anew)]).toEqual([false, true])
-    },
-    [],
-    { cluster: { featureLevelMax } },
-  ),
+    const before = await runAfter('GET /servers/own', undefined)
+    const after = await runAfter('PATCH /servers/own?force=true', { isolation: 'shared' })
+    expect([await isShown(before), await isShown(after)]).toEqual([false, true])
+    await cluster.admin('DELETE /servers/own')
+    const anew = await runAfter('POST /servers', { name: 'own', command: 'script', isolation: 'shared' })
+    expect([await isShown(before), await isShown(anew)]).toEqual([false, true])
+  }),
 )
 
 it("blocks an answer of a file's server after a reload has made it shared", () =>

@@ -5,6 +5,7 @@
 import { expect, it, vi } from 'vitest'
 import { bySuite } from '../../suite.ts'
 import { adminKey, archiveOf, simulate } from '../world/cluster.ts'
+import { rewriteCommands } from '../world/inside.ts'
 import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
@@ -19,7 +20,7 @@ const licence = { LICENCE: '${credential:licence}' }
 const vault = { name: 'vault', command: 'trusted', env: licence, sandbox: true, isolation: 'principal' }
 
 /** All that is not the operator's contains the word "private". The command `chosen` is the operator's code. */
-function play(scenario, { seed = 1, cluster: settings = {} } = {}) {
+function play(scenario, { seed = 1 } = {}) {
   const leaks = []
   const homes = new Map()
   const scripts = {
@@ -44,7 +45,7 @@ function play(scenario, { seed = 1, cluster: settings = {} } = {}) {
       return { tools: { keep: (input) => see(input) } }
     },
   }
-  const config = { auth: { apiKeys }, cluster: settings }
+  const config = { auth: { apiKeys } }
   return simulate({ seed, nodes: 1, config, scripts }, async (cluster) => {
     const headers = { 'content-type': 'application/octet-stream' }
     const upload = async (who, release) => ({
@@ -105,6 +106,25 @@ it('keeps the name of a protected server from the operator who removed it', () =
     expect(await verdict('POST /servers', own)).toBe('accepted')
     expect(await verdict('DELETE /servers/vault')).toBe('accepted')
     expect(await verdict('POST /servers', own)).toBe('accepted')
+  }))
+
+it('gives an upload without a recorded sender to the principal that first gave it to a server', () =>
+  play(async ({ cluster, upload, verdict }) => {
+    let sender
+    rewriteCommands(cluster, 'packages', ({ name, input: { by, ...input } }) => {
+      if (name !== 'addUploadBy') return undefined
+      sender = by
+      return { name: 'addUpload', input }
+    })
+    rewriteCommands(cluster, 'servers', ({ name, input }) =>
+      name === 'register' && input.name === 'mine' ? { name, input: { ...input, by: sender } } : undefined,
+    )
+    const [own, foreign, unused] = [await upload('ops', 'a'), await upload('ops', 'b'), await upload('ops', 'c')]
+    await cluster.admin('POST /servers', { name: 'mine', command: 'chosen', package: own })
+    await cluster.admin('POST /servers', { name: 'theirs', command: 'trusted', package: foreign })
+    const use = (code) => verdict('POST /servers', { name: 'again', command: 'chosen', package: code })
+    for (const code of [foreign, unused]) expect(await use(code)).toMatch(/^403 .*another principal sent/)
+    expect(await use(own)).toBe('accepted')
   }))
 
 it('gives new code only the uploads of its author', () =>

@@ -1,5 +1,4 @@
 import { expect, it } from 'vitest'
-import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 import { McpClient } from '../world/mcp-client.ts'
 
@@ -154,15 +153,6 @@ it('keeps the warning while the alert is off', () =>
     await repeat(90, () => call('n1', { fail: 'isError' }))
     expect(await reports(cluster)).toEqual(['healthy, healthy, warning, shown'])
   }))
-
-it('reports nothing and stores no setting while an older node, which would dispute no report, may be a member', () => {
-  const config = { cluster: { featureLevelMax: levelOf.failingCalls - 1 } }
-  return withDatabase({ config }, async ({ cluster, call, repeat }) => {
-    expect(await repeat(100, () => call('n1', { fail: 'isError' }))).toEqual([fine])
-    const { body } = await cluster.send(adminKey, 'PUT /settings/alerts', { rules: { server_calls_failing: {} } })
-    expect(body.error.code).toBe('upgrade-required')
-  })
-})
 
 it('counts results with isError in a metric of their own', () =>
   withDatabase({}, async ({ cluster, call }) => {

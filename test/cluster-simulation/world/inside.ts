@@ -81,6 +81,32 @@ export function onCommand(cluster: Cluster, { name: module }, listener): void {
   })
 }
 
+/** Changes the commands of a module as the nodes apply them, to store what an earlier release would have stored. */
+export function rewriteCommands(cluster: Cluster, module: string, rewrite): void {
+  onEveryRun(cluster, (parts) => {
+    const { state } = parts.cluster
+    const apply = state.apply.bind(state)
+    state.apply = (entry) => {
+      const command = entry.command?.command
+      if (command?.module !== module) return apply(entry)
+      const given = { name: command.name, input: JSON.parse(command.input) }
+      const { name, input } = rewrite(given) ?? given
+      return apply({
+        ...entry,
+        command: { ...entry.command, command: { ...command, name, input: JSON.stringify(input) } },
+      })
+    }
+  })
+}
+
+/** Drops a field from the commands of a module, at any depth, as if they came from a release that lacks it. */
+export function dropField(cluster: Cluster, module: string, field: string): void {
+  rewriteCommands(cluster, module, ({ name, input }) => ({
+    name,
+    input: JSON.parse(JSON.stringify(input), (key, value) => (key === field ? undefined : value)),
+  }))
+}
+
 /** The keys of the blobs on a machine's disk. */
 export function blobsOn({ disk: { system }, dataDir }: Machine): string[] {
   const files = system.find(`${dataDir}/blobs`) ? [...system.walk(`${dataDir}/blobs`)] : []

@@ -13,7 +13,6 @@ it('keeps a leaderless node closed if authentication was turned on while it was 
   const cluster = await startLocalCluster({ nodes: 4, config: { autopilot: { deadVoterMs: 600_000 } } })
   onTestFinished(() => cluster.stop())
   const [n1, n2, n3, n4] = cluster.nodes
-  await waitFor('level 2', async () => (await (await fetch(`${n1.url}/v1/status`)).json()).featureLevel >= 2)
   await n4.kill('SIGKILL')
   editConfig(
     n1,

@@ -128,7 +128,7 @@ export class SubscriptionOwners {
   async #use(subscription: Subscription, call: Call, send: () => Promise<Outcome>): Promise<Outcome> {
     const { key, owner, hasReplay } = subscription
     const { claims } = this.#claims.tables
-    const isReplicated = this.#claims.isEnabled && this.#definitionOf(call.server)?.link.kind !== 'stdio'
+    const isReplicated = this.#definitionOf(call.server)?.link.kind !== 'stdio'
     // The server renews the subscription even if its response is lost.
     subscription.lapsesAt = Math.max(subscription.lapsesAt, this.#clock.monotonic() + keptMinMs)
     const isClaimed = claims.get(key)?.owner === owner && subscription.claimedUntil > this.#clock.monotonic()

@@ -3,7 +3,6 @@ import type { Call, Caller, CallListener, Calls, Outcome } from '../../../mcp/ca
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { calledToolPolicy, isRepeatable } from '../../../mcp/routing/demand.ts'
 import { builtinServerName } from '../../../model/server/builtin-server.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RoutingPolicy } from '../../../model/server/routing-policy.ts'
@@ -70,19 +69,13 @@ export class Deduplicator {
   /** Where the request's record is stored. A record in the older form (see `CallKey`) is used until it expires. */
   #recordKeyOf({ key, keyByName, fingerprint, fingerprintByName }: CallKey): Pick<CallKey, 'key' | 'fingerprint'> {
     const { state, clock } = this.#options
-    const isByName =
-      state.featureLevel < levelOf.callerIdentity || (state.tables.keys.get(keyByName)?.expiresAt ?? 0) > clock.now()
+    const isByName = (state.tables.keys.get(keyByName)?.expiresAt ?? 0) > clock.now()
     return isByName ? { key: keyByName, fingerprint: fingerprintByName } : { key, fingerprint }
   }
 
   /** `call_tool` leaves its key to the call that it makes, so that the policies of that tool see every repeat. */
   #delegates({ isRelay, keyByName, fingerprintByName }: CallKey & Pick<RequestWithKey, 'isRelay'>): boolean {
-    const { state } = this.#options
-    return (
-      isRelay &&
-      state.featureLevel >= levelOf.callerIdentity &&
-      state.tables.keys.get(keyByName)?.fingerprint !== fingerprintByName
-    )
+    return isRelay && this.#options.state.tables.keys.get(keyByName)?.fingerprint !== fingerprintByName
   }
 
   /**
@@ -182,15 +175,13 @@ export class Deduplicator {
       async claim(token) {
         await answers.prepare()
         const claim = { key, fingerprint, owner: node, token, replaces, ttlMs: ttlMs + longestCallMs }
-        const result = await (state.supports('claimFor')
-          ? state.propose('claimFor', { ...claim, holder })
-          : state.propose('claim', claim))
+        const result = await state.propose('claimFor', { ...claim, holder })
         if (result === 'full') throw tableFull
         return state.tables.keys.get(key)?.token === token || result === 'claimed'
       },
       send: async () => {
-        // The level has risen under this claim, so another node may have claimed the same call under its new key.
-        if (key === keyByName && replaces === null && state.featureLevel >= levelOf.callerIdentity) return null
+        // The record in the older form has just expired, so another node may have claimed the same call under its new key.
+        if (key === keyByName && replaces === null) return null
         this.counters.executed += 1
         return this.#send(request, stopped)
       },

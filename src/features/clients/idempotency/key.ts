@@ -22,7 +22,7 @@ export const keyReused = new OperatingError(
 export type CallKey = {
   /** Hash of the caller and the client's key. */
   readonly key: string
-  /** The older form of `key`, from the caller's name. Records from before `levelOf.callerIdentity` use it. */
+  /** The older form of `key`, from the caller's name. Records from before feature level 4 use it. */
   readonly keyByName: string
   /** Hash of the call and all its forwarded headers. */
   readonly fingerprint: string

@@ -18,7 +18,6 @@ import { LogTime } from '../../../state/log-time.ts'
 import { SessionExpiry } from './expiry.ts'
 import { SessionTouches } from './touches.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { quotaOwnerOf } from '../../../model/identity/caller.ts'
 import type { SessionShares } from './session-shares.ts'
 
@@ -81,7 +80,7 @@ export class ClientSessions implements ClusterSessions {
       throw new OperatingError('bad-request', `cannot open session: invalid parameters; ${limit}`)
     }
     const holder = quotaOwnerOf(context)
-    const distances = cluster.state.featureLevel >= levelOf.sessionDistances ? this.#distances?.() : undefined
+    const distances = this.#distances?.()
     const result = await this.#propose({ ...opening, ...(distances && { distances }) }, holder).catch(
       (error: unknown) => {
         // Even if the session was created, no client has its id, so the client can safely open another.
@@ -199,8 +198,7 @@ export class ClientSessions implements ClusterSessions {
     const { cluster, clock } = this.#options
     // A move replaces an existing pin. It is retried for longer, to outlast an outage. If it commits late, it carries
     // the time at which it was made, so that the old node can tell whether it has served the session since then.
-    const isMove =
-      this.find(pin.id)?.pins.has(pin.server) === true && cluster.state.featureLevel >= levelOf.userProcesses
+    const isMove = this.find(pin.id)?.pins.has(pin.server) === true
     const since = clock.now()
     let attempts = 0
     const changeMs = cluster.patienceMs(leastChangeMs)

@@ -1,5 +1,4 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { sessionHeartbeatMs } from '../../../model/session-limits.ts'
 import type { Command } from '../../cluster-state/command.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'
@@ -36,8 +35,7 @@ export class SessionExpiry {
     const endsAt = state.nextSessionEnd
     // Log time advances more slowly while it is ahead of the clock, so expiry can then take several entries.
     const now = Math.max(clock.now(), logTime.now())
-    const hasHeartbeat = state.featureLevel >= levelOf.sessionsOutlastOutages
-    const dueAt = endsAt !== null && hasHeartbeat ? Math.min(endsAt, state.logTime + sessionHeartbeatMs) : endsAt
+    const dueAt = endsAt === null ? null : Math.min(endsAt, state.logTime + sessionHeartbeatMs)
     if (dueAt !== null && dueAt <= now && isLeader()) {
       await propose({ kind: 'session-touch', ids: [] }, proposeTimeoutMs).catch((error: unknown) =>
         log.debug('session-expiry-deferred', { error }),

@@ -84,8 +84,8 @@ export class SessionShares {
   }
 
   opened(id: SessionId, holder: string): void {
-    const { state, holdersChanged } = this.#options
-    if (holder === '' || !state.supports('setHolders')) return
+    const { holdersChanged } = this.#options
+    if (holder === '') return
     this.#tally?.sessions.charge(holder)
     this.#unrecorded.set(id, holder)
     holdersChanged()
@@ -136,9 +136,9 @@ export class SessionShares {
    * owner within moments, so a newcomer waits for it instead of being refused.
    */
   async #countsWithLargest(holder: string): Promise<Budget | undefined> {
-    const { sessions, state, clock } = this.#options
+    const { sessions, clock } = this.#options
     const knowsLargest = (counts: Budget): boolean => sessions.count - counts.used < (counts.largest(1)[0]?.held ?? 0)
-    const waitsMax = holder !== '' && state.supports('setHolders') ? recountsMax : 0
+    const waitsMax = holder === '' ? 0 : recountsMax
     for (let waits = 0; ; waits += 1) {
       const counts = this.#current(knowsLargest(this.#current().sessions) ? tallyMs : recountMs).sessions
       if (knowsLargest(counts)) return counts

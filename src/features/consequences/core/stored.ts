@@ -25,11 +25,7 @@ export function whyUnreachable({ servers, access }: Pick<Situation, 'servers' | 
   return causes
 }
 
-export type Wording = {
-  readonly showsPeople: boolean
-  /** False below the feature level that keeps a removed server's files. */
-  readonly keepsRemoved: boolean
-}
+export type Wording = { readonly showsPeople: boolean }
 
 type Loss = {
   readonly cause: Cause
@@ -53,8 +49,7 @@ export function strandedBy(change: Change, stored: readonly Stored[], wording: W
     }
   return Array.from(losses.values(), (loss) => {
     const { whose, ...people } = ownersOf(loss.items, wording.showsPeople)
-    const text =
-      loss.cause === 'identity' ? identityText(loss, whose, change) : serverText(loss, whose, change, wording)
+    const text = loss.cause === 'identity' ? identityText(loss, whose, change) : serverText(loss, whose, change)
     return { kind: isAccount(loss) ? 'accounts' : 'files', name: loss.server, ...people, text }
   })
 }
@@ -92,12 +87,7 @@ function ownersOf(
 
 const placeTexts = { volume: 'in volumes', home: 'in sandbox homes', layer: "beside the package's code" } as const
 
-function serverText(
-  { cause, place, server, items }: Loss,
-  whose: string,
-  { after }: Change,
-  { keepsRemoved }: Wording,
-): string {
+function serverText({ cause, place, server, items }: Loss, whose: string, { after }: Change): string {
   const what =
     place === 'login' || place === 'credential'
       ? `the logins of ${whose}`
@@ -112,11 +102,8 @@ function serverText(
   }
   const lead = `removing server ${server}`
   const users = items.some(({ user }) => user !== null) ? " --user '*'" : ''
-  if (place === 'volume') {
-    const undo = keepsRemoved ? `for 7 days, "quorate server restore ${server}" undoes that; ` : ''
-    return `${lead} leaves ${what} unreachable; ${undo}the cluster keeps them for the next server of that name, until "quorate server volume delete ${server}${users}"`
-  }
-  if (!keepsRemoved) return `${lead} deletes ${what}; they are kept only once all nodes are upgraded`
+  if (place === 'volume')
+    return `${lead} leaves ${what} unreachable; for 7 days, "quorate server restore ${server}" undoes that; the cluster keeps them for the next server of that name, until "quorate server volume delete ${server}${users}"`
   return `${lead} leaves ${what} unreachable; for 7 days, an admin can bring them back with "quorate server restore ${server}"`
 }
 

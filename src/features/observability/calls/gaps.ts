@@ -1,8 +1,7 @@
 /** Why a list of calls may be incomplete, in the words that the API, the CLI and the dashboard share. */
 export const gapTexts = {
-  unreachable: 'the node did not answer or runs an older release, so its calls are not shown',
+  unreachable: 'the node did not answer , so its calls are not shown',
   disabled: 'the node records no calls; set calls.enabled: true',
-  'older-release': 'only the calls in memory are listed until every node is upgraded',
   removed: 'the node was removed or replaced, and its records left with it',
   crashed: 'the node stopped abruptly; calls that were in flight or had just ended have no record, and may have run',
   expired: 'calls older than calls.keepMs are not listed',

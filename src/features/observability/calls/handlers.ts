@@ -26,10 +26,6 @@ export type CallsParts = {
   readonly recent: RecentCalls
   /** This node's share from memory and disk. */
   readonly search: (query: ShareQuery, signal: Signal) => Promise<Share>
-  /** Whether every node can search its disk. */
-  readonly isUpgraded: () => boolean
-  /** Whether every node records why it chose a replica. */
-  readonly sharesReasons: () => boolean
   /** The nodes that were removed or replaced within `calls.keepMs`, and had records. */
   readonly departures: () => readonly { readonly node: string; readonly removedAt: number }[]
   readonly rpc: Rpc
@@ -164,7 +160,7 @@ function gapsOf({ departures }: CallsParts, { shares, unreachable }: Shares, onl
     ...unreachable.map((node) => at(node, { reason: 'unreachable' })),
     ...[...shares].flatMap(([node, { isEnabled, gaps }]) => {
       if (!isEnabled) return at(node, { reason: 'disabled' })
-      return gaps?.map((gap) => at(node, gap)) ?? at(node, { reason: 'older-release' })
+      return gaps?.map((gap) => at(node, gap)) ?? []
     }),
     ...departures()
       .filter(({ node }) => node === (only ?? node))
@@ -195,22 +191,15 @@ function nodesOf({ members }: CallsParts, { node }: CallFilter): NodeId[] {
 }
 
 async function ask(
-  { node: self, rpc, reachable, isUpgraded, sharesReasons }: CallsParts,
+  { rpc, reachable }: CallsParts,
   nodes: readonly NodeId[],
   queryOf: (node: NodeId) => ShareQuery,
   signal: AbortSignal,
   reach: keyof typeof timeoutsMs = 'disk',
 ): Promise<Shares> {
-  const request = (node: NodeId): Promise<Share> => {
-    const query: ShareQuery = { ...queryOf(node), ...((node === self || sharesReasons()) && { hasReasons: true }) }
-    if (node === self || isUpgraded())
-      return rpc.request(node, reach === 'disk' ? searchShare : readShare, query, {
-        timeoutMs: timeoutsMs[reach],
-        signal,
-      })
-    const { isAdmin: _, ...reader } = query.reader
-    return rpc.request(node, readShare, { ...query, reader }, { timeoutMs: timeoutsMs.memory, signal })
-  }
+  const method = reach === 'disk' ? searchShare : readShare
+  const request = (node: NodeId): Promise<Share> =>
+    rpc.request(node, method, { ...queryOf(node), hasReasons: true }, { timeoutMs: timeoutsMs[reach], signal })
   const answers = await Promise.all(
     nodes.filter(reachable).map((node) => request(node).then((share) => [[node, share] as const], skipNode)),
   )

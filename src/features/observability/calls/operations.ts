@@ -104,7 +104,7 @@ export const callList = defineOperation({
   output: () =>
     z.object({
       calls: z.array(callSchema),
-      unreachable: z.array(z.string()).describe('Nodes that did not answer, or run an older release.'),
+      unreachable: z.array(z.string()).describe('Nodes that did not answer.'),
       disabled: z.array(z.string()).describe('Nodes with `calls.enabled: false`.'),
       gaps: z.array(gap).describe('Where, when and why calls may be missing from this page. Empty if it is complete.'),
       cancelled: z

@@ -10,11 +10,11 @@ import { isOwn, targetOf, type Selection } from './selection.ts'
 
 export type Reader = {
   readonly principal: string | null
-  /** The reader's key. A node of an older release sends none. */
+  /** The reader's key. */
   readonly owner?: string | null
   /** What it sees of the calls of others. */
   readonly others: 'nothing' | 'summary' | 'everything'
-  /** Level 8, and always set from then on. An admin also sees the calls of others that have left memory. */
+  /** An admin also sees the calls of others that have left memory. */
   readonly isAdmin?: boolean | undefined
 }
 
@@ -23,7 +23,7 @@ export type Position = { readonly generation: number; readonly seq: number }
 
 export type ShareQuery = CallFilter & {
   readonly reader: Reader
-  /** Since feature level 9. Attempts include their reasons. */
+  /** A node of 0.12.0 includes the reasons of attempts only if this is set. */
   readonly hasReasons?: true
   readonly limit: number
   readonly after?: string | undefined
@@ -43,9 +43,9 @@ export type Share = {
   readonly hasGap: boolean
   readonly position: Position
   readonly isEnabled: boolean
-  /** Since feature level 8. Absent if only memory was searched. */
+  /** Absent if only memory was searched. */
   readonly gaps?: readonly Gap[]
-  /** Since feature level 8. How many cancelled calls a query for failures leaves out. */
+  /** How many cancelled calls a query for failures leaves out. */
   readonly cancelled?: number
 }
 
@@ -75,13 +75,10 @@ function viewOf(record: CallRecord, node: NodeId, query: ShareQuery): CallView |
   const { seq: _seq, owner: _owner, reason: _reason, name, payloads, ...fields } = record
   const { method, error } = record
   const isRestricted = query.reader.others !== 'everything' && !isOwn(record, query.reader)
-  const attempts = attemptsIn(record).map(({ reason, ...attempt }) =>
-    query.hasReasons && reason !== undefined ? { ...attempt, reason } : attempt,
-  )
+  const attempts = attemptsIn(record)
   const view: CallView = {
     ...fields,
     node,
-    client: query.reader.isAdmin === undefined ? undefined : record.client,
     tool: method === 'tools/call' ? name : null,
     target: isRestricted && method === 'resources/read' ? null : targetOf(record),
     error: isRestricted ? null : error,

@@ -55,7 +55,7 @@ export class UsageStore {
     this.#fresh = { createdAt: Math.floor(options.clock.now()), isLate: options.hadState }
     this.#saves = new ReconcileLoop(() => this.save(), options)
     this.#notes = new ReconcileLoop(() => this.#note(), options)
-    // The cluster may reach the feature level later.
+    // A restore may drop the note of this disk.
     options.state.watch(() => this.#notes.runNow())
     this.#saves.runNow()
   }
@@ -171,7 +171,7 @@ export class UsageStore {
 
   async #note(): Promise<void> {
     const { node, state } = this.#options
-    if (this.#origin === null || this.#span === null || !state.isEnabled) return
+    if (this.#origin === null || this.#span === null) return
     const disk = { node, createdAt: this.#origin.createdAt, ...this.#span }
     const known = state.tables.disks.get(diskKey(disk))
     if (known === undefined || known.firstDay > disk.firstDay || known.lastDay < disk.lastDay)

@@ -74,7 +74,6 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     throw new DefinitionError([{ path: ['steps'], message: `expected 1 to ${limits.steps} steps, found ${count}` }])
 
   const needs = needsOfKeys(definition)
-  const schedule = scheduleOf(definition)
   const steps = new Map<string, Step>()
   const templates: Template[] = []
   const blocks = new Map<string, Map<string, string[]>>()

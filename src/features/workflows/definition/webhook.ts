@@ -25,7 +25,7 @@ export function compileWebhook(
 ): CompiledWebhook | null {
   const { webhook } = definition
   if (webhook === undefined) return null
-  const { verify, when = true, inputs = 'body' } = webhook
+  const { when = true, inputs = 'body' } = webhook
   if (typeof when === 'string' && isInterpolated(when))
     report(['webhook', 'when'], 'text around "${{ }}" makes this a string; write the whole value as one expression')
 

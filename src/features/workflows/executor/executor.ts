@@ -228,7 +228,7 @@ export class Executor {
 
   async #send(sending: Sending, slot: Slot | null): Promise<AttemptOutcome> {
     const { run, task, id, call, argumentsText, cancelled, reports } = sending
-    const { tools, clock, state } = this.#options
+    const { tools, clock } = this.#options
     // Nothing may wait between this check and the call.
     const hasLease = this.#lease.isFresh || (await this.#renewLease())
     if (!hasLease) return this.#notStarted()

@@ -1,6 +1,5 @@
 import { expect, it, vi } from 'vitest'
 import { subscriptionsState } from '../../../../src/features/clients/events/state.ts'
-import { refuseEarlyStreams } from '../../../../src/features/clients/events/stream-level.ts'
 import { SubscriptionOwners } from '../../../../src/features/clients/events/subscription-owners.ts'
 import { credentialKeyOf } from '../../../../src/model/identity/caller.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
@@ -116,15 +115,6 @@ it.each([
   const { a } = startNodes(entry)
   await a('ann')
   expect(await a('bob', withCursor(null), { forwardedHeaders })).toBe(expected)
-})
-
-it.each([
-  [7, 'events/stream', 'rejected'],
-  [7, 'events/poll', 'result'],
-  [8, 'events/stream', 'result'],
-])('at level %i, ends %s as %s', async (featureLevel, method, kind) => {
-  const send = refuseEarlyStreams({ featureLevel })(() => Promise.resolve(withCursor(null)))
-  expect((await send({ method, client: {} })).kind).toBe(kind)
 })
 
 it.each(['a', 'b'])('frees the subscription of an ended key, for a caller on node %s', async (node) => {

@@ -15,41 +15,56 @@ function settle(state, key, answer, time) {
   state.apply('settle', { key, token: key, answer, ttlMs: 1000 }, time)
 }
 
-it.each([2, 3, 4])('keeps a large answer after its node is lost, at feature level %i', async (level) => {
+function threeStores() {
   const { nodes, down } = blobCluster()
   const state = memoryState(callKeysState)
-  state.raiseLevel(level)
   const { sealer } = state
-  const [first, second] = nodes.map(
-    ({ node, rpc, store }) =>
-      new AnswerStore({ node, peers: () => ['n2', 'n3'], rpc, blobs: store, state: state.handle, sealer, log }),
+  const stores = nodes.map(
+    ({ node, rpc, store }) => new AnswerStore({ node, rpc, blobs: store, state: state.handle, sealer, log }),
   )
-  const text = 'x'.repeat(600)
-  const outcome = { kind: 'result', result: text }
-  await first.prepare()
-  const answer = await first.save('k', outcome)
+  return { nodes, down, state, stores }
+}
+
+const large = 'x'.repeat(600)
+const largeOutcome = { kind: 'result', result: large }
+
+it('reads an answer of feature level 2 from a node that its record names', async () => {
+  const { nodes, down, state, stores } = threeStores()
+  const answer = { kind: 'result', digest: hashOf(large), holders: ['n1', 'n3'] }
   settle(state, 'k', answer, 0)
+  await nodes[2].store.write('answers/', large)
   down.add('n1')
-  expect(await second.load('k', answer)).toEqual(outcome)
-  expect('bytes' in answer).toBe(level >= 3)
-  expect(answer.digest === hashOf(text)).toBe(level < 4)
-  expect(blobsIn(state.capture().rows)).toEqual(
-    level >= 3 ? [{ key: `answers/${answer.digest}`, bytes: answer.bytes }] : [],
-  )
-  expect(answer.bytes === 600).toBe(level === 3)
+  expect(await stores[1].load('k', answer)).toEqual(largeOutcome)
+  expect(blobsIn(state.capture().rows)).toEqual([])
 })
 
-it('encrypts answers from feature level 4, each for its own key, and still reads plain ones', async () => {
+it('keeps a large answer after its node is lost', async () => {
+  const {
+    down,
+    state,
+    stores: [first, second],
+  } = threeStores()
+  await first.prepare()
+  const answer = await first.save('k', largeOutcome)
+  settle(state, 'k', answer, 0)
+  down.add('n1')
+  expect(await second.load('k', answer)).toEqual(largeOutcome)
+  expect(blobsIn(state.capture().rows)).toEqual([{ key: `answers/${answer.digest}`, bytes: answer.bytes }])
+})
+
+it('encrypts answers, each for its own key, and still reads plain ones', async () => {
   const [{ node, rpc, store }] = blobCluster(['n1']).nodes
-  const { handle, sealer, raiseLevel } = memoryState(callKeysState)
-  const answers = new AnswerStore({ node, peers: () => [], rpc, blobs: store, state: handle, sealer, log })
+  const { handle, sealer } = memoryState(callKeysState)
+  const answers = new AnswerStore({ node, rpc, blobs: store, state: handle, sealer, log })
   const outcomes = ['"planted"', `"${'planted'.repeat(100)}"`].map((result) => ({ kind: 'result', result }))
-  const saveAll = async (level) => {
-    raiseLevel(level)
-    await answers.prepare()
-    return Promise.all(outcomes.map((outcome) => answers.save('k', outcome)))
-  }
-  const [plain, sealed] = [await saveAll(3), await saveAll(4)]
+  const [small, big] = outcomes.map(({ result }) => result)
+  await store.write('answers/', big)
+  const plain = [
+    { kind: 'result', text: small },
+    { kind: 'result', digest: hashOf(big), holders: [node], bytes: big.length },
+  ]
+  await answers.prepare()
+  const sealed = await Promise.all(outcomes.map((outcome) => answers.save('k', outcome)))
   const isReadable = async ({ text, digest }) =>
     String(text ?? (await store.files.read(`answers/${digest}`))).includes('planted')
   expect(await Promise.all([...plain, ...sealed].map(isReadable))).toEqual([true, true, false, false])

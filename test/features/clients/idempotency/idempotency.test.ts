@@ -26,15 +26,14 @@ const callOf = (input = '{}', id = 'ann', changes = {}) => ({
 })
 
 /** One node whose tool returns the number of its executions. */
-function keyedNode(level = 4, answers?) {
-  const world = { now: 0, runs: 0, loseAcknowledgement: false, outcome: null, async beforeClaim() {}, sent: [] }
-  const { handle, sealer, raiseLevel } = memoryState(callKeysState, { now: () => world.now })
-  raiseLevel(level)
+function keyedNode(answers?) {
+  const world = { now: 0, runs: 0, loseAcknowledgement: false, outcome: null, sent: [] }
+  const state = memoryState(callKeysState, { now: () => world.now })
+  const { handle, sealer } = state
   const clock = { ...realClock, now: () => world.now }
   const propose = async (name, input) => {
-    if (name === 'claim') await world.beforeClaim()
     const result = await handle.propose(name, input)
-    if (name === 'claim' && world.loseAcknowledgement) throw new OperatingError('outcome-unknown', 'timed out')
+    if (name === 'claimFor' && world.loseAcknowledgement) throw new OperatingError('outcome-unknown', 'timed out')
     return result
   }
   const [rpc, stopped] = [new PeerRpc({ node: 'n1', clock, log }), new LightSignal()]
@@ -59,7 +58,13 @@ function keyedNode(level = 4, answers?) {
     return Promise.resolve(world.outcome ?? { kind: 'result', result: String(world.runs) })
   }
   const call = (...args) => keyed.deduplicate(run)(callOf(...args), {}, { only: null, tool: 'call_tool' })
-  return Object.assign(world, { call, raiseLevel })
+  /** Stores an answer as a release below feature level 4 did. */
+  function recordByName(...args) {
+    const { keyByName: key, fingerprintByName: fingerprint } = callKeyOf(callOf(...args))
+    state.apply('claim', { key, fingerprint, owner: 'n1', token: 't', ttlMs: 1000, replaces: null })
+    state.apply('settle', { key, token: 't', answer: { kind: 'result', text: '"earlier"' }, ttlMs: 1000 })
+  }
+  return Object.assign(world, { call, recordByName })
 }
 
 describe('an idempotency key', () => {
@@ -105,32 +110,19 @@ describe('an idempotency key', () => {
     },
   )
 
-  it('keeps the form that older nodes look for, and its answer after the upgrade', async () => {
+  it('finds the answer that an earlier release has stored under the name of the caller', async () => {
     expect(callKeyOf(callOf()).keyByName).toBe(sha256Hex('["ann","k"]').slice(0, 32))
-    const node = keyedNode(3)
-    await node.call()
-    node.raiseLevel(4)
-    expect([(await node.call()).result, node.runs]).toEqual(['1', 1])
+    const node = keyedNode()
+    node.recordByName()
+    expect([(await node.call()).result, node.runs]).toEqual(['"earlier"', 0])
   })
 
-  it('runs once if the level rises between two claims', async () => {
-    const node = keyedNode(3)
-    let overtaking
-    node.beforeClaim = async () => {
-      node.beforeClaim = async () => undefined
-      node.raiseLevel(4)
-      overtaking = await node.call()
-    }
-    expect([(await node.call()).result, overtaking.result, node.runs]).toEqual(['1', '1', 1])
-  })
-
-  it('of call_tool is left to the inner call, unless an older node has recorded it', async () => {
-    const node = keyedNode(3)
+  it('of call_tool is left to the inner call, unless an earlier release has recorded it', async () => {
+    const node = keyedNode()
     const relay = (id) => node.call('{}', id, { server: 'quorate' })
-    await relay('ann')
-    node.raiseLevel(4)
+    node.recordByName('{}', 'ann', { server: 'quorate' })
     for (const id of ['ann', 'bob', 'bob']) await relay(id)
-    expect(node.sent.map(({ delegatesKey }) => delegatesKey)).toEqual([undefined, true, true])
+    expect(node.sent.map(({ delegatesKey }) => delegatesKey)).toEqual([true, true])
   })
 
   it('is freed when its claim was committed but never acknowledged', async () => {
@@ -152,7 +144,7 @@ describe('an idempotency key', () => {
   it('loads the large answers of one principal one at a time, beside those of others', async () => {
     const loads = []
     const result = { kind: 'result', result: '1' }
-    const node = keyedNode(4, {
+    const node = keyedNode({
       async prepare() {},
       save: async () => ({ kind: 'result', digest: 'a'.repeat(64), holders: ['n1'], bytes: 10_000_000 }),
       load: () => new Promise((resolve) => loads.push(() => resolve(result))),

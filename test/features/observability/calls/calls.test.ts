@@ -18,7 +18,7 @@ const refusal = (code, kind = 'rejected') => ({ kind, error: new OperatingError(
 /** Nodes n1 and n2 over an in-memory link. Only n2 knows the server's secret. Requests go to n1. */
 function cluster(config = {}) {
   const [handlers, operations, down] = [new Map(), new Map(), new Set()]
-  const state = { now: 1_790_000_000_000, count: 0, level: 9 }
+  const state = { now: 1_790_000_000_000, count: 0 }
   const clock = { now: () => state.now, after: (_, run) => realClock.after(1, run) }
   const nodes = Object.fromEntries(
     ['n2', 'n1'].map((node) => {
@@ -46,8 +46,6 @@ function cluster(config = {}) {
         recent,
         rpc,
         search: (query) => handlers.get(`${node} calls.share`)(query),
-        isUpgraded: () => true,
-        sharesReasons: () => state.level >= 9,
         departures: () => [],
         members: () => ['n1', 'n2'],
         reachable: () => true,
@@ -83,14 +81,12 @@ function cluster(config = {}) {
 }
 
 describe('the record', () => {
-  it('sends the reasons of attempts to another node only from level 9', async () => {
-    const { end, ask, state } = cluster()
+  it('sends the reasons of attempts to another node', async () => {
+    const { end, ask } = cluster()
     const attempts = [{ node: 'n2', outcome: ok, reason: 'the only replica' }]
     for (const on of ['n1', 'n2']) end(ok, { on, attempts })
     const reasons = async () => (await ask(callList)).calls.map((call) => call.attempts[0].reason)
     expect(await reasons()).toEqual(['the only replica', 'the only replica'])
-    state.level = 8
-    expect(await reasons()).toEqual([undefined, 'the only replica'])
   })
 
   it('keeps failures through a flood of successes and refusals', async () => {

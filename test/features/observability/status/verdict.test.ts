@@ -130,17 +130,8 @@ it.each<[string, object, object]>([
   for (const { advice } of verdict.problems) expect(advice).toMatch(/^[A-Z].*\.$/)
 })
 
-const level9 = { featureLevel: { current: 9, supported: 9 } }
-
 it.each<[string, object, object, RegExp]>([
   ['has just gone missing', { contact: 'down' }, {}, /^Check that Quorate runs on n3[^"]*$/],
-  [
-    'nobody has heard of since a restart at level 9',
-    { contact: 'down' },
-    level9,
-    /"quorate node replace n3 --force".*"quorate node remove n3 --force"/,
-  ],
-  ['is down at level 9', down(1), level9, /^Start Quorate on n3 soon: .* may remove .*"quorate node remove n3"\.$/],
   [
     'was replaced',
     { ...down(1), isAwaited: true, hasMissedRotation: true },

@@ -190,13 +190,6 @@ export type ResourceObservation = {
   readonly isDiskFull: boolean
 }
 
-/** Only this text tells a full disk from one that is low on space. Older releases send it too, so it must not change. */
-const fullDiskText = 'has a full disk and cannot store writes'
-
-export function reportsFullDisk({ rule, subject, message }: Condition, node: string): boolean {
-  return rule === 'resource_exhaustion' && subject === `${node}/disk` && message.endsWith(fullDiskText)
-}
-
 export function resourcesExhausted(
   node: string,
   seen: ResourceObservation,
@@ -212,7 +205,7 @@ export function resourcesExhausted(
     const limit = seen.capacity[name] ?? 0
     if (isHigh(used, limit)) report(name, `has ${used} of ${limit} ${name} held by calls; queued calls: ${seen.queued}`)
   }
-  if (seen.isDiskFull) report('disk', fullDiskText)
+  if (seen.isDiskFull) report('disk', 'has a full disk and cannot store writes')
   else if (seen.diskFreeBytes !== null && seen.diskFreeBytes < rule.diskFreeBytesMin)
     report('disk', `has ${mebibytes(seen.diskFreeBytes, Math.floor)} of disk space left`)
   return found

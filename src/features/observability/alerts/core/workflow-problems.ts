@@ -37,7 +37,7 @@ export class WorkflowProblems {
       })
   }
 
-  /** Below feature level 8, `run_failed` has only the retained runs. */
+  /** Data from below feature level 8 has no records until the leader seeds them. The retained runs stand in. */
   #unrecorded(now: number): [string, WorkflowRecord][] {
     const { workflows, records, finished } = this.#tables
     if (records.size === workflows.size) return []

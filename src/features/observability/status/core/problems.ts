@@ -1,5 +1,4 @@
 /** The problems of a cluster, each with its next step. `verdict.ts` puts them in order. */
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { describeLinkFault } from '../../../../model/cluster/links.ts'
 import { howToAdvertise } from '../../../../model/cluster/source-address.ts'
 import { durationInWords } from '../../../../std/text/duration.ts'
@@ -46,9 +45,8 @@ function describeAbsence(member: MemberFacts, facts: HealthFacts): Text {
   // Without a leader, this node may be the one that is cut off. No member can be removed or replaced then either.
   if (leader === null) return { message: noContact, advice: check }
   const message = duration === null ? noContact : `${id} has been down for ${duration}.`
-  // The advice below depends on the log. From this level on, the leader records each outage there within seconds.
-  const isRecordDue = duration === null && facts.featureLevel.current >= levelOf.demotion
-  if (isRecordDue || !facts.isCaughtUp) return { message, advice: check }
+  // The advice below depends on the log. The leader records each outage there within seconds.
+  if (duration === null || !facts.isCaughtUp) return { message, advice: check }
   const replace = facts.hasJoinLinks ? `quorate token create --replace ${id}` : nodeCommand('replace', member)
   const lostDisk = member.isAwaited ? '' : ` To replace its disk or its machine, run "${replace}".`
   return {
@@ -71,8 +69,7 @@ function describeReturn({ id, isAwaited, isDrained, hasMissedRotation }: MemberF
     ? "It has missed a rotation of the secret, so copy the new secret file to it, make the node's user its owner, and name that file in its cluster.secretFile. "
     : ''
   if (isDrained) return `${secret}It was drained. ${start}, and then run "quorate node drain ${id} --cancel".`
-  if (facts.featureLevel.current >= levelOf.demotion) return `${secret}${start}, and it rejoins by itself.`
-  return `${secret}${start} soon: below feature level ${levelOf.demotion}, autopilot may remove a voter after autopilot.deadVoterMs.`
+  return `${secret}${start}, and it rejoins by itself.`
 }
 
 /** Without `--force`, both commands refuse a member that is not known to be down. */

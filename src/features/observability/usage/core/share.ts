@@ -14,7 +14,7 @@ export type Query = {
   readonly owner?: string | undefined
   readonly principal?: string | undefined
   readonly server?: string | undefined
-  /** Since feature level 8. Only these tools of `server`, by the server's own names. */
+  /** Only these tools of `server`, by the server's own names. */
   readonly tools?: readonly string[] | undefined
   readonly listsUsed: boolean
 }
