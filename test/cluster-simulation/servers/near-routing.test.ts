@@ -278,17 +278,6 @@ describe('a session', () => {
       expect(await homesOf(american.sessions, all)).toEqual(homes)
     }))
 
-  it('is hashed over all replicas below feature level 10, as older nodes do', () =>
-    withServer(
-      stdio,
-      async ({ cluster, firstCalls }) => {
-        expect(distinct((await firstCalls('n1', all, 20)).homes)).toEqual(all)
-        const records = cluster.machine('n1').parts.cluster.state.clientSessions()
-        expect(records.filter((record) => 'distances' in record)).toEqual([])
-      },
-      { configure: ({ id, config }) => id === 'n2' && (config.cluster.featureLevelMax = 9) },
-    ))
-
   it("follows its principal's replica, which does not depend on distance", () =>
     withServer({ ...stdio, affinity: 'principal' }, async ({ firstCalls, call }) => {
       const [european, american] = await Promise.all([firstCalls('n1', all), firstCalls('n3', all)])

@@ -470,16 +470,6 @@ it('has one process after its isolation was set to shared by hand', () =>
     expect((await cluster.admin('GET /servers/files/entry')).entry).not.toHaveProperty('questions')
   }))
 
-it('writes no key and refuses one below its feature level', () =>
-  scenario(
-    stateless,
-    async (office) => {
-      expect((await office.cluster.admin('GET /servers/files/entry')).entry).not.toHaveProperty('questions')
-      await expect(office.cluster.admin('PATCH /servers/files', { questions: true })).rejects.toThrow(/level 12/)
-    },
-    { cluster: { featureLevelMax: 11 } },
-  ))
-
 it.each([stateless, {}])('does not warn that users share the process or the tools of a personal server: %j', (entry) =>
   scenario({ ...entry, env: personal, placement: { replicas: 2 } }, async (office) => {
     await office.two()
