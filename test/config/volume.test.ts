@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../src/model/server/key-levels.ts'
 import { toPolicy } from '../../src/model/server/server-policy.ts'
 import { defaultVolume } from '../../src/model/server/server-defaults.ts'
 
@@ -14,25 +13,21 @@ it('gives a server with a volume one exclusive replica, and keeps references to 
     volume: { bytesMax: 256 * 2 ** 20 },
     placement: { replicas: 1, exclusive: true },
   })
-  expect(levelNeededBy(server)).toEqual({ level: 3, keys: ['volume'] })
   expect(parse({ volume: { bytesMax: '1GiB' } }).volume).toEqual({ bytesMax: 2 ** 30 })
   expect(toPolicy(parse({ volume: false }))).not.toHaveProperty('volume')
 })
 
-it('needs level 4 for a home or exclusions, and for nothing else', () => {
-  const server = parse({ volume: { home: true, exclude: ['cache/**'] } })
-  expect(levelNeededBy(server)).toEqual({ level: 4, keys: ['volume.home', 'volume.exclude'] })
+it('leaves a declined home and empty exclusions out of the definition', () => {
   expect(parse({ volume: { home: false, exclude: [] } }).volume).toStrictEqual({ bytesMax: 256 * 2 ** 20 })
 })
 
 it.each([
-  [[{ command: 'x', args: ['a'] }], 4, { home: true }],
-  [[{ command: 'x' }], 3, true],
-  [[{ env: { A: '${env:QUORATE_VOLUME}/a' } }], 4, true],
-  [[{}, { cwd: '${QUORATE_VOLUME}' }], 4, true],
-  [[{ env: { HOME: '/srv' } }], 4, true],
-])('gives %j at level %i the volume %j', (entries, level, volume) => {
-  expect(defaultVolume(entries, level)).toEqual(volume)
+  [[{ command: 'x', args: ['a'] }], { home: true }],
+  [[{ env: { A: '${env:QUORATE_VOLUME}/a' } }], true],
+  [[{}, { cwd: '${QUORATE_VOLUME}' }], true],
+  [[{ env: { HOME: '/srv' } }], true],
+])('gives %j the volume %j', (entries, volume) => {
+  expect(defaultVolume(entries)).toEqual(volume)
 })
 
 it.each([

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
 import { entryOf, fieldsOf, type Fields } from '../../src/dashboard/core/server-entry.ts'
 
-const edit = (before, typed: Partial<Fields>, featureLevel = 4) =>
-  entryOf(before, { ...fieldsOf(before), ...typed }, { isCommand: 'command' in { ...before, ...typed }, featureLevel })
+const edit = (before, typed: Partial<Fields>) =>
+  entryOf(before, { ...fieldsOf(before), ...typed }, { isCommand: 'command' in { ...before, ...typed } })
 
 describe('a new entry', () => {
   it('splits headers and variables at the first separator', () => {
@@ -41,13 +41,12 @@ describe('a new entry', () => {
     expect(edit({}, { command: 'c', ...typed })).toEqual({ command: 'c', ...keys })
   })
 
-  it.each<[Partial<Fields>, number, unknown]>([
-    [{}, 4, { home: true }],
-    [{}, 3, true],
-    [{ args: '${QUORATE_VOLUME}/db' }, 4, true],
-    [{ 'volume.home': 'false', 'volume.bytesMax': '1GiB' }, 4, { bytesMax: '1GiB' }],
-  ])('with a volume and %j at level %i has %j', (typed, level, volume) => {
-    expect(edit({}, { command: 'c', volume: 'true', ...typed }, level).volume).toEqual(volume)
+  it.each<[Partial<Fields>, unknown]>([
+    [{}, { home: true }],
+    [{ args: '${QUORATE_VOLUME}/db' }, true],
+    [{ 'volume.home': 'false', 'volume.bytesMax': '1GiB' }, { bytesMax: '1GiB' }],
+  ])('with a volume and %j has %j', (typed, volume) => {
+    expect(edit({}, { command: 'c', volume: 'true', ...typed }).volume).toEqual(volume)
   })
 })
 
@@ -78,7 +77,7 @@ describe('an edited entry', () => {
   })
 
   it("names a URL's certificates, and removes them whole", () => {
-    const context = { isCommand: false, featureLevel: 6 }
+    const context = { isCommand: false }
     const plain = { url: 'https://a.test' }
     const secured = entryOf(plain, { ...fieldsOf(plain), 'tls.ca': 'corp' }, context)
     expect(secured).toEqual({ ...plain, tls: { ca: 'corp' } })

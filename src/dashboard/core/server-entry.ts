@@ -99,10 +99,10 @@ export function applies(name: FieldName, fields: Fields, isCommand: boolean): bo
   return name !== 'sandbox.allowHosts' || fields['sandbox.network'] !== 'host'
 }
 
-type Context = { readonly isCommand: boolean; readonly featureLevel: number }
+type Context = { readonly isCommand: boolean }
 
 /** The entry `before` with the user's changes, and with the keys that those changes imply. */
-export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureLevel }: Context): JsonObject {
+export function entryOf(before: JsonObject, typed: Fields, { isCommand }: Context): JsonObject {
   const shown = fieldsOf(before)
   let entry = before
   for (const name of fieldNames) {
@@ -125,7 +125,7 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand, featureL
   // The volume that all users share has one process.
   if (entry['volume'] && !hasUserVolumesKey(entry) && hasUserVolumesKey(before))
     entry = withValue(withValue(entry, ['isolation'], undefined), ['lostState'], undefined)
-  const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry], featureLevel) !== true
+  const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry]) !== true
   return isHome ? withValue(entry, ['volume', 'home'], true) : entry
 }
 

@@ -228,7 +228,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     changedServers: cluster.state.followReplicas(),
     units,
     guardedLookup: guardedLookup(sharedLookup),
-    isMember: () => cluster.state.members().some((member) => member.node === node),
     awaitsSessions: options.awaitsSessions,
     changed() {
       publisher().trigger()

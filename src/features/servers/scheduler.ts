@@ -1,5 +1,4 @@
 import type { RaftStatus } from '../../cluster/raft/effects.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Replica } from '../../model/server/replica.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
@@ -64,7 +63,7 @@ export class Scheduler {
     for (const { node } of state.members())
       if (!this.#everLinked.has(node) && isLinked(node)) this.#everLinked.add(node)
     const raft = this.#options.raft()
-    if (raft?.role !== 'leader' || !this.#options.placement.isEnabled) return
+    if (raft?.role !== 'leader') return
     if (raft.term !== this.#term || !sameValue(this.#contacts, this.#contactsOf(raft))) this.trigger()
   }
 
@@ -80,7 +79,7 @@ export class Scheduler {
   async #pass(): Promise<void> {
     const { placement, registry, state, load, clock } = this.#options
     const raft = this.#options.raft()
-    if (raft?.role !== 'leader' || !placement.isEnabled) return
+    if (raft?.role !== 'leader') return
     if (raft.term !== this.#term) {
       await placement.barrier()
       this.#term = raft.term
@@ -126,9 +125,7 @@ export class Scheduler {
       placements,
       now: Math.max(placement.logTime, clock.now()),
       ...replicaFacts(replicas),
-      // Older nodes would keep sending new sessions to a leaving replica.
-      hasSessions: (server, node) =>
-        placement.featureLevel >= levelOf.sessionDrain && (pins ??= new Set(allPins())).has(`${server}/${node}`),
+      hasSessions: (server, node) => (pins ??= new Set(allPins())).has(`${server}/${node}`),
       holdsState: (server) => {
         const entry = registry.entries.get(server)
         return entry !== undefined && holdsState(entry, replicas().get(server)?.values() ?? [])
@@ -176,17 +173,14 @@ export class Scheduler {
    * placement/leases.ts explains both kinds of lease.
    *
    * Normally that is the whole lease, because a server that is stopping may still save data. If the node is down and
-   * the server has a volume, the shorter read lease is enough, except with older releases, which have none.
+   * the server has a volume, the shorter read lease is enough.
    *
    * A volume's node that has not appeared since this process started gets `lateStartWaitMs`. After a stop of all nodes,
    * it may hold the only copy of what its server saved at exit, and a takeover would discard that.
    */
   #waitMs(server: string, { node, epoch, leaseMs }: Assignment, nodes: readonly PlanNode[]): number {
-    const { placement, registry, volumeClaim } = this.#options
-    const claim =
-      placement.featureLevel >= levelOf.volumeHandOver &&
-      hasSharedVolume(registry.entries.get(server)?.policy) &&
-      volumeClaim?.(server)
+    const { registry, volumeClaim } = this.#options
+    const claim = hasSharedVolume(registry.entries.get(server)?.policy) && volumeClaim?.(server)
     const hasReadLease = Boolean(claim && claim.node === node && claim.epoch === epoch)
     if (hasReadLease && !this.#hasAppeared(node, nodes)) return lateStartWaitMs
     const isDown = (nodes.find(({ id }) => id === node)?.status ?? 'down') === 'down'

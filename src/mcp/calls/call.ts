@@ -47,7 +47,7 @@ export type Call = {
    * filters any lists that it gets.
    */
   readonly isMediated?: true
-  /** Since feature level 8. The receiving node has authorized it by rules that are not replicated yet. */
+  /** The receiving node has authorized it by rules that are not replicated yet. */
   readonly hasLocalRules?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true

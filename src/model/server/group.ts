@@ -15,7 +15,7 @@ export type GroupTool = {
   readonly title: string | null
   readonly description: string | null
   readonly arguments: FixedArguments
-  /** For arguments that the caller omits. From feature level 4. */
+  /** For arguments that the caller omits. */
   readonly defaults?: FixedArguments | undefined
 }
 

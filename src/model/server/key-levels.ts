@@ -1,5 +1,6 @@
-/** The feature level that a server's definition needs, so that no older node ignores one of its keys. */
+/** The keys of a server's definition that releases after the first have added. */
 import { isObject } from '../../std/is-object.ts'
+import { lowestFeatureLevel } from '../cluster/feature-level.ts'
 import { keyPaths } from './server-keys.ts'
 
 type NewKey = {
@@ -7,35 +8,26 @@ type NewKey = {
   readonly name: string
   /** Where a definition has the value. */
   readonly path: readonly string[]
-  /** Null if every value is new. */
-  readonly isNew: ((value: unknown) => boolean) | null
 }
 
-const newKeys = keyPaths.flatMap(({ path: written, own: { level = 1, newerValues } }): NewKey[] => {
-  const key = {
-    name: written.join('.'),
-    path: ['oauth', 'tls', 'args', 'env'].includes(written[0] ?? '') ? ['link', ...written] : written,
-  }
-  return [
-    ...(level > 1 ? [{ ...key, level, isNew: null }] : []),
-    ...(newerValues ? [{ ...key, level: newerValues.level, isNew: newerValues.match }] : []),
-  ]
+const newKeys = keyPaths.flatMap(({ path: written, own: { level = 1 } }): NewKey[] => {
+  const path = ['oauth', 'tls'].includes(written[0] ?? '') ? ['link', ...written] : written
+  return level > 1 ? [{ level, name: written.join('.'), path }] : []
 })
 
-/** The feature level that a definition needs and the keys that need it, or null if every release understands it. */
+/** The feature level that a definition needs and the keys that need it, or null if every node understands it. */
 export function levelNeededBy(definition: object): { readonly level: number; readonly keys: string[] } | null {
-  const used = newKeys.filter(({ path, isNew }) => {
-    const value = valueOf(definition, path) ?? null
-    return value !== null && (isNew?.(value) ?? true)
-  })
+  const used = newKeys.filter(
+    ({ level, path }) => level > lowestFeatureLevel && (valueOf(definition, path) ?? null) !== null,
+  )
   if (used.length === 0) return null
   const level = Math.max(...used.map((key) => key.level))
   return { level, keys: used.filter((key) => key.level === level).map(({ name }) => name) }
 }
 
-/** Drops the new keys that are null, so that the result equals what an older node derives from the same entry. */
+/** Drops the new keys that are null, so that the result equals what an earlier release has stored for the same entry. */
 export function withoutUnsetNewKeys<Definition extends object>(definition: Definition): Definition {
-  return newKeys.reduce((rest, { path, isNew }) => (isNew === null ? withoutNull(rest, path) : rest), definition)
+  return newKeys.reduce((rest, { path }) => withoutNull(rest, path), definition)
 }
 
 function valueOf(definition: unknown, path: readonly string[]): unknown {

@@ -37,10 +37,5 @@ export function withPackageDirectory(text: string, directory: string): string {
   )
 }
 
-/** For nodes that do not know the variable. The copy is the working directory, so most paths work even so. */
-export function withRelativePackagePaths<Entry extends object>(entry: Entry): Entry {
-  return JSON.parse(JSON.stringify(entry).replaceAll(packageReference, '.')) as Entry
-}
-
 /** How the warning begins that a volume cannot hold the directory of a server's code. */
 export const ownDirectoryPrefix = "its package's own directory"

@@ -5,9 +5,7 @@
  */
 import { isObject } from '../../std/is-object.ts'
 import { timeoutMaxDefaultMs } from './configured-server.ts'
-import { levelOf } from '../cluster/feature-level.ts'
 import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../hosts.ts'
-import { levelNeededBy } from './key-levels.ts'
 import { packageDefaultOf } from './launcher-command.ts'
 import { namedHosts } from './mentions.ts'
 import { installDefaultOf } from './project-command.ts'
@@ -18,7 +16,6 @@ import { volumeVariable } from './volume.ts'
 type Entry = Readonly<Record<string, unknown>>
 
 export type ClusterFacts = {
-  readonly featureLevel: number
   readonly authentication: boolean
   /** The node's `registry` settings. A client does not know them. */
   readonly guards?: Guards
@@ -67,13 +64,13 @@ const sharedProcessesNote = `keeps no state, so principals share its processes; 
 export function newServerDefaults(
   entry: Entry,
   state: StateAnswer,
-  { featureLevel, authentication, guards }: ClusterFacts,
+  { authentication, guards }: ClusterFacts,
 ): { keys: Entry; notes: string[]; hostNotes: string[] } {
-  const keys: Record<string, unknown> = featureLevel >= levelOf.ownProgress ? progressDefault(entry) : {}
+  const keys: Record<string, unknown> = progressDefault(entry)
   const notes: string[] = []
   if (!isCommand(entry)) return { keys, notes, hostNotes: [] }
   const offer = (key: string, value: unknown, note?: string): boolean => {
-    if (entry[key] !== undefined || !isAllowed({ [key]: value }, featureLevel)) return false
+    if (entry[key] !== undefined) return false
     keys[key] = value
     if (note !== undefined) notes.push(note)
     return true
@@ -82,14 +79,14 @@ export function newServerDefaults(
   if (packaging === true) offer('package', true)
   else if (packaging !== false && entry['package'] === undefined)
     notes.push(`runs its launcher on each node, as with --no-package, because ${packaging}`)
-  notes.push(...installNotes(entry, featureLevel))
-  const hosts = guards && featureLevel >= levelOf.sandbox ? withNamedHosts(entry, guards) : undefined
+  notes.push(...installNotes(entry))
+  const hosts = guards && withNamedHosts(entry, guards)
   if (hosts?.sandbox) keys['sandbox'] = hosts.sandbox
   const hostNotes = hosts?.notes ?? []
   notes.push(...hostNotes)
   if (dependsOnAnswer(entry)) {
     const perPrincipal = 'gets one process for each principal'
-    const mayAsk = entry['questions'] !== false && featureLevel >= levelOf.questions
+    const mayAsk = entry['questions'] !== false
     if (state === 'stateless') offer('isolation', 'shared', mayAsk ? sharedProcessesNote : sharedProcessNote)
     else if (state === 'stateful') {
       if (offer('isolation', 'principal', perPrincipal)) offer('lostState', 'fail')
@@ -114,8 +111,7 @@ export function newServerDefaults(
     authentication &&
     spread.users === 'spread' &&
     (isOfUsers || (keys['isolation'] ?? entry['isolation']) === 'principal') &&
-    (placement['users'] !== undefined || maySpread(entry, placement)) &&
-    isAllowed({ placement: spread }, featureLevel)
+    (placement['users'] !== undefined || maySpread(entry, placement))
   // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.
   keys['placement'] = { ...(spreads ? spread : placement), replicas: 1 }
   const isSingle = placement['exclusive'] === true || (Boolean(entry['volume']) && !isOfUsers)
@@ -129,13 +125,9 @@ export function newServerDefaults(
  * An install is stricter than `uv run`, so it is never among these keys. Only the CLI makes it a default, because it can
  * take a failed one back (install-fallback.ts).
  */
-function installNotes(entry: Entry, featureLevel: number): string[] {
+function installNotes(entry: Entry): string[] {
   const installing = leavesInstallOpen(entry) && installDefaultOf(entry)
   if (installing === false) return []
-  if (featureLevel < levelOf.uploadInstalls)
-    return installing === true
-      ? [`runs uv on each node, because --install needs feature level ${levelOf.uploadInstalls}`]
-      : []
   const more =
     installing === true
       ? '; to install its dependencies once, set package.install (--install from CLI 0.12.0)'
@@ -162,7 +154,7 @@ export function withInstallKey<Given extends Entry>(entry: Given, install: boole
 export const defaultInstallNote =
   'has its dependencies installed once, for all nodes; to run uv on each node, use --no-install'
 
-/** Writing the key, even with its default, has the node ask a long tool for progress. Every release accepts it. */
+/** Writing the key, even with its default, has the node ask a long tool for progress. */
 export function progressDefault({ timeoutMaxMs }: Entry): { timeoutMaxMs?: number } {
   return timeoutMaxMs === undefined ? { timeoutMaxMs: timeoutMaxDefaultMs } : {}
 }
@@ -213,7 +205,7 @@ function maySpread({ sandbox }: Entry, { exclusive, resources }: Entry): boolean
   return !exclusive && named.every((each) => Object.keys(each ?? {}).length === 0)
 }
 
-/** `package: false` only declines the default. It is not sent, because an older node knows no such key. */
+/** `package: false` only declines the default. It is not stored, so it is no change of an entry. */
 export function withoutOptOut<Keys extends Entry>(entry: Keys): Keys {
   const { package: given, ...others } = entry
   return given === false ? (others as Keys) : entry
@@ -235,12 +227,9 @@ export function withoutDeclinedInstall(packaged: unknown): unknown {
  * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home.
  * `entries` are the new entry, and the one that it changes.
  */
-export function defaultVolume(entries: readonly Entry[], featureLevel: number): true | { home: true } {
+export function defaultVolume(entries: readonly Entry[]): true | { home: true } {
   const isTold = entries.some(({ args, env, cwd, transport }) =>
     new RegExp(`${volumeVariable}|"HOME":`).test(JSON.stringify([args, env, cwd, transport])),
   )
-  const volume = { home: true } as const
-  return !isTold && isAllowed({ volume }, featureLevel) ? volume : true
+  return isTold ? true : { home: true }
 }
-
-const isAllowed = (keys: Entry, featureLevel: number): boolean => featureLevel >= (levelNeededBy(keys)?.level ?? 1)

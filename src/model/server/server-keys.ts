@@ -4,16 +4,13 @@
  */
 import { isObject } from '../../std/is-object.ts'
 import type { ConfiguredServer } from './configured-server.ts'
-import { refersToPackage } from './package.ts'
 
 export type KeyRule = {
   /**
-   * The feature level from which every node understands the key. Above 1, an entry without it must resolve to null or
-   * nothing.
+   * The feature level of the first release that had the key. Above 1, an entry without it must resolve to null or
+   * nothing, so that stored definitions stay equal to those that a node derives (key-levels.ts).
    */
   readonly level: number
-  /** Values that need a higher level than the key itself. */
-  readonly newerValues?: { readonly level: number; readonly match: (value: unknown) => boolean }
   /**
    * Whether a running process could tell a change, and must therefore be replaced. Otherwise the change applies to it.
    */
@@ -41,8 +38,8 @@ const kinds = alike('tools', 'resources', 'prompts')
 
 export const serverKeys = {
   command: code,
-  args: { ...code, newerValues: { level: 6, match: refersToPackage } },
-  env: { ...code, newerValues: { level: 6, match: refersToPackage } },
+  args: code,
+  env: code,
   envFile: code,
   cwd: code,
   url: code,
@@ -70,13 +67,12 @@ export const serverKeys = {
     level: 4,
     members: { ...alike('upload', 'recipe'), install: { level: 12 }, installHosts: live, timeoutMs: live },
   },
-  forwardHeaders: { ...code, level: 3, newerValues: { level: 4, match: isObject } },
+  forwardHeaders: { ...code, level: 3 },
   identityHeaders: { ...code, level: 3 },
   oauth: {
     ...code,
     members: {
       ...alike('grant', 'clientId', 'clientSecret', 'scopes', 'audience', 'issuer', 'tokenUrl', 'authorizationUrl'),
-      // Older nodes accept these two, which only affect a login.
       ...alike('redirectUri', 'registrationUrl'),
       owner: { level: 3 },
       resource: { level: 3 },
@@ -102,7 +98,7 @@ export const serverKeys = {
   // With `isolation: auto`, the transport and the era decide which sessions share a connection.
   type: { ...reach, needsNewProcess: true },
   protocol: { ...reach, needsNewProcess: true },
-  isolation: { ...reach, needsNewProcess: true, newerValues: { level: 4, match: (value) => value === 'principal' } },
+  isolation: { ...reach, needsNewProcess: true },
   questions: { ...reach, needsNewProcess: true, level: 12 },
   disabled: { ...reach, needsNewProcess: true },
   allow: { ...reach, members: kinds },
@@ -125,8 +121,7 @@ export const serverKeys = {
   healthCheck: {
     ...tuning,
     members: {
-      ...alike('enabled', 'intervalMs', 'timeoutMs', 'failureThreshold', 'logLevel'),
-      method: { newerValues: { level: 4, match: (method) => method === 'resources' } },
+      ...alike('enabled', 'intervalMs', 'timeoutMs', 'failureThreshold', 'logLevel', 'method'),
       path: { trust: 'code' },
     },
   },

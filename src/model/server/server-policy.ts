@@ -15,8 +15,7 @@ export type ServerPolicy = Omit<
 }
 
 /**
- * Takes constant time and returns the same object until the registry changes. Undefined for an unknown server, and at
- * feature level 1 for one that only other nodes' files define.
+ * Takes constant time and returns the same object until the registry changes. Undefined for an unknown server.
  */
 export type PolicyLookup = (server: ServerName) => ServerPolicy | undefined
 

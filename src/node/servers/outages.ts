@@ -5,14 +5,13 @@ import { failingCallsRule, recordToolOutcomes } from '../../features/servers/out
 import { OutageReporter } from '../../features/servers/outages/reporter.ts'
 import { outageSubject, type OutageRule } from '../../features/servers/outages/reports.ts'
 import type { Execute } from '../../mcp/calls/stages.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Stage } from '../../std/stage.ts'
 import type { Parts } from '../parts.ts'
 
-type OutageParts = Parts<'peers' | 'cluster' | 'servers'>
+type OutageParts = Parts<'peers' | 'servers'>
 
 export function wireApiOutages(parts: OutageParts): ServerFeatures['onApiContact'] {
-  const reporter = startReporter(parts, apiOutageRule, levelOf.apiOutages)
+  const reporter = startReporter(parts, apiOutageRule)
   return (server, failure) => {
     const subject = outageSubject(server, parts.servers.registry.entries.get(server)?.revision)
     if (failure === null) reporter.succeeded(subject)
@@ -21,7 +20,7 @@ export function wireApiOutages(parts: OutageParts): ServerFeatures['onApiContact
 }
 
 export function wireFailingCalls(parts: OutageParts): Stage<Execute> {
-  const reporter = startReporter(parts, failingCallsRule, levelOf.failingCalls)
+  const reporter = startReporter(parts, failingCallsRule)
   const subjectOf = (server: string): string | undefined => {
     const entry = parts.servers.registry.entries.get(server)
     return entry && outageSubject(server, entry.revision)
@@ -29,12 +28,11 @@ export function wireFailingCalls(parts: OutageParts): Stage<Execute> {
   return recordToolOutcomes(reporter, subjectOf, parts.clock)
 }
 
-function startReporter({ node, peers, cluster, clock }: OutageParts, rule: OutageRule, level: number): OutageReporter {
+function startReporter({ node, peers, clock }: OutageParts, rule: OutageRule): OutageReporter {
   const reporter = new OutageReporter(rule, {
     gossip: peers.gossip,
     self: node,
     now: () => clock.now(),
-    isEnabled: () => cluster.state.featureLevel >= level,
   })
   peers.gossip.onChange(({ key }) => {
     if (key === rule.gossipKey) reporter.review()

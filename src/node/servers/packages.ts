@@ -118,7 +118,6 @@ async function start(parts: PackageParts): Promise<Loaded> {
     pool: connections.pool,
     volumeOf: ({ name }, owner) => volumeDirectory(dataDir, name, owner),
     onCopied: () => agent.recheck(),
-    featureLevel: () => registry.state.featureLevel,
     async pythonsOfNodes() {
       const answers = cluster.state.members().map(({ node: id }) =>
         peers.rpc.request(id, readPythons, null, { timeoutMs: pythonsTimeoutMs }).then(

@@ -1,7 +1,6 @@
 import { Dispatch } from '../../mcp/calls/dispatch.ts'
 import { headroomOf } from '../../mcp/routing/headroom.ts'
 import { Router, type ReplicaState } from '../../mcp/routing/router.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { hasUserVolumes } from '../../model/server/volume.ts'
 import type { ServerName } from '../../model/ids.ts'
 import { routingPolicies } from '../../model/server/routing-policy.ts'
@@ -70,9 +69,7 @@ export function wireRouting(
     unresponsive: (other) => peers.responsiveness.isUnresponsive(other),
     draining: (other) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
     closed: (other) => (other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)),
-    servesSessions: (other) =>
-      cluster.state.featureLevel >= levelOf.sessionDrain &&
-      (other === node ? draining.servesSessions : drainingMembers.servesSessions(other)),
+    servesSessions: (other) => (other === node ? draining.servesSessions : drainingMembers.servesSessions(other)),
     keepsUsers: (server, other) =>
       (other === node ? draining.keepsUsers : drainingMembers.keepsUsers(other)) &&
       servers.policyOf(server)?.isolation === 'principal',
@@ -125,7 +122,6 @@ export function wireRouting(
       startTurns: servers.connections.pool.startTurns,
       upstreams: servers.upstreams,
       rpc: peers.rpc,
-      featureLevel: () => cluster.state.featureLevel,
       clock,
     }),
     linkWaitMs: (other) => peers.linkWaitMs(other),

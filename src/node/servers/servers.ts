@@ -277,15 +277,13 @@ function serveOperations(
     wasInCall: (server, time) => parts.servers.measurements.wasInCall(server, time),
   })
   handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
-  handleServerFiles(operations, () => parts.cluster.state.featureLevel)
+  handleServerFiles(operations)
   const affected = new AffectedUsers({
     ...views,
     ...volumes,
     rpc: peers.rpc,
     upstreams,
     units: parts.servers.units,
-    nodesBelow: (level) =>
-      parts.consensus.levels.nodes().flatMap(({ id, supports }) => ((supports ?? level) < level ? id : [])),
   })
   const foresee = async (revision: Revision): Promise<readonly string[]> => (await affected.forecast(revision)).warnings
   handleServerChanges(operations, {

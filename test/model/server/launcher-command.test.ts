@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../../src/model/server/key-levels.ts'
 import { hasExactVersions, readLauncherCommand } from '../../../src/model/server/launcher-command.ts'
 import { newServerDefaults } from '../../../src/model/server/server-defaults.ts'
 
@@ -42,9 +41,7 @@ it.each([
   ['uvx --env-file=.env p', 'the option --env-file of uvx'],
 ])('refuses %s as a package, and does not make it one by default', (line, message) => {
   expect(() => parseServerEntry('s', { ...entryOf(line), package: true })).toThrow(message)
-  expect(
-    newServerDefaults(entryOf(line), 'unknown', { featureLevel: 4, authentication: false }).keys,
-  ).not.toHaveProperty('package')
+  expect(newServerDefaults(entryOf(line), 'unknown', { authentication: false }).keys).not.toHaveProperty('package')
 })
 
 it.each([
@@ -60,20 +57,14 @@ it.each([
   expect(hasExactVersions(read(line))).toBe(expected)
 })
 
-it('writes the key only at level 4, and not for code on the disk', () => {
-  const written = (entry: object, featureLevel = 4) =>
-    newServerDefaults(entry, 'unknown', { featureLevel, authentication: false }).keys['package']
+it('writes the key only for a launcher, and not for code on the disk', () => {
+  const written = (entry: object) => newServerDefaults(entry, 'unknown', { authentication: false }).keys['package']
   const npx = entryOf('npx -y p')
-  expect([written(npx), written(npx, 3), written({ ...npx, cwd: '/srv' }), written(entryOf('npx /srv/p'))]).toEqual([
+  expect([written(npx), written({ ...npx, cwd: '/srv' }), written(entryOf('npx /srv/p'))]).toEqual([
     true,
     undefined,
     undefined,
-    undefined,
   ])
-  expect(levelNeededBy(parseServerEntry('s', { ...npx, package: true }).server)).toEqual({
-    level: 4,
-    keys: ['package'],
-  })
 })
 
 it('changes the recipe with what the install sees, but not with a token or an argument of the server', () => {

@@ -1,12 +1,11 @@
 import { describe, expect, it } from 'vitest'
 import { parseServerEntry } from '../../../src/config/server-entry.ts'
 import { withKeptDefaults } from '../../../src/model/server/kept-defaults.ts'
-import { levelNeededBy } from '../../../src/model/server/key-levels.ts'
 import { readProjectCommand } from '../../../src/model/server/project-command.ts'
 import { newServerDefaults, suitsDefaultInstall } from '../../../src/model/server/server-defaults.ts'
 
 const upload = 'a'.repeat(64)
-const facts = { featureLevel: 12, authentication: false }
+const facts = { authentication: false }
 
 function entryOf(line: string, keys: object = {}) {
   const [command, ...args] = line.split(' ')
@@ -59,13 +58,12 @@ describe('the command of an upload', () => {
 })
 
 describe('package.install', () => {
-  const defaults = (entry: object, featureLevel = 12) => newServerDefaults(entry, 'unknown', { ...facts, featureLevel })
+  const defaults = (entry: object) => newServerDefaults(entry, 'unknown', facts)
   const parse = (entry: object) => parseServerEntry('s', entry, { env: {}, allowEnv: [] }).server
 
   it("is advised, but is never among a node's defaults", () => {
     expect(defaults(entryOf('uv run a.py')).keys).not.toHaveProperty('package')
     expect(defaults(entryOf('uv run a.py')).notes.join()).toMatch(/runs uv on each node.*set package.install/)
-    expect(defaults(entryOf('uv run a.py'), 11).notes.join()).toContain('--install needs feature level 12')
   })
 
   it("is the CLI's default only for uv run", () => {
@@ -117,8 +115,7 @@ describe('package.install', () => {
     expect(withKeptDefaults(replacement, facts).package).toEqual({ upload, install })
   })
 
-  it('needs feature level 12, and changes nothing in an entry without it', () => {
-    expect(levelNeededBy(parse(entryOf('node a.js', { package: { upload, install: true } })))?.level).toBe(12)
+  it('changes nothing in an entry without it', () => {
     expect(
       Object.keys(parse(entryOf('node a.js', { package: { upload, install: false } })).package).toSorted(),
     ).toEqual(['installHosts', 'timeoutMs', 'upload'])

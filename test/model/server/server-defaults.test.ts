@@ -2,8 +2,15 @@ import { expect, it } from 'vitest'
 import { withKeptDefaults } from '../../../src/model/server/kept-defaults.ts'
 import { newServerDefaults } from '../../../src/model/server/server-defaults.ts'
 
-const keysOf = (entry, state = 'unknown', facts = {}) =>
-  newServerDefaults(entry, state, { featureLevel: 5, authentication: true, ...facts }).keys
+const allKeysOf = (entry, state = 'unknown', facts = {}) =>
+  newServerDefaults(entry, state, { authentication: true, ...facts }).keys
+
+/** The keys that decide which processes run. */
+function keysOf(...given) {
+  const { timeoutMaxMs: _timeout, questions: _questions, ...keys } = allKeysOf(...given)
+  return keys
+}
+
 const command = { command: 'c' }
 const one = { placement: { replicas: 1 } }
 const spread = { placement: { replicas: 1, users: 'spread' } }
@@ -19,8 +26,6 @@ it.each([
 })
 
 it.each([
-  [command, { featureLevel: 4 }, { isolation: 'principal', ...one }],
-  [command, { featureLevel: 3 }, one],
   [command, { authentication: false }, one],
   [{ ...command, volume: true }, {}, one],
   [{ ...command, placement: { exclusive: true } }, {}, { placement: { exclusive: true, replicas: 1 } }],
@@ -54,23 +59,20 @@ it.each([
   [{ placement: { exclusive: true } }, false],
 ])('advises more replicas of %j only if it may have them', (keys, isAdvised) => {
   const { notes } = newServerDefaults({ command: 'notes', ...keys }, 'stateless', {
-    featureLevel: 10,
     authentication: false,
   })
   expect(notes.some((note) => note.includes('--replicas'))).toBe(isAdvised)
 })
 
 it.each([
-  [command, 12, true],
-  [{ ...command, volume: true }, 12, true],
-  [{ ...command, volume: { per: 'principal' }, isolation: 'principal' }, 12, true],
-  [command, 11, undefined],
-  [{ ...command, isolation: 'shared' }, 12, undefined],
-  [{ ...command, questions: false }, 12, undefined],
-  [{ url: 'u' }, 12, undefined],
-])('gives %j at level %i questions: %s', (entry, featureLevel, questions) => {
-  for (const state of ['stateless', 'stateful', 'unknown'])
-    expect(keysOf(entry, state, { featureLevel }).questions).toBe(questions)
+  [command, true],
+  [{ ...command, volume: true }, true],
+  [{ ...command, volume: { per: 'principal' }, isolation: 'principal' }, true],
+  [{ ...command, isolation: 'shared' }, undefined],
+  [{ ...command, questions: false }, undefined],
+  [{ url: 'u' }, undefined],
+])('gives %j questions: %s', (entry, questions) => {
+  for (const state of ['stateless', 'stateful', 'unknown']) expect(allKeysOf(entry, state).questions).toBe(questions)
 })
 
 it.each([
@@ -83,5 +85,5 @@ it.each([
   [{ url: 'u' }, {}, true],
 ])('replaces %j by a command with %j, and leaves questions: %s', (stored, keys, questions) => {
   const replacement = { entry: { ...command, ...keys }, stored, state: undefined }
-  expect(withKeptDefaults(replacement, { featureLevel: 12, authentication: true }).questions).toBe(questions)
+  expect(withKeptDefaults(replacement, { authentication: true }).questions).toBe(questions)
 })

@@ -6,16 +6,14 @@ import path from 'node:path'
 import type { Command } from 'commander'
 import { serverUpload } from '../../../features/servers/packages/upload/operations.ts'
 import { serverShow } from '../../../features/servers/management/operations.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { installDefaultOf, losesInstallDefault } from '../../../model/server/project-command.ts'
-import { isCommand, uploadKeysOf, withoutDeclinedInstall } from '../../../model/server/server-defaults.ts'
+import { isCommand, uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { say, warn } from '../../printers/terminal.ts'
 import { obstacleToFallback, sayDeclined } from './install-fallback.ts'
-import { factsOf } from './server-defaults.ts'
 import type { ServerInvocation } from './server.ts'
 import { percentages, transfer } from '../../transfer.ts'
 import { sizeText } from '../../../std/text/bytes.ts'
@@ -70,7 +68,7 @@ export async function withUpload<Given extends Entry>(
     throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
   const keys = packageOf(given)
   const asked = keys['install'] ?? (stored ? (packageOf(stored)['install'] ?? false) : undefined)
-  const isDefault = asked === undefined && (await installsByDefault(invocation, entry))
+  const isDefault = asked === undefined && installDefaultOf(entry) === true
   const source = { entry, installs: asked === true || isDefault }
   const { digest, hasEnvironment } = await (stats.isFile() ? send : packAndSend)(invocation, upload, source)
   const uploaded = { ...given, package: { ...keys, upload: digest } }
@@ -81,8 +79,7 @@ export async function withUpload<Given extends Entry>(
 async function withSafeDefault<Given extends Entry>(invocation: ServerInvocation, given: Given): Promise<Given> {
   const hasUpload = (invocation.options as UploadOptions).upload !== undefined || uploadKeysOf(given) !== null
   const isOpen = hasUpload && given['package'] !== false && packageOf(given)['install'] === undefined
-  const obstacle =
-    isOpen && (await installsByDefault(invocation, given)) && (await obstacleToFallback(invocation, given))
+  const obstacle = isOpen && installDefaultOf(given) === true && (await obstacleToFallback(invocation, given))
   return obstacle ? declineInstall(invocation, given, obstacle) : given
 }
 
@@ -124,13 +121,6 @@ const mapAt = (entry: Entry, key: string): Entry => (isObject(entry[key]) ? entr
 
 const packageOf = (entry: Entry): Entry => mapAt(entry, 'package')
 
-const canInstall = async ({ client }: ServerInvocation): Promise<boolean> =>
-  (await factsOf(client)).featureLevel >= levelOf.uploadInstalls
-
-async function installsByDefault(invocation: ServerInvocation, entry: Entry): Promise<boolean> {
-  return installDefaultOf(entry) === true && canInstall(invocation)
-}
-
 /** The entry or patch with the key that `--install` or `--no-install` stands for. */
 async function withInstall<Given extends Entry>(
   invocation: ServerInvocation,
@@ -146,14 +136,7 @@ async function withInstall<Given extends Entry>(
     const stored = verb === 'update' ? (await client.call(serverShow, { name })).definition : null
     if (uploadKeysOf(stored ?? {}) === null) throw mistake(`${flag} is for an upload; add --upload with its directory`)
   }
-  const keys = { ...packageOf(given), install }
-  if (await canInstall(invocation)) return { ...given, package: keys }
-  // An older node does not know the key.
-  if (!install) return { ...given, package: withoutDeclinedInstall(keys) }
-  throw new OperatingError(
-    'upgrade-required',
-    `--install needs feature level ${levelOf.uploadInstalls}; upgrade all nodes, or upload the dependencies too`,
-  )
+  return { ...given, package: { ...packageOf(given), install } }
 }
 
 /** `installs`: the cluster will install the upload's dependencies. */

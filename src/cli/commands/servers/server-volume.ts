@@ -2,7 +2,6 @@
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import type { Command } from 'commander'
-import { clusterStatus } from '../../../features/observability/status/operations.ts'
 import { serverShow } from '../../../features/servers/management/operations.ts'
 import { volumeDelete, volumeExport, volumeImport, volumeList } from '../../../features/servers/volumes/operations.ts'
 import { userVolumeExport, userVolumeImport } from '../../../features/servers/volumes/per-user/operations.ts'
@@ -130,9 +129,7 @@ export async function withVolumeKey<Entry extends Readonly<Record<string, unknow
   const given = isObject(entry['volume']) ? entry['volume'] : {}
   if (!(options as EntryOptions).volume || !entry['volume'] || 'home' in given) return entry
   const stored = (verb === 'update' ? (await client.call(serverShow, { name })).definition : null) ?? {}
-  // If the role may not read the feature level, assume the newest. An older cluster then refuses the request.
-  const { featureLevel } = await client.call(clusterStatus, {}).catch(() => ({ featureLevel: Infinity }))
-  const key = defaultVolume([entry, stored], featureLevel)
+  const key = defaultVolume([entry, stored])
   if (key === true) return isObject(stored['volume']) ? { ...entry, volume: given } : entry
   say(terminal, `the volume is the $HOME of server ${name}; to keep its usual home, use --set volume.home=false`)
   return { ...entry, volume: { ...given, ...key } }

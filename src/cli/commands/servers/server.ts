@@ -26,7 +26,6 @@ import { printJson, printJsonText } from '../../printers/printers.ts'
 import {
   addWithDefaults,
   getsDefaultInstall,
-  bundleEntryFor,
   isolationWithVolume,
   namedHostsFlag,
   withAnswer,
@@ -201,7 +200,7 @@ async function update(invocation: ServerInvocation): Promise<void> {
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   await noteReplacedEnvironment(invocation, input)
-  const flags = { dryRun, force, ...(await namedHostsFlag(invocation, input)) }
+  const flags = { dryRun, force, ...namedHostsFlag(input) }
   const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
   if ('api' in input) await confirmLiftedRules(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
   const changed = await client.call(serverUpdate, change)
@@ -240,7 +239,7 @@ async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Pr
     throw new OperatingError('bad-request', `${bundle} is a bundle with its own code; remove --upload`)
   const platform = process.platform === 'darwin' && namesLoopback(new URL(client.url).hostname) ? 'darwin' : 'linux'
   const given = await entryFrom(terminal, name, { ...options, target, platform, isNew: verb === 'add' })
-  const entry = bundle === undefined ? await withUploadedDocument(client, given) : await bundleEntryFor(client, given)
+  const entry = bundle === undefined ? await withUploadedDocument(client, given) : given
   const uploading = { ...invocation, options: { ...invocation.options, upload: bundle ?? options.upload } }
   return withUserVolumes(invocation, { ...(await withUpload(uploading, entry, verb)), name }, verb)
 }

@@ -1,9 +1,8 @@
 /** The fields of a server's entry, for the dialogs that add and edit one. */
-import type { ComponentChildren, VNode } from 'preact'
+import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
-import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
+import { programsOf } from '../../../model/server/upload.ts'
 import { call } from '../../client/api.ts'
-import { Field } from '../../components/forms.tsx'
 import { Notice } from '../../components/status.tsx'
 import { formatBytes } from '../../core/format.ts'
 import type { JsonObject } from '../../core/json.ts'
@@ -25,7 +24,7 @@ export type ServerForm = {
   /** Starts over from another entry. */
   reset(entry: JsonObject): void
   /** Uploads a chosen archive first. `isWarned`: that has brought warnings which the user has not seen yet. */
-  read(): Promise<{ entry: JsonObject; featureLevel: number; isWarned: boolean }>
+  read(): Promise<{ entry: JsonObject; isWarned: boolean }>
 }
 
 export function useServerForm(initial: JsonObject, isCommand: boolean): ServerForm {
@@ -54,11 +53,10 @@ export function useServerForm(initial: JsonObject, isCommand: boolean): ServerFo
       setUpload(null)
     },
     async read() {
-      const { featureLevel } = await call('cluster.status', {})
       const entryWith = (digest = fields['package.upload']): JsonObject =>
-        entryOf(before, { ...fields, 'package.upload': digest }, { isCommand, featureLevel })
+        entryOf(before, { ...fields, 'package.upload': digest }, { isCommand })
       const entry = entryWith(chosen?.digest)
-      if (chosen === null || chosen.digest !== undefined) return { entry, featureLevel, isWarned: false }
+      if (chosen === null || chosen.digest !== undefined) return { entry, isWarned: false }
       setUploading(true)
       const input = {
         archive: chosen.file as never,
@@ -67,7 +65,7 @@ export function useServerForm(initial: JsonObject, isCommand: boolean): ServerFo
       }
       const { digest, warnings } = await call('server.upload', input).finally(() => setUploading(false))
       setUpload((last) => (last === chosen ? { ...chosen, digest, warnings } : last))
-      return { entry: entryWith(digest), featureLevel, isWarned: warnings.length > 0 }
+      return { entry: entryWith(digest), isWarned: warnings.length > 0 }
     },
   }
 }

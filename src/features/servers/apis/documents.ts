@@ -11,7 +11,6 @@ import { hashOf } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import { inDocumentThread } from '../../../config/document/thread.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { referencesIn } from '../../../model/server/credential-references.ts'
 import { isDocumentUrl, type ApiDocument, type OperationTable } from '../../../model/server/http-api.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -58,7 +57,6 @@ export class ApiDocuments {
   }
 
   async upload(parts: AsyncIterable<Uint8Array>): Promise<{ digest: string; operations: number }> {
-    await this.#ports.state.requireLevel(levelOf.httpApis, 'an OpenAPI document')
     const found = await this.#compile(() => collect(parts))
     return { digest: await this.#store(found), operations: found.table.operations.length }
   }

@@ -52,7 +52,6 @@ export class StoredAskingServers implements AskingServers {
 
   async #replicate(): Promise<void> {
     const { state } = this.#options
-    if (!state.isEnabled) return
     for (const server of this.#unsent) if (await state.propose('add', server)) this.#unsent.delete(server)
     if (this.#removed().length === 0) return
     // This node may be replaying an old removal of a server that has been added again.

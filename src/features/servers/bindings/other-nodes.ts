@@ -14,7 +14,6 @@ import type { View } from '../../../mcp/routing/view.ts'
 import type { ActiveUser } from '../../../mcp/upstream/server/connections.ts'
 import { isOfSeveralUsers } from '../../../mcp/upstream/server/owners.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
@@ -96,7 +95,6 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
 
   return {
     async latestUsersOf(server) {
-      if (registry.state.featureLevel < levelOf.trialUsers) return []
       const asked = peers().map((node) =>
         rpc.request(node, latestUsers, server, { timeoutMs: answerMs }).catch(() => []),
       )
@@ -105,8 +103,7 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
     },
     targetsOf(server) {
       const isLeaving = (node: NodeId): boolean => view.avoids(server, node, undefined)
-      const isAble = registry.state.featureLevel >= levelOf.userProcesses && view.conditionOf(view.self) !== 'closed'
-      if (!isAble || !isLeaving(view.self)) return null
+      if (view.conditionOf(view.self) === 'closed' || !isLeaving(view.self)) return null
       const entry = registry.entries.get(server)
       const ready = view
         .replicasOf(server)

@@ -78,7 +78,7 @@ export function principalPins(
     const key = keyOf(id, server)
     const current = pins.get(key)
     // A command names the pin that it replaces, so a second one would fail behind the first.
-    if (!state.isEnabled || uncommitted() !== undefined) return null
+    if (uncommitted() !== undefined) return null
     if (current === undefined && pins.size >= principalPinsMax) return null
     if (current?.node === node && current.until - clock.now() > principalPinTtlMs - renewAfterMs) return null
     return state.propose('pin', { key, node, from: current?.node ?? null })

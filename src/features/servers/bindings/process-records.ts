@@ -3,8 +3,7 @@
  * must be told that the state is lost. So a record, under `SERVER/OWNER`, names the caller's process. It lists the
  * clients that have used that process (`current`), and those that have yet to be told (`behind`).
  *
- * The record survives its node only if it was committed. Until then, and below feature level 4, the node uses its own
- * copy.
+ * The record survives its node only if it was committed. Until then, the node uses its own copy.
  *
  * A node that was frozen or cut off may serve a client from a process that another node has replaced meanwhile. When it
  * learns of that, it marks the client as behind, so that the client's next call gets the notification.
@@ -254,7 +253,6 @@ export class StoredProcessRecords implements ProcessRecords {
 
   async #replicate(): Promise<void> {
     const { state } = this.#options
-    if (!state.isEnabled) return
     await Promise.all(
       Array.from(this.#ended, ([key, process]) =>
         state.propose('end', { key, process }).then(() => this.#ended.delete(key)),
@@ -281,22 +279,8 @@ export class StoredProcessRecords implements ProcessRecords {
   }
 
   async #markBehind(key: string, clients: readonly string[]): Promise<void> {
-    const { state } = this.#options
-    if (state.supports('markBehind')) await state.propose('markBehind', { key, clients })
-    else await this.#rewriteBehind(key, clients)
+    await this.#options.state.propose('markBehind', { key, clients })
     this.#servedLate.delete(key)
-  }
-
-  /** For a cluster below level 6. A write of the process's own node at the same time can undo it. */
-  async #rewriteBehind(key: string, clients: readonly string[]): Promise<void> {
-    const { state } = this.#options
-    await state.barrier()
-    const stored = state.tables.records.get(key)
-    if (stored === undefined) return
-    const { node, process, current, behind } = stored
-    const record = withBehind({ node, process, current, behind }, clients)
-    const at = key.indexOf('/')
-    await state.propose('put', { server: key.slice(0, at), owner: key.slice(at + 1), record, from: process })
   }
 
   /** The stored record, if this node's own replaces a process of another node. */

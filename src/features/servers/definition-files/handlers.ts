@@ -1,10 +1,8 @@
 /** Reads a server's file for a caller that cannot. The readers are loaded on first use. */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
-import { withRelativePackagePaths } from '../../../model/server/package.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { serverRead } from './operations.ts'
 
-export function handleServerFiles(operations: OperationRegistry, featureLevel: () => number): void {
+export function handleServerFiles(operations: OperationRegistry): void {
   operations.register(serverRead, async ({ file = 'the text', upload, inputs = {}, ...given }) => {
     const { readServerFile } = await import('../../../config/server-files/read.ts')
     const { name, entry, settings, notes, warnings } = readServerFile({
@@ -16,8 +14,7 @@ export function handleServerFiles(operations: OperationRegistry, featureLevel: (
       provided: [],
       platform: process.platform,
     })
-    const known = entry && featureLevel() < levelOf.packageVariable ? withRelativePackagePaths(entry) : entry
-    const whole = known && { ...known, ...(upload !== undefined && { package: { upload } }) }
+    const whole = entry && { ...entry, ...(upload !== undefined && { package: { upload } }) }
     return { name, entry: whole, settings: [...settings], notes: [...notes], warnings: [...warnings] }
   })
 }

@@ -3,7 +3,6 @@
  * have such a process, so that the author of the update is warned beforehand.
  */
 import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Amounts } from '../../../model/server/routing-policy.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -25,8 +24,6 @@ export type AffectedUsersParts = ServerViewParts &
     readonly rpc: Rpc
     readonly upstreams: Pick<LocalReplicas, 'get'>
     readonly units: NamedUnits | undefined
-    /** The members that run a release below this feature level, as far as this node knows. */
-    readonly nodesBelow: (level: number) => readonly string[]
   }
 
 export type Forecast = { readonly plan: UpdatePlan; readonly warnings: readonly string[] }
@@ -57,18 +54,8 @@ export class AffectedUsers {
 
   /** The plan of an update, with warnings of the users who would get a new process and of files left behind. */
   async forecast(revision: Revision): Promise<Forecast> {
-    const { registry, replicas, reachable, nodesBelow } = this.#parts
+    const { registry, replicas, reachable } = this.#parts
     const { entry, server, stored, written } = revision
-    if (registry.state.featureLevel < levelOf.liveSettings) {
-      const older = nodesBelow(levelOf.liveSettings).filter((node) =>
-        replicas()
-          .get(entry.name)
-          ?.has(node as NodeId),
-      )
-      const plan = { ...planUpdate(this.#parts, revision), users: null }
-      const isUncertain = older.length > 0 && plan.changes.length > 0 && plan.strategy === 'none'
-      return { plan, warnings: isUncertain ? [mayReplace(older)] : [] }
-    }
     const planned = planUpdate(this.#parts, revision)
     const keepsUnits = sameValue(entry.policy.placement.resources, server.placement.resources)
     const answers = await this.#ask(revision, keepsUnits ? [...planned.replace, ...planned.stop] : undefined)
@@ -84,8 +71,7 @@ export class AffectedUsers {
     const [host] = keepsProcesses
       ? [...(replicas().get(entry.name)?.keys() ?? [])].filter((node) => reachable(node as NodeId))
       : affected.filter((node) => answers.get(node))
-    const { featureLevel, tables: versions } = registry.state
-    const update = { before: entry.policy, after: server, featureLevel, keepsProcesses, versions }
+    const update = { before: entry.policy, after: server, keepsProcesses, versions: registry.state.tables }
     const lost = host === undefined ? [] : await lostFileWarnings(this.#parts.rpc, update, host as NodeId)
     return {
       plan: { ...plan, users },
@@ -115,8 +101,4 @@ function newProcesses(users: number, transport: string, silent: readonly string[
   const what = transport === 'stdio' ? 'process' : 'connection'
   const uncounted = silent.length === 0 ? '' : `; those on ${silent.join(', ')} could not be counted`
   return `this change gives ${who} a new ${what}, without what the server keeps in memory for them${uncounted}`
-}
-
-function mayReplace(nodes: readonly string[]): string {
-  return `an older release runs on ${nodes.join(', ')}, which may replace the server's processes for this change`
 }

@@ -3,7 +3,6 @@
  * who has just corrected a node's file expects the new one. So each node that declares the server is asked whether its
  * file has changed.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { EntryComparison, Reloader } from '../../cluster/reload/reloader.ts'
@@ -22,8 +21,7 @@ const compareEntry: RpcMethod<{ server: string }, EntryComparison> = { name: 'se
 export function serveChangedEntries({ node, rpc, registry, reloader }: Ports): (server: string) => Promise<string[]> {
   rpc.handle(compareEntry, ({ server }) => reloader.compareEntry(server))
   return async (server) => {
-    const { tables, featureLevel } = registry.state
-    const declaring = featureLevel < levelOf.changedEntries ? [] : (tables.declared.get(server) ?? [])
+    const declaring = registry.state.tables.declared.get(server) ?? []
     const own = registry.own(server)?.declaration.source === 'file' ? [node] : []
     const nodes = [...new Set([...own, ...declaring.flatMap((each) => each.nodes as NodeId[])])].sort()
     const warnings = nodes.map(async (each) => {

@@ -6,7 +6,6 @@ import type { ConfiguredServer } from '../../../model/server/configured-server.t
 import { ownDirectoryPrefix } from '../../../model/server/package.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import { isWithin } from '../../../model/server/sandbox.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -106,7 +105,7 @@ export async function dataWarning(
 ): Promise<string | null> {
   const { rpc, registry, replicas, volumes, userVolumes } = parts
   const { policy, update } = registry.entries.get(server) ?? {}
-  if (policy?.transport !== 'stdio' || registry.state.featureLevel < levelOf.dataWarnings) return null
+  if (policy?.transport !== 'stdio') return null
   const isOfUsers = hasUserVolumes(policy)
   // The node may still run the previous version, and would name the files that this update is about to put in volumes.
   if (isOfUsers && update !== undefined && !hasUserVolumes(update.previous.policy)) return null

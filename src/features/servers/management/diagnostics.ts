@@ -1,7 +1,6 @@
 import type { StderrLine } from '../../../process/child/stderr-tail.ts'
 import type { Pool, ProcessFigures } from '../../../process/pool.ts'
 import type { ResourceWatch, ServerUsage } from '../../../process/resources/watch.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -75,8 +74,7 @@ export class Diagnostics {
    * replicated record says "failed" until that node has applied the change and committed another record.
    */
   async isRecovering(server: ServerName, revision: number, failed: readonly NodeId[]): Promise<boolean> {
-    const { rpc, registry } = this.#options
-    if (registry.state.featureLevel < levelOf.failureChecks) return false
+    const { rpc } = this.#options
     const asked = failed.map((node) =>
       rpc.request(node, hasFailed, { server, revision }, { timeoutMs: 1000 }).catch(asNull),
     )
@@ -85,8 +83,8 @@ export class Diagnostics {
 
   /** Skips nodes that do not answer. */
   async replacements(server: ServerName, nodes: readonly NodeId[]): Promise<Map<string, Replacement>> {
-    const { rpc, registry } = this.#options
-    const asked = (registry.state.featureLevel < levelOf.rollouts ? [] : nodes).map(async (node) => {
+    const { rpc } = this.#options
+    const asked = nodes.map(async (node) => {
       const answer = await rpc.request(node, readReplacement, { server }, { timeoutMs: 1000 }).catch(asNull)
       return answer === null ? [] : [[node, answer] as const]
     })
@@ -108,10 +106,9 @@ export class Diagnostics {
     return this.#options.rpc.request(node, probeProcess, { server }, { timeoutMs: probeWorkMs })
   }
 
-  /** The sums over the nodes that answer. Null while older nodes could not. */
-  async processes(server: ServerName, nodes: readonly NodeId[]): Promise<ProcessFigures | null> {
-    const { rpc, registry } = this.#options
-    if (registry.state.featureLevel < levelOf.userProcesses) return null
+  /** The sums over the nodes that answer. */
+  async processes(server: ServerName, nodes: readonly NodeId[]): Promise<ProcessFigures> {
+    const { rpc } = this.#options
     const answers = await Promise.all(
       nodes.map((node) => rpc.request(node, readProcesses, { server }, { timeoutMs: requestTimeoutMs }).catch(asNull)),
     )
@@ -124,7 +121,6 @@ export class Diagnostics {
   async loads(servers: readonly ServerView[]): Promise<Map<string, { load: ServerUsage }>> {
     const { rpc, registry, reachable } = this.#options
     const loads = new Map<string, { load: ServerUsage }>()
-    if (registry.state.featureLevel < levelOf.serverLoad) return loads
     const commands = servers.filter(({ name }) => registry.entries.get(name)?.policy.transport === 'stdio')
     const nodes = new Set(commands.flatMap(({ replicas }) => replicas.map(({ node }) => node as NodeId)))
     const asked = [...nodes].filter(reachable).map(async (node) => {

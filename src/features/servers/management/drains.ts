@@ -122,11 +122,10 @@ export class ServerDrains {
     return {
       ...replicaFacts(replicas),
       nodes: withFixedReplicas(registry, nodes()),
-      // Feature level 1 has no planner, so every eligible node runs every server.
-      servers: (placement.isEnabled ? planServers(registry, []) : []).map((server) =>
+      servers: planServers(registry, []).map((server) =>
         onRolloutTargets(server, registry.entries.get(server.name), placements.get(server.name)),
       ),
-      unplaced: enabled.filter((entry) => entry.placement.replicas === null || !placement.isEnabled).map(planServer),
+      unplaced: enabled.filter((entry) => entry.placement.replicas === null).map(planServer),
       placements,
       now: placement.logTime,
       hasFailed: (server, node) => replicas().get(server)?.get(node)?.status === 'failed',

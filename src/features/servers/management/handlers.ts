@@ -76,7 +76,6 @@ export function handleServerChanges(
   const hasSettled = (view: ServerView | undefined): boolean => view === undefined || isSettled(view)
   const { registry } = views
   const facts = (): ClusterFacts => ({
-    featureLevel: registry.state.featureLevel,
     authentication: hasAuthentication(),
     guards: registry.config.registry,
   })

@@ -154,7 +154,7 @@ export const serverShow = defineOperation({
           evictions: z.int().describe("Users' processes that were ended to free capacity, since their nodes started."),
         })
         .nullable()
-        .describe('Of a command, on all reachable nodes. Null for other servers, and below feature level 5.'),
+        .describe('Of a command, on all reachable nodes. Null for other servers.'),
       volume: volumeSummary.nullable().describe('Null if the server has no volume that all its callers share.'),
       userVolumes: userVolumesSummary.nullable().describe('Null if the server has no volumes of users.'),
       package: packageView.nullable().describe('What the server runs. Null without a package, or before its install.'),

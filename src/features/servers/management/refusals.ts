@@ -1,7 +1,6 @@
 /**
  * Adds to the view of a server what its sandboxes have refused on all nodes. `model/server/refusal.ts` describes the design.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { matchesHost, splitHostPattern } from '../../../model/hosts.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { describeHarmless, describeRefusal, withoutTarget, type Refusal } from '../../../model/server/refusal.ts'
@@ -48,8 +47,7 @@ export class Refusals {
   async addTo<Server extends ServerView>(views: readonly Server[], query: RefusalQuery): Promise<Server[]> {
     const { node: self, rpc, registry, reachable } = this.#parts
     const limit = query.isList === true ? listedMax : refusalsMax
-    const mayAsk = (node: NodeId): boolean =>
-      node === self || (registry.state.featureLevel >= levelOf.refusals && reachable(node))
+    const mayAsk = (node: NodeId): boolean => node === self || reachable(node)
     const serversOn = new Map<NodeId, ServerName[]>()
     for (const { name, replicas } of views.filter((each) => registry.entries.get(each.name)?.policy.sandbox))
       for (const node of replicas.map((replica) => replica.node as NodeId).filter(mayAsk))

@@ -47,7 +47,6 @@ export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: N
 export type Update = {
   readonly before: ServerPolicy
   readonly after: ConfiguredServer
-  readonly featureLevel: number
   readonly keepsProcesses: boolean
   readonly versions: VersionTables
 }
@@ -55,14 +54,14 @@ export type Update = {
 /** For the plan of an update. `features/consequences` warns if the server loses its volume, or its path to it. */
 export async function lostFileWarnings(
   rpc: Rpc,
-  { before, after, featureLevel, keepsProcesses, versions }: Update,
+  { before, after, keepsProcesses, versions }: Update,
   node: NodeId,
 ): Promise<string[]> {
   const { name: server, package: code } = after
   if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
   if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
   const next = { hasPackage: Boolean(code), upload: code?.upload ?? null, installs: code?.install === true }
-  const query = { server, ...next, terms: termsOf(after, featureLevel) }
+  const query = { server, ...next, terms: termsOf(after) }
   const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
   if (lost === null || lost.files.length === 0) return []
   const what = `files in its volume (${lost.files.join(', ')}), because it does not run from the directory that has them`

@@ -294,8 +294,6 @@ function pendingOf(entry: RegistryEntry, parts: ServerViewParts): ServerView['pe
   }
   if (published !== undefined) return null
   const count = entry.placement.replicas ?? 1
-  if (entry.placement.exclusive && !parts.registry.state.isEnabled)
-    return { count, reason: 'an exclusive server needs feature level 2; upgrade all nodes', blocked: true }
   const exclusions = parts.nodes().map((node) => {
     return [node.id, entry.exclusion(node) ?? (node.status === 'down' ? 'down' : '')] as const
   })

@@ -1,7 +1,6 @@
 /** Handles the operations that write and read a server's entry as a whole, as a file has it. */
 import type { z } from 'zod'
 import { commandOf, parseServerEntry } from '../../../config/server-entry.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { withKeptDefaults } from '../../../model/server/kept-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
@@ -63,10 +62,7 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
     return {
       name,
       entry: {
-        ...withDeclinedInstall(
-          withPlaceholders(name, withoutDownloadedDigest(storedEntry(registry, name))),
-          parts.facts(),
-        ),
+        ...withDeclinedInstall(withPlaceholders(name, withoutDownloadedDigest(storedEntry(registry, name)))),
         ...(disabled && { disabled }),
       },
     }
@@ -76,8 +72,8 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
 const installOf = (entry: Entry): unknown => uploadKeysOf(entry)?.['install']
 
 /** The stored entry only lacks the key. As the entry of a new server, `apply` would give it the default. */
-function withDeclinedInstall(entry: Entry, { featureLevel }: ClusterFacts): Entry {
-  const isDeclined = featureLevel >= levelOf.uploadInstalls && suitsDefaultInstall({ ...entry, ...commandOf(entry) })
+function withDeclinedInstall(entry: Entry): Entry {
+  const isDeclined = suitsDefaultInstall({ ...entry, ...commandOf(entry) })
   return isDeclined ? withInstallKey(entry, false) : entry
 }
 

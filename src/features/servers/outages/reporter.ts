@@ -19,8 +19,6 @@ const reasonLengthMax = 60
 type ReporterPorts = Observer & {
   readonly gossip: { setState(key: string, value: string): unknown }
   readonly now: () => number
-  /** False while some member is too old to disprove a report. */
-  readonly isEnabled: () => boolean
 }
 
 export class OutageReporter {
@@ -54,7 +52,7 @@ export class OutageReporter {
     streak.add(now)
     // A busy server that fails only some calls must cause no gossip.
     const isWorthReporting = addsUp ? now - (this.#succeededAt.get(subject) ?? -Infinity) >= refreshMs : streak.isOutage
-    if (!isWorthReporting || !this.#ports.isEnabled()) return
+    if (!isWorthReporting) return
     const earlier = unexpiredReports(this.#own, now).find((report) => report.subject === subject)
     const report: Report = {
       kind: 'report',
@@ -114,7 +112,6 @@ export class OutageReporter {
   }
 
   #publish(entry: Entry): void {
-    if (!this.#ports.isEnabled()) return
     const isReplaced = (old: Entry): boolean =>
       old.subject === entry.subject && (old.kind === entry.kind || (old.kind === 'report' && disproves(entry, old)))
     const others = this.#own.filter((old) => !isReplaced(old))

@@ -132,7 +132,7 @@ export class PackageAgent {
   async #pass(): Promise<void> {
     const { node, labels, registry, state, machine, clock, isLeader, isMember } = this.#ports
     this.#loop.trigger(idleMs)
-    if (!state.isEnabled || !isMember(node)) return
+    if (!isMember(node)) return
     // A node that has just started must not delete or report by a state that is out of date.
     if (!this.#hasCaughtUp) await state.barrier()
     this.#hasCaughtUp = true

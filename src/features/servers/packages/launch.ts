@@ -111,7 +111,7 @@ export function differsOnlyInLimit(copies: Copies, copy: Copy, server: Configure
 export async function prepareLaunch(
   given: ConfiguredServer,
   runnable: Runnable,
-  { copies, volumeOf, onCopied, sandboxHost, featureLevel, log }: LaunchPorts,
+  { copies, volumeOf, onCopied, sandboxHost, log }: LaunchPorts,
 ): Promise<PreparedLaunch> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
@@ -122,7 +122,7 @@ export async function prepareLaunch(
   const directoryOf = (account: Account): string => copies.at({ server, packageId, launch, account })
   const hasVolume = (account: Account): boolean => Boolean(volume) && isOfUsers === (account !== undefined)
   const layoutFor = (copy: string, account: Account, held: readonly Part[]): CopyLayout =>
-    hasVolume(account) ? layoutOf(copy, termsOf(given, featureLevel()), held) : { isInVolume: false, modules: [] }
+    hasVolume(account) ? layoutOf(copy, termsOf(given), held) : { isInVolume: false, modules: [] }
   const finishAs =
     (copy: string, account: Account, held: readonly Part[]) =>
     (staged: string): void => {
@@ -289,7 +289,6 @@ export type LaunchPorts = {
   readonly copies: Copies
   readonly volumeOf: (server: ConfiguredServer, owner: string | undefined) => string
   readonly onCopied: () => void
-  readonly featureLevel: () => number
   readonly sandboxHost: { support(): SandboxSupport }
   readonly log: ChildOptions['log']
 }

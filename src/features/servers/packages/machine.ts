@@ -250,10 +250,10 @@ export class LocalMachine implements Machine, PackageProvider {
   }
 
   #partsToSeed({ server, directory }: Copy): Part[] {
-    const { registry, disk, featureLevel } = this.#ports
+    const { registry, disk } = this.#ports
     const resolved = registry.entries.get(server)?.resolve()
     if (resolved === undefined || !('server' in resolved)) return [undefined]
-    return disk.partsToSeed(directory, termsOf(resolved.server, featureLevel()))
+    return disk.partsToSeed(directory, termsOf(resolved.server))
   }
 
   /** An own directory of the current definition's package that should live in the volume, but cannot. */
@@ -265,8 +265,8 @@ export class LocalMachine implements Machine, PackageProvider {
     // With user volumes, the copy without an account stands for a new user, whose volume has the stricter limits.
     const launched = this.#copies.all().filter((each) => each.server === name && each.launch === launch)
     const copy = launched.find(({ account }) => account === undefined) ?? launched[0]
-    const { disk, featureLevel } = this.#ports
-    const terms = termsOf(server, featureLevel())
+    const { disk } = this.#ports
+    const terms = termsOf(server)
     const outside = copy && disk.unstoredCode(copy.directory, terms)
     if (!copy || !outside) return null
     // The limit may have changed since the start.
@@ -275,13 +275,13 @@ export class LocalMachine implements Machine, PackageProvider {
   }
 
   async #keepingLimits(copy: Copy): Promise<KeepingLimits | undefined> {
-    const { disk, volumeOf, featureLevel } = this.#ports
+    const { disk, volumeOf } = this.#ports
     const server = await this.#lastUserOf(copy)
     if (!server?.volume) return undefined
     const isOfUsers = hasUserVolumes(server)
     const used = { copy: copy.directory, volume: volumeOf(server, copy.account) }
     const mayEnter = isOfUsers === (copy.account !== undefined) && !refersToVolume(server.link)
-    const terms = termsOf(server, featureLevel())
+    const terms = termsOf(server)
     return {
       startedWith: server.volume.bytesMax,
       storedFrom: mayEnter ? await disk.limitThatStores(this.#copies, used, terms, isOfUsers) : null,

@@ -74,7 +74,7 @@ export class Pins implements ToolPins {
 
   async #pinFirstListings(): Promise<void> {
     const proposals = [...this.#filters.keys()].map(async ({ server: { name: server }, observed }) => {
-      if (!this.state.isEnabled || observed === null || this.hasBaseline(server)) return
+      if (observed === null || this.hasBaseline(server)) return
       await this.state.propose('approve', { server, revision: 0, add: fitIntoEntry(observed), remove: [] })
     })
     await Promise.all(proposals)

@@ -14,7 +14,6 @@ type Parts = { readonly placement: ModuleHandle<typeof placementState>; readonly
 /** The leader must call this before it decides anything without the nodes that are down. */
 export async function recordAbsences(parts: Parts, nodes: readonly PlanNode[]): Promise<void> {
   const { placement } = parts
-  if (!placement.supports('beginAbsence')) return
   const { absences } = placement.tables
   for (const node of absences.keys()) {
     const status = nodes.find(({ id }) => id === node)?.status

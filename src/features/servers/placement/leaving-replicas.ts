@@ -2,7 +2,6 @@
  * A replica that is no longer wanted on its node stays until its sessions have ended. Routing asks here which replicas
  * those are, so that it sends them nothing new.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { Member } from '../../../model/cluster/member.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -18,7 +17,7 @@ export function leavingReplicas({ registry, placement, members }: Parts): (serve
 
   const isLeaving = (server: string, node: string): boolean => {
     const entry = registry.entries.get(server)
-    if (entry === undefined || placement.featureLevel < levelOf.sessionDrain || isRolloutHost(entry, node)) return false
+    if (entry === undefined || isRolloutHost(entry, node)) return false
     if (entry.placement.replicas !== null) {
       const assignments = placement.tables.placements.get(server)?.assignments
       return assignments !== undefined && !assignments.some((each) => each.node === node && isCounted(each))

@@ -60,7 +60,6 @@ export class Reporter {
   /** The versions that run here, and that the history does not show as `healthy` yet. */
   #unverifiedVersions(): RunningVersion[] {
     const { registry, upstreams } = this.#options
-    if (!registry.state.supports('markHealthy')) return []
     return [...registry.entries.values()].flatMap((entry) => {
       const { name, revision, update, rollout } = entry
       const version = update && rollout ? rollout.previous : entry.version

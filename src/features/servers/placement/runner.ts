@@ -1,7 +1,6 @@
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { NamedUnits } from '../../../mcp/calls/named-units.ts'
 import type { LookupFunction } from 'node:net'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { reasonFor } from '../../../model/server/replica.ts'
@@ -19,7 +18,6 @@ import { isRolloutHost, turnOn } from '../registry/during-update.ts'
 import { boundsChange, withBoundsOf } from './core/bounds.ts'
 import type { Assignment } from './core/model.ts'
 import { killAfterLeaseMs, Leases } from './leases.ts'
-import type { Timer } from '../../../std/clock.ts'
 import { Reporter } from './reporter.ts'
 import type { placementState } from './state.ts'
 
@@ -34,8 +32,6 @@ export class Runner {
   readonly #reporter: Reporter
   /** Servers whose last assignment here was `leaving`. */
   readonly #moved = new Set<ServerName>()
-  #plannerWait: Timer | null = null
-  #isWithoutPlanner = false
   #isActive = false
 
   constructor(options: RunnerOptions) {
@@ -62,7 +58,6 @@ export class Runner {
 
   stop(): void {
     this.#isActive = false
-    this.#plannerWait?.cancel()
     this.leases.stop()
     this.#reporter.stop()
     for (const replica of this.#options.upstreams.all()) replica.command({ kind: 'hold' })
@@ -84,7 +79,7 @@ export class Runner {
       const isMovable = assignment !== undefined && assignment.state !== 'stranded'
       if (state.instances.size === 0) return isMovable && this.leases.remainingMs(name, assignment.epoch) > 0
       if (isMovable) return true
-      return this.#awaitsSessions && this.#isServedElsewhere(name) && state.hasSessions
+      return this.#options.awaitsSessions() && this.#isServedElsewhere(name) && state.hasSessions
     })
   }
 
@@ -153,20 +148,8 @@ export class Runner {
     return isKept || packageStatus.failure !== null
   }
 
-  /**
-   * Feature level 1 has no planner, so every eligible node runs the server. A new cluster only passes through that
-   * level, and its extra copies would take writes that are lost when the first plan stops them.
-   */
-  #staysWithoutPlanner(): boolean {
-    this.#plannerWait ??= this.#options.clock.after(plannerWaitMs, () => {
-      this.#isWithoutPlanner = true
-      this.reconcile()
-    })
-    return this.#isWithoutPlanner
-  }
-
   #shouldRun(entry: RegistryEntry, version: RegistryEntry): boolean {
-    const { node, labels, placement, isMember } = this.#options
+    const { node, labels, placement } = this.#options
     const { name, disabled, placement: policy } = entry
     if (disabled || version.exclusion({ id: node, labels }) !== null) return false
     if (isRolloutHost(entry, node)) return true
@@ -175,7 +158,6 @@ export class Runner {
     const assignment = this.#assignment(name)
     if (assignment?.state === 'stopping') return false
     if (policy.exclusive) return assignment !== undefined && this.leases.remainingMs(name, assignment.epoch) > 0
-    if (!placement.isEnabled) return isMember() && this.#staysWithoutPlanner()
     if (placement.tables.placements.has(name)) return assignment !== undefined
     return this.#options.upstreams.has(name)
   }
@@ -234,10 +216,10 @@ export class Runner {
 
   /** The checks that a replacement must pass before the running process is given up. Null if there are none. */
   #gate(entry: RegistryEntry, spec: ReplicaSpec, turn: Turn | null): Gate | null {
-    const { upstreams, placement } = this.#options
+    const { upstreams } = this.#options
     const { name, source, rollout } = entry
     const { healthyMs } = rolloutSettingsOf(spec.server)
-    if (source === 'mounted' || placement.featureLevel < levelOf.rollouts) return null
+    if (source === 'mounted') return null
     if (turn === 'trial') return { healthyMs: keepsProcess(entry, spec) ? 0 : healthyMs, rollout: rollout?.id ?? null }
     const running = upstreams.get(name)?.state.current
     if (!running?.isReady) return null
@@ -260,7 +242,7 @@ export class Runner {
     const { node, labels } = this.#options
     const { name, policy, placement, disabled, restartedAt } = entry
     if (running.epoch > 0 || placement.exclusive || disabled) return 0
-    if (!this.#awaitsSessions || restartedAt > running.restartedAt) return 0
+    if (!this.#options.awaitsSessions() || restartedAt > running.restartedAt) return 0
     // A guard stops a replica at once; a label does not.
     const { where } = entry.update && !entry.rollout?.isPlaced ? placement : policy.placement
     if (entry.exclusion({ id: node, labels: { ...labels, ...where } }) !== null) return 0
@@ -310,10 +292,6 @@ export class Runner {
     steps.set(name, { name, id: rollout.id, node: this.#options.node, state, reason: reason.slice(0, reasonLengthMax) })
   }
 
-  get #awaitsSessions(): boolean {
-    return this.#options.placement.featureLevel >= levelOf.sessionDrain && this.#options.awaitsSessions()
-  }
-
   #isServedElsewhere(name: ServerName): boolean {
     const replicas = [...(this.#options.replicas().get(name)?.values() ?? [])]
     return replicas.some(({ node, status }) => node !== this.#options.node && status === 'ready')
@@ -324,8 +302,6 @@ export class Runner {
     return placement.tables.placements.get(name)?.assignments.find((each) => each.node === node)
   }
 }
-
-const plannerWaitMs = 5000
 
 export type RunnerOptions = LoopPorts & {
   readonly node: NodeId
@@ -339,8 +315,6 @@ export type RunnerOptions = LoopPorts & {
   readonly changedServers: () => readonly ServerName[]
   readonly units?: NamedUnits | undefined
   readonly guardedLookup: LookupFunction
-  /** Whether the state lists this node. Before that, the cluster's feature level is unknown. */
-  readonly isMember: () => boolean
   /** False once this node is stopping, or its drain has run out of time. */
   readonly awaitsSessions: () => boolean
   /** Servers may have been replaced or withdrawn. */

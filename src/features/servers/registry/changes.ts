@@ -1,6 +1,5 @@
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
@@ -50,7 +49,7 @@ export class RegistryChanges {
       resolvesAgain: true,
       newRequest: firstRequest(this.#registry, name, idempotencyKey),
     }
-    const isNamed = server.link.kind === 'stdio' && this.#registry.packages?.isEnabled === true
+    const isNamed = server.link.kind === 'stdio' && this.#registry.packages !== undefined
     const registration = {
       ...withReference(prepared.registration, await referenceFor(this.#registry, server, facts)),
       ...(isNamed && { incarnation: facts.newRequest }),
@@ -62,9 +61,7 @@ export class RegistryChanges {
     const input = { name, registration, disabled }
     const options = { timeoutMs, idempotencyKey }
     const propose = (): Promise<string> =>
-      state.supports('register')
-        ? state.propose('register', { ...input, by: callerKeys.author(request) }, options)
-        : state.propose('add', input, options)
+      state.propose('register', { ...input, by: callerKeys.author(request) }, options)
     const result = this.#registry.own(name) === undefined ? await propose() : 'taken'
     if (result === 'taken') throw alreadyExists(name)
     if (result === 'full')
@@ -173,7 +170,6 @@ export class RegistryChanges {
   async rollback(name: string, { version, ifRevision }: Target, write: Write): Promise<Changed & { restored: number }> {
     const registry = this.#registry
     const { state } = registry
-    await state.requireLevel(levelOf.rollouts, 'server rollback')
     await state.barrier(write.timeoutMs)
     return untilCurrent(name, async () => {
       const entry = this.#revisions.registered(name, ifRevision)
@@ -198,7 +194,6 @@ export class RegistryChanges {
   async previewRollback(name: string, target: Target, write: Write): Promise<Revision & { restored: number }> {
     const registry = this.#registry
     const { state } = registry
-    await state.requireLevel(levelOf.rollouts, 'server rollback')
     await state.barrier(write.timeoutMs)
     const entry = this.#revisions.registered(name, target.ifRevision)
     const update = updateToEnd(entry, target.version)
@@ -220,12 +215,10 @@ export class RegistryChanges {
     const { state, credentials } = this.#registry
     const hosts = [...(this.#replicas().get(name)?.keys() ?? [])]
     const approvals = credentials?.approvalsOf(name) ?? []
-    const isKept = state.supports('removeAndKeep')
-    const result = isKept
-      ? await state.propose('removeAndKeep', { name, by: request.principal?.id ?? null }, { timeoutMs, idempotencyKey })
-      : await state.propose('remove', { name }, { timeoutMs, idempotencyKey })
+    const by = request.principal?.id ?? null
+    const result = await state.propose('removeAndKeep', { name, by }, { timeoutMs, idempotencyKey })
     if (result !== 'done') throw this.#registry.entries.has(name) ? notRegistered(name) : notFound(name)
-    if (isKept) await ignoreRefusal(state.propose('describeRemoved', { name, hosts, approvals }, { timeoutMs }))
+    await ignoreRefusal(state.propose('describeRemoved', { name, hosts, approvals }, { timeoutMs }))
   }
 
   /** Returns the id of a rolling restart. */
@@ -366,13 +359,10 @@ export class RegistryChanges {
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
     const change = { ...update, by: callerKeys.author(request), isGated, isServing: this.#fallbacks.hasRun(entry) }
-    const propose = (): Promise<number | null | 'done' | 'stale'> => {
-      if (lastRun !== undefined) return state.propose('repair', { ...change, isGated: true, lastRun }, { timeoutMs })
-      if (state.supports('change')) return state.propose('change', change, { timeoutMs })
-      return state.propose('update', update, { timeoutMs })
-    }
-    const result = await propose()
-    return result === 'stale' ? null : { warnings, rolloutId: result === 'done' ? null : result }
+    const result = await (lastRun === undefined
+      ? state.propose('change', change, { timeoutMs })
+      : state.propose('repair', { ...change, isGated: true, lastRun }, { timeoutMs }))
+    return result === 'stale' ? null : { warnings, rolloutId: result }
   }
 }
 

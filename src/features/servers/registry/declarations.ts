@@ -1,4 +1,3 @@
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { declaredAmounts } from '../../cluster/node-reports/capacity.ts'
@@ -14,24 +13,21 @@ export async function publishDeclarations(
   { node, generation }: { readonly node: string; readonly generation: number },
 ): Promise<void> {
   const { state, config } = registry
-  if (!state.isEnabled) return
   const { declared, profiles } = state.tables
   const changed = [...new Set([...registry.ownNames, ...declared.keys()])].flatMap((name) => {
     const declaration = registry.own(name)?.declaration
     const own = declaration && registry.awaitedUpgrade(declaration.policy) === null ? declaration : undefined
     return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]
   })
-  const profile: NodeProfile = { generation, ...abilitiesOf(registry), capacity: declaredAmounts(config.node.capacity) }
-  const sandboxLimitations = state.featureLevel >= levelOf.sandboxLimitations ? registry.sandboxLimitations() : []
+  const profile: NodeProfile = {
+    generation,
+    guards: guardsOf(config),
+    sandboxProblem: registry.sandboxProblem(),
+    capacity: declaredAmounts(config.node.capacity),
+  }
+  const sandboxLimitations = registry.sandboxLimitations()
   if (sandboxLimitations.length > 0) Object.assign(profile, { sandboxLimitations })
   if (changed.length === 0 && sameValue(profile, profiles.get(node))) return
   const servers = firstBatch(changed)
   await state.propose('declare', { node, servers, profile: servers.length === changed.length ? profile : null })
-}
-
-/** An older leader knows no sandbox, so until level 3 a node that requires one says that it runs no commands. */
-function abilitiesOf({ state, config, sandboxProblem }: Registry): Pick<NodeProfile, 'guards' | 'sandboxProblem'> {
-  if (state.featureLevel >= levelOf.sandbox) return { guards: guardsOf(config), sandboxProblem: sandboxProblem() }
-  const { allowCommands, allowEnv, allowHosts } = config.registry
-  return { guards: { allowCommands: allowCommands === true, allowEnv, allowHosts } }
 }

@@ -6,7 +6,7 @@
  * expected.
  */
 import { isPersonal } from '../../../model/server/credential-references.ts'
-import { causeOf, type Replica } from '../../../model/server/replica.ts'
+import type { Replica } from '../../../model/server/replica.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import { probesAlike, runsAlike } from '../../../replica/spec.ts'
 import { sameValue } from '../../../std/same-value.ts'
@@ -39,12 +39,10 @@ export class Fallbacks {
     if (entry.update !== undefined) return { isGated: true }
     if (entry.disabled) return noFallback
     const replicas = this.#replicasOf(entry)
-    const isFailing = replicas.length > 0 && replicas.every(hasFailed)
     // While no replica is ready, a rollout would fail even for a harmless change, such as a denied tool. So a change
     // that cannot affect the start then needs no rollout.
     if (!replicas.some(isReady) && next !== undefined && this.#startsLike(entry, next)) return noFallback
     if (this.hasRun(entry)) return { isGated: true }
-    if (!this.#hasReports) return { isGated: !isFailing && replicas.some(hasListings) }
     const earlier = this.#historyOf(entry).findLast(({ status }) => status === 'healthy')
     if (earlier !== undefined && this.#startsLike(entry, earlier.registration)) return { isGated: true }
     return { isGated: replicas.some(isReady), earlier }
@@ -59,12 +57,7 @@ export class Fallbacks {
     // A personal server starts nothing until it has a user.
     if (isPersonal(entry.policy)) return replicas.some(isReady)
     // Its listings can come from no other version. This covers a server that has been down since before an upgrade.
-    if (history.length === 1) return replicas.some(hasListings)
-    return !this.#hasReports && replicas.some(isReady)
-  }
-
-  get #hasReports(): boolean {
-    return this.#registry.state.supports('markHealthy')
+    return history.length === 1 && replicas.some(hasListings)
   }
 
   /** Whether the two differ only in settings that cannot keep a replica from starting. */
@@ -92,6 +85,3 @@ export class Fallbacks {
 
 const isReady = ({ status }: Replica): boolean => status === 'ready'
 const hasListings = ({ offer }: Replica): boolean => offer !== null
-
-/** An exclusive server's replica has the status `failed` while it moves, which says nothing against its version. */
-const hasFailed = (replica: Replica): boolean => replica.status === 'failed' && causeOf(replica) !== 'moved'

@@ -51,7 +51,7 @@ export class Revisions {
     { disabled, package: packaged, api, ...rest }: Entry,
     earlierDigest?: string | null,
   ): Promise<Prepared> {
-    // An older node could not read an entry with `package: false`, `package.install: false` or `api: false`.
+    // `package: false`, `package.install: false` and `api: false` only decline a default, and are not stored.
     const switches = Object.entries({ package: withoutDeclinedInstall(packaged), api }).filter(
       ([, value]) => (value ?? false) !== false,
     )
@@ -125,7 +125,7 @@ export class Revisions {
     ]
     const { incarnation } = current
     const registration = { ...prepared.registration, ...(incarnation !== undefined && { incarnation }) }
-    const mayRollBack = state.supports('change') && force !== true && !isDisabled
+    const mayRollBack = force !== true && !isDisabled
     const fallback = mayRollBack ? this.#fallbacks.of(entry, withReference(registration, current.package)) : noFallback
     return { ...prepared, ...fallback, registration, warnings, entry, stored, disabled: disabled ?? null, isDisabled }
   }

@@ -10,6 +10,5 @@ export function toolHistoryGap({ entries, state }: Pick<Registry, 'entries' | 's
   if (entry.source === 'mounted') return gap('a node has mounted it')
   if (entry.source === 'file') return gap("it is defined by a node's own configuration")
   if (isPersonal(entry.policy)) return gap('it is personal, and each account has its own list')
-  if (!state.supports('recordTools')) return gap('the cluster is below feature level 8')
   return state.tables.tools.get(name)?.names === null ? gap('its list differs by caller or is too long') : null
 }

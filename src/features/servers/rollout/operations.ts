@@ -40,11 +40,7 @@ export const updatePlan = z.lazy(() =>
     start: z.array(z.string()).describe('Nodes that would get a replica.'),
     replace: z.array(z.string()),
     stop: z.array(z.string()),
-    users: z
-      .int()
-      .nullable()
-      .optional()
-      .describe('How many users would lose their own process, and get a new one. Null below feature level 6.'),
+    users: z.int().nullable().optional().describe('How many users would lose their own process, and get a new one.'),
     problem: z.string().nullable().describe('Why no node could run the new version.'),
   }),
 )
@@ -91,7 +87,7 @@ export const serverHistory = defineOperation({
           definition: z.record(z.string(), z.unknown()).nullable().describe('The entry with its secrets masked.'),
         }),
       ),
-      toolChanges: z.array(toolChange).optional().describe('Oldest first. Recorded from feature level 8.'),
+      toolChanges: z.array(toolChange).optional().describe('Oldest first.'),
       toolsNote: z.string().optional().describe('Why changes of the tools are not recorded or not shown.'),
       toolsVersion: z.int().nullable().optional().describe('The version whose tools were recorded last.'),
       ...namesOutput,

@@ -30,7 +30,7 @@ export function rolloutViewOf(
 /** What a node says about the replacement of its own process. */
 export type Replacement = {
   readonly state: 'none' | 'starting' | 'draining' | 'failed'
-  /** Its active users, and how many of them are about to get a new process. Older nodes do not say. */
+  /** Its active users, and how many of them are about to get a new process. */
   readonly users?: { readonly active: number; readonly due: number }
   /** The latest failure, even if the replacement has since been given up. */
   readonly failure: { readonly reason: string; readonly stderr: readonly string[] } | null

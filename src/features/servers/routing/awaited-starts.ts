@@ -10,7 +10,6 @@
  */
 import type { View } from '../../../mcp/routing/view.ts'
 import type { Distances } from '../../../model/cluster/distance.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { StartTurns } from '../../../process/start-turns.ts'
@@ -23,7 +22,6 @@ export type AwaitedStartsOptions = {
   readonly startTurns: Pick<StartTurns, 'hurryFor'>
   readonly upstreams: Pick<LocalReplicas, 'get'>
   readonly rpc: Rpc
-  readonly featureLevel: () => number
   readonly clock: Pick<Clock, 'monotonic'>
 }
 
@@ -37,7 +35,7 @@ const lapseMs = 3000
  * that have failed.
  */
 export function awaitedStarts(options: AwaitedStartsOptions): (server: ServerName, pin: NodeId | undefined) => void {
-  const { view, distances, startTurns, upstreams, rpc, featureLevel, clock } = options
+  const { view, distances, startTurns, upstreams, rpc, clock } = options
   /** The requests of the current interval, as `server node`. */
   const sent = new Set<string>()
   let sentSince = -Infinity
@@ -58,7 +56,7 @@ export function awaitedStarts(options: AwaitedStartsOptions): (server: ServerNam
       sent.clear()
       sentSince = clock.monotonic()
     }
-    if (featureLevel() < levelOf.awaitedStarts || sent.has(`${server} ${node}`)) return
+    if (sent.has(`${server} ${node}`)) return
     sent.add(`${server} ${node}`)
     rpc.request(node, hurryStart, server, { timeoutMs: repeatMs }).catch(() => undefined)
   }

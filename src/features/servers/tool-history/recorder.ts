@@ -57,7 +57,6 @@ export class ToolRecorder {
   async #record(): Promise<void> {
     const { registry, clock } = this.#ports
     const { state, entries } = registry
-    if (!state.supports('recordTools')) return
     const reports = [...entries.values()].flatMap((entry) => this.#reportOf(entry) ?? [])
     // A change that precedes an update must not wait, or the update would get the blame.
     const canWait = ({ name, version }: ToolReport): boolean =>

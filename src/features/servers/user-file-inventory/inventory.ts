@@ -1,5 +1,4 @@
 /** Gathers what the cluster stores for users: volumes from the replicated state, and directories from every node. */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
@@ -94,9 +93,8 @@ export class Inventory {
     input: Input,
     timeoutMs: number,
   ): Promise<NodeAnswers<Item>> {
-    const { node: self, rpc, members, reachable, registry } = this.#ports
-    const mayAsk = (node: NodeId): boolean =>
-      node === self || (reachable(node) && registry.state.featureLevel >= levelOf.keptFiles)
+    const { node: self, rpc, members, reachable } = this.#ports
+    const mayAsk = (node: NodeId): boolean => node === self || reachable(node)
     const nodes = members()
     const answers = await Promise.all(
       nodes.map(async (node) =>

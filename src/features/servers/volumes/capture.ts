@@ -13,7 +13,6 @@ import { sizeText } from '../../../std/text/bytes.ts'
 import type { ChunkHashes } from './chunk-hashes.ts'
 import { chunkBytes, dataBytesOf, limits, overflowOf, quotedPath } from './core/image.ts'
 import type { Entry, Image, Usage } from './core/image.ts'
-import { hasRawBytes } from './core/names.ts'
 import { isFile, type Found } from './directory.ts'
 import type { Chunk, LayerSource } from './layers.ts'
 import type { Processes } from './server-processes.ts'
@@ -39,7 +38,6 @@ type CaptureOptions = {
   /** The size of the newest checkpoint. A volume whose limit was lowered may keep it, or shrink. */
   readonly storedBytes: number
   readonly refuseGrowth?: ((bytes: number) => string | null) | undefined
-  readonly allowsRawNames: boolean
   readonly clock: Clock
 }
 
@@ -149,11 +147,9 @@ export class Capture {
 
   /** Records nothing for a file that changed its size meanwhile. */
   async *#readEntry(found: Found, tick: bigint): AsyncGenerator<Chunk> {
-    const { directory, image, hashes, bytesMax, allowsRawNames } = this.#options
+    const { directory, image, hashes, bytesMax } = this.#options
     const refusal = (problem: string): OperatingError =>
       new OperatingError('storage-failed', `the path ${quotedPath(found.path)} ${problem}`)
-    if (!allowsRawNames && hasRawBytes(found.kind === 'link' ? found.path + found.target : found.path))
-      throw refusal('is not valid UTF-8, which can be stored once every node is upgraded')
     const record = (entry: Entry): unknown =>
       this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick) })
     if (found.kind === 'link') record({ kind: 'link', target: found.target })

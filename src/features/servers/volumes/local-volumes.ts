@@ -4,7 +4,6 @@
  */
 import path from 'node:path'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { folderOf, isServerName, serverOfFolder, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
@@ -125,7 +124,7 @@ export class LocalVolumes {
   async #claim(name: ServerName, cancelled: Signal): Promise<number> {
     const { state, node, clock } = this.#options
     const from = (state.tables.volumes.get(name)?.node ?? node) as NodeId
-    if (from !== node && state.featureLevel >= levelOf.volumeHandOver)
+    if (from !== node)
       await awaitHandOver(
         this.#options,
         { method: handOver, from, request: { server: name } },

@@ -2,12 +2,10 @@
  * Exports and imports volumes. Both work on the replicated checkpoint, so any node serves them, also for a stopped
  * server.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ByteSource } from '../../../operations/streams.ts'
 import { fromArchive, toArchive } from './archive.ts'
 import { usageOf } from './core/image.ts'
-import { hasRawBytes } from './core/names.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
 import { layerPrefix, nonceLimit, type Creation, type VolumeRecord } from './state.ts'
 import type { CopyOptions } from './working-copy.ts'
@@ -44,8 +42,6 @@ export async function importVolume(
   const { layer, index } = await writeLayer(blobs, prefix, fromArchive(archive, bytesMax))
   const unpin = blobs.pin([layer.key])
   try {
-    if (index.changes.some(([path, entry]) => hasRawBytes(entry?.kind === 'link' ? path + entry.target : path)))
-      await state.requireLevel(levelOf.rawFileNames, 'a file name that is not UTF-8')
     const usage = usageOf(index.changes.flatMap(([, entry]) => entry ?? []))
     checkSize?.(usage.bytes)
     await replicateLayer(blobs, layer)

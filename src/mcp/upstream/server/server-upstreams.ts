@@ -179,7 +179,7 @@ export class ServerUpstreams implements Connections {
     const { name } = this.options.server
     if (status.status !== 'ready') return status
     if (this.#filters.pin?.isWaiting) {
-      const reason = `server ${name} waits for its tools to be pinned, which needs a quorum and feature level 2`
+      const reason = `server ${name} waits for its tools to be pinned, which needs a quorum`
       return { ...status, status: 'starting', reason, isWithheld: true }
     }
     if (status.reason !== '' || this.answering !== null || !this.#failedStarts.areSeveral) return status

@@ -17,7 +17,6 @@ function twoNodes() {
       gossip: { ...gossip, setState },
       self,
       now: () => now,
-      isEnabled: () => true,
     })
   })
   /** Whether the API counts as down some minutes after this call. */

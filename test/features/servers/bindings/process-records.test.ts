@@ -1,7 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { StoredProcessRecords } from '../../../../src/features/servers/bindings/process-records.ts'
 import { processesState } from '../../../../src/features/servers/bindings/state.ts'
-import { levelOf } from '../../../../src/model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'
@@ -10,16 +9,15 @@ import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
 import { waitFor } from '../../../wait.ts'
 
 /**
- * The records of several nodes on one state. Each node can be cut off from the quorum, or kept below the feature level.
+ * The records of several nodes on one state. Each node can be cut off from the quorum.
  */
 function cluster(now = Date.now) {
-  const { handle, raiseLevel } = memoryState(processesState, { now })
+  const { handle } = memoryState(processesState, { now })
   const entries = new Map([['notes', {}]])
   const listeners = []
   const node = (name) => {
-    const link = { isUp: true, isEnabled: true }
+    const link = { isUp: true }
     const state = Object.create(handle, {
-      isEnabled: { get: () => link.isEnabled },
       propose: {
         value: (...command) =>
           link.isUp ? handle.propose(...command) : Promise.reject(new OperatingError('no-leader', 'no quorum')),
@@ -44,7 +42,7 @@ function cluster(now = Date.now) {
     entries.clear()
     for (const listener of listeners) listener()
   }
-  return { node, stored, remove, handle, raiseLevel }
+  return { node, stored, remove, handle }
 }
 
 it('tells each earlier client once, also after several replacements, and no client that came later', () => {
@@ -108,8 +106,7 @@ it.each(['a b', 'b a'])(
   'tells a client that used two nodes without a quorum, if their records are committed in the order %s',
   async (order) => {
     let now = Date.now()
-    const { node, stored, handle, raiseLevel } = cluster(() => now)
-    raiseLevel(levelOf.lastingMarks)
+    const { node, stored, handle } = cluster(() => now)
     const nodes = { a: node('a'), b: node('b') }
     const { a, b } = nodes
     a.link.isUp = false
@@ -144,15 +141,6 @@ it('does not let a node that was cut off take a principal back', async () => {
   a.link.isUp = true
   await waitFor('the end of its process', () => a.moved.length > 0)
   expect(handle.tables.records.get('notes/ada')?.process).toBe('p2')
-})
-
-it('proposes nothing below its feature level, and still reports a replacement on the same node', async () => {
-  const { node, handle } = cluster()
-  const a = node('a')
-  a.link.isEnabled = false
-  expect([a.call('api', 'p1'), a.call('api', 'p2')]).toEqual([false, true])
-  await new Promise(setImmediate)
-  expect(handle.tables.records.size).toBe(0)
 })
 
 it('forgets a server that was removed', async () => {

@@ -5,7 +5,7 @@ function warningFor(policy, answer, update) {
   const entries = new Map([['s', { policy: { transport: 'stdio', ...policy }, update }]])
   const parts = {
     rpc: { request: async () => answer },
-    registry: { entries, state: { featureLevel: 5 } },
+    registry: { entries },
     volumes: new Map(),
   }
   return dataWarning(parts, 's', 'n1')

@@ -62,7 +62,7 @@ function threeNodes() {
   const gossip = { published: (node) => ({ state: states[node] }), members: () => members }
   const reporters = states.map((state, self) => {
     const setState = (key, value) => state.set(key, value)
-    const ports = { gossip: { ...gossip, setState }, self, now: () => now, isEnabled: () => true }
+    const ports = { gossip: { ...gossip, setState }, self, now: () => now }
     return new OutageReporter(failingCallsRule, ports)
   })
   return {

@@ -34,7 +34,8 @@ export type Version = {
 export const bytesMax = 40_000
 
 export class LaunchBed {
-  featureLevel = 11
+  /** False leaves the files as releases up to 0.10.0 did, which moved no module of an upload into the volume. */
+  storesModules = true
   bytesMax = bytesMax
   volume: string
   /** The directory from which the running version finds `node_modules`. */
@@ -54,11 +55,11 @@ export class LaunchBed {
   async start(version: Version): Promise<void> {
     const { server, runnable } = this.#definitionOf(version)
     const ports = { copies: this.#copies, volumeOf: () => this.volume, onCopied() {}, log: { warn() {} } }
-    const launch = await prepareLaunch(server, runnable, { ...ports, featureLevel: () => this.featureLevel })
+    const launch = await prepareLaunch(server, runnable, ports)
     const link = { ...server.link, env: { ...server.link.env, QUORATE_VOLUME: this.volume } }
     const located = await launch.locate({ server, link }, { hasFailed: false })
     this.#isExcluded = exclusionOf(launch.server.volume.exclude)
-    this.#terms = termsOf(server, this.featureLevel)
+    this.#terms = termsOf(server)
     this.#copy = path.dirname(located.package.directory)
     this.located = located
     this.root = version.installed ? located.package.directory : located.cwd
@@ -112,7 +113,7 @@ export class LaunchBed {
   /** The files that the plan of an update names. */
   forecast(version: Version): Promise<string[]> {
     const { server, runnable } = this.#definitionOf(version)
-    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server, this.featureLevel) }
+    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server) }
     return filesLostBy(this.#copies, { copy: this.#copy, volume: this.volume }, next)
   }
 
@@ -171,7 +172,7 @@ export class LaunchBed {
     const server = {
       name: 'notes',
       packageId: digest,
-      package: installed ? {} : { upload: digest },
+      package: installed || !this.storesModules ? {} : { upload: digest },
       volume: { bytesMax: this.bytesMax },
       link: { kind: 'stdio', command, args, env, cwd: null },
     }

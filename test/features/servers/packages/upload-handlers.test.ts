@@ -19,7 +19,7 @@ function nodeWith({ allowCommands = true, failing = '' } = {}) {
   let handler
   const operations = { register: (_, given) => (handler = given) }
   handleUploads(operations as never, {
-    state: { requireLevel: step('level'), supports: () => true, propose: step('commit') } as never,
+    state: { propose: step('commit') } as never,
     blobs: { write, replicate: step('replicate'), pin: () => () => undefined },
     registry: { config: { registry: { allowCommands } } as never },
     disk: realDisk,

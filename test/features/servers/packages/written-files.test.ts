@@ -84,7 +84,7 @@ describe('a generated history', () => {
       }
 
       const bed = new LaunchBed()
-      bed.featureLevel = pick([10, 11, 11])
+      bed.storesModules = pick([false, true, true])
       const versions = [pick([plain, plain, plain, nextVersion(0)])]
       const written = new Map<string, string>()
       const history: string[] = []
@@ -108,7 +108,7 @@ describe('a generated history', () => {
         history.push(`${event}: ${Object.keys(next.files).slice(5).join()} ${next.env?.CACHE_DIR ?? ''}`)
         const planned = await bed.forecast(next)
         if (event === 'move') bed.move()
-        if (event === 'upgrade') bed.featureLevel = 11
+        if (event === 'upgrade') bed.storesModules = true
         await bed.start(next)
         if (event === 'failed update') await bed.start(current)
         else versions.push(next)
@@ -197,14 +197,14 @@ describe('a published server that is uploaded with its dependencies', () => {
       expect(fs.readFileSync(path.join(real, file), 'utf8')).toBe('code')
   })
 
-  it('is reported below feature level 11, and then takes what it has written into the volume', async () => {
+  it('takes what it has written under release 0.10.0 into the volume', async () => {
     const bed = new LaunchBed()
-    bed.featureLevel = 10
+    bed.storesModules = false
     await bed.start(published)
     for (const file of [data, 'node_modules/store/db', 'node_modules/.cache/x', `${memory}/debug.log`])
       bed.write(file, 'mine')
     expect((await bed.warnings()).stray.toSorted()).toEqual([data, 'node_modules/store/db'])
-    bed.featureLevel = 11
+    bed.storesModules = true
     await bed.start(published)
     expect((await bed.warnings()).stray).toEqual(['node_modules/store/db'])
     bed.move()
@@ -344,10 +344,10 @@ describe('a higher limit for a server whose code is too large for its volume', (
     expect([bed.read(file), await bed.leftTexts()]).toEqual(['mine', []])
   })
 
-  it('is advised for a module that was unpacked below feature level 11', async () => {
+  it('is advised for a module that was unpacked by release 0.10.0', async () => {
     const bed = new LaunchBed()
-    for (const level of [10, 11]) {
-      bed.featureLevel = level
+    for (const storesModules of [false, true]) {
+      bed.storesModules = storesModules
       await bed.start(withFiles(published, inModule))
     }
     expect(bed.unstoredCode()).toMatchObject({ module: '@scope/memory', obstacle: 'bytes' })

@@ -12,7 +12,6 @@ import { memoryState } from '../../../doubles/memory-state.ts'
 /** Node n1 has just started as a follower, with links to `linked`. The volume is on n3. */
 function startedWith(...linked: string[]) {
   const [clock, state] = [new ManualClock(), memoryState(placementState)]
-  state.raiseLevel(4)
   const own = { node: 'n3', epoch: 0, leaseMs: 10_000, reason: '', state: 'active' }
   state.apply('commit', [{ server: 'db', revision: 0, placement: { assignments: [own], failures: [], pending: null } }])
   const assignments = () => state.tables.placements.get('db').assignments

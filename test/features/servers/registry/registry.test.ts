@@ -124,27 +124,8 @@ it.each([
   expect(await patched(entry, patch)).toEqual([])
 })
 
-it('neither declares nor runs a definition with a level-3 key until the cluster is at that level', async () => {
-  const { state, join } = cluster()
-  const a = await join('a')
-  a.mount({ ...inProcessServer('new', a.config.orchestration, {}), affinity: 'principal' })
-  a.mount({ ...inProcessServer('old', a.config.orchestration, {}), affinity: null })
-  const exclusion = () => a.entries.get('new').exclusion({ id: 'a', labels: {} })
-  await publishDeclarations(a, { node: 'a', generation: 1 })
-  expect(state.tables.declared.keys()).toEqual(['old'])
-  expect(JSON.stringify(state.tables.declared.values())).not.toContain('affinity')
-  expect(exclusion()).toContain('affinity needs feature level 3')
-  expect(a.entries.get('new').exclusion({ id: 'b', labels: {} })).toContain('needs feature level 3')
-
-  state.raiseLevel(3)
-  await publishDeclarations(a, { node: 'a', generation: 1 })
-  expect(state.tables.declared.has('new')).toBe(true)
-  expect(exclusion()).toBeNull()
-})
-
 it('warns of the nodes whose files define a packaged server without its package', async () => {
-  const { state, join } = cluster()
-  state.raiseLevel(4)
+  const { join } = cluster()
   const plain = { command: 'npx', args: ['-y', 'notes'] }
   const a = await join('a', { mixed: { ...plain, package: true }, same: plain })
   const b = await join('b', { mixed: plain, same: plain })
@@ -155,13 +136,4 @@ it('warns of the nodes whose files define a packaged server without its package'
     expect(await warningsOf('mixed')).toEqual([expect.stringContaining('it has no package on b,')])
     expect(await warningsOf('same')).toEqual([])
   }
-})
-
-it('refuses a reload that would stop a server until the cluster is at level 3', async () => {
-  const { state, join } = cluster()
-  const a = await join('a', { s: { command: 'x' } })
-  const config = configSchema.parse({ mcpServers: { s: { command: 'x', placement: { idleMs: 1000 } } } })
-  expect(() => a.checkReload(config)).toThrow('mcpServers.s: placement.idleMs needs feature level 3')
-  state.raiseLevel(3)
-  expect(() => a.checkReload(config)).not.toThrow()
 })

@@ -4,32 +4,25 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { expect, it, vi } from 'vitest'
-import { volumesFailing } from '../../../../src/features/observability/alerts/core/full-volumes.ts'
 import { exclusionOf } from '../../../../src/features/servers/volumes/core/exclusions.ts'
 import { chunkBytes, holeHash } from '../../../../src/features/servers/volumes/core/image.ts'
 import { chunkHash } from '../../../../src/features/servers/volumes/layers.ts'
-import { volumeView } from '../../../../src/features/servers/volumes/views.ts'
 import { realPrograms } from '../../../../src/mcp/upstream/real-programs.ts'
 import { withVolume } from '../../../../src/mcp/upstream/stdio/volume-link.ts'
 import { MiB, result, setUp } from './volume-harness.ts'
 
 const latin1 = (...parts) => Buffer.from(parts.join('/'), 'latin1')
 
-it.runIf(process.platform === 'linux')('stores names as bytes, and raises an alert while it cannot', async () => {
-  const { start, raiseLevel, record, download, upload, root } = setUp()
+it.runIf(process.platform === 'linux')('stores names as bytes', async () => {
+  const { start, download, upload, root } = setUp()
   const server = await start()
-  const refused = await server.call(() => {
+  const written = await server.call(() => {
     fs.mkdirSync(latin1(server.dir, 'é'))
     fs.writeFileSync(latin1(server.dir, 'é', 'café'), 'raw')
     fs.symlinkSync(latin1('é', 'café'), server.file('link'))
     for (const name of ['é', '\uFFFD', '💾']) fs.writeFileSync(server.file(name), name)
   })
-  expect(refused.error.message).toContain('once every node is upgraded')
-  const alerts = () => volumesFailing([['s', volumeView(record(), { bytesMax: MiB })]])
-  await vi.waitFor(() => expect(alerts()).toMatchObject([{ rule: 'volume_failing', subject: 's' }]), 30_000)
-  raiseLevel(4)
-  expect(await server.write('other', '')).toBe(result)
-  expect(alerts()).toEqual([])
+  expect(written).toBe(result)
   const namesIn = (dir) => fs.readdirSync(dir, 'latin1').sort()
   const expectSame = (dir) => {
     expect(namesIn(dir)).toEqual(namesIn(server.dir))

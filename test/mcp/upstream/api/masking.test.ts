@@ -2,7 +2,6 @@
 import { afterAll, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
 import { makeMask } from '../../../../src/mcp/upstream/mask.ts'
-import { levelNeededBy } from '../../../../src/model/server/key-levels.ts'
 import { guessWarnings } from '../../../../src/model/secrets.ts'
 import { toPolicy } from '../../../../src/model/server/server-policy.ts'
 import { spansMax } from '../../../../src/std/text/text-search.ts'
@@ -70,9 +69,8 @@ it('masks the value of a secret variable wherever the entry has it, and refuses 
   for (const value of ['${HOOK_TOKEN}', 'production']) expect(() => parse({ public: [value] })).toThrow('always masked')
 })
 
-it('needs level 9 only with api.public, and replicates none of its values', () => {
+it('replicates none of the values of api.public', () => {
   const serverOf = (settings) => parseServerEntry('s', { url: `http://api.test/${zone}`, api: settings }).server
-  expect([true, { public: [zone] }].map((each) => levelNeededBy(serverOf(each)).level)).toEqual([8, 9])
   expect(JSON.stringify(toPolicy(serverOf({ public: [zone] })))).not.toContain(zone)
   expect(toPolicy(serverOf({ openapi: 'a.json' })).api).not.toHaveProperty('public')
 })

@@ -2,7 +2,6 @@
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../../../src/model/server/key-levels.ts'
 import { toPolicy } from '../../../../src/model/server/server-policy.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
@@ -189,9 +188,8 @@ it.each([
   expect(() => open(entry)).toThrow(message)
 })
 
-it("needs feature level 8, and keeps the document's URL out of the replicated policy", () => {
+it("keeps the document's URL out of the replicated policy", () => {
   const entry = { url: api.url, api: { openapi: `${api.url}/d?key=hunter22` } }
   const policy = toPolicy(parseServerEntry('s', entry).server)
-  expect(levelNeededBy(policy)).toEqual({ level: 8, keys: ['api'] })
   expect(JSON.stringify(policy)).not.toContain('hunter22')
 })

@@ -3,8 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib'
 import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
-import { levelNeededBy } from '../../../../src/model/server/key-levels.ts'
-import { toPolicy } from '../../../../src/model/server/server-policy.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
 const api = await startApi()
@@ -182,10 +180,6 @@ describe('statuses', () => {
     api.answer(reply(status, {}, { date, 'x-ratelimit-remaining': left, 'x-ratelimit-reset': reset }))
     expect(await open().call('post')).toMatchObject(outcome)
   })
-})
-
-it.each([{ statuses: { 303: 'ok' } }, { files: true }, { description: 'd' }])('needs level 9 for %j', (settings) => {
-  expect(levelNeededBy(toPolicy(parseServerEntry('s', { url: api.url, api: settings }).server)).level).toBe(9)
 })
 
 it("opens each tool's description with that of the entry", async () => {

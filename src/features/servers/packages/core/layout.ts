@@ -6,7 +6,6 @@
  * A directory moves into the volume if it is small, and the server's definition does not tell the server where its
  * volume is. Once it is there, it may hold data, so it stays there for every later version that can run from there.
  */
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { refersToVolume } from '../../../../model/server/volume.ts'
 import type { Command } from '../modules.ts'
@@ -15,11 +14,11 @@ import type { OwnFiles } from '../own-files.ts'
 /** `isTold`: the entry refers to `${QUORATE_VOLUME}`. */
 type VolumeTerms = { readonly bytesMax: number; readonly isTold: boolean }
 
-/** What an entry contributes. `command` is set for an upload, from the feature level at which its modules can move. */
+/** What an entry contributes. `command` is set for an upload, whose modules can move. */
 export type Terms = VolumeTerms & { readonly command: Command | null }
 
-export function termsOf({ link, volume, package: code }: ConfiguredServer, featureLevel: number): Terms {
-  const hasModules = link.kind === 'stdio' && code?.upload !== undefined && featureLevel >= levelOf.storedModules
+export function termsOf({ link, volume, package: code }: ConfiguredServer): Terms {
+  const hasModules = link.kind === 'stdio' && code?.upload !== undefined
   return {
     bytesMax: volume?.bytesMax ?? 0,
     isTold: refersToVolume(link),

@@ -3,7 +3,6 @@ import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import type { BlobStore } from '../../../../blobs/store.ts'
 import { callerKeys } from '../../../../model/identity/caller.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
@@ -46,7 +45,6 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
           `this node refuses an upload: it ${needs}${registry.remedyFor?.(needs, []) ?? ''}`,
         )
       }
-      await state.requireLevel(levelOf.uploads, 'an upload', timeoutMs)
       await (cleaned ??= remove(folder))
       if (running >= concurrentMax)
         throw new OperatingError('overloaded', `this node is receiving ${concurrentMax} uploads; try again`, {
@@ -63,9 +61,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
         const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
         unpin = blobs.pin([stored.key])
         await blobs.replicate(stored)
-        await (state.supports('addUploadBy')
-          ? state.propose('addUploadBy', { ...upload, by: callerKeys.author(request) ?? '' }, { timeoutMs })
-          : state.propose('addUpload', upload, { timeoutMs }))
+        await state.propose('addUploadBy', { ...upload, by: callerKeys.author(request) ?? '' }, { timeoutMs })
         return { ...upload, ...facts }
       } finally {
         unpin?.()

@@ -134,7 +134,7 @@ export class UserVolumes {
   #reportAccess(name: string, writer: number, access: VolumeAccess): void {
     const { state } = this.#options
     const record = state.tables.volumes.get(name)
-    if (!state.supports('setAccess') || record?.writer !== writer || sameValue(record.access, access)) return
+    if (record?.writer !== writer || sameValue(record.access, access)) return
     state.propose('setAccess', { name, writer, access }).catch(ignore)
   }
 
