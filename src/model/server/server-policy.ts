@@ -20,7 +20,7 @@ export type ServerPolicy = Omit<
 export type PolicyLookup = (server: ServerName) => ServerPolicy | undefined
 
 export function toPolicy(server: ConfiguredServer): ServerPolicy {
-  // Older nodes derive no `asksForProgress`, and their policy for the same entry must be equal.
+  // Stored policies have no `asksForProgress`, and that of the same entry must stay equal.
   const {
     link,
     endpoints,

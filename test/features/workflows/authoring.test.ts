@@ -6,6 +6,7 @@ import { printDefinition } from '../../../src/features/workflows/definition/prin
 import { checkTests, parseTests } from '../../../src/features/workflows/testing/parse.ts'
 import { runTest } from '../../../src/features/workflows/testing/run-test.ts'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { dropField } from '../../cluster-simulation/world/inside.ts'
 
 const roles = { agent: 'client', other: 'client', ops: 'operator', viewer: 'viewer' }
 const call = (args = {}, more = {}) => ({ tool: 't', arguments: args, ...more })
@@ -47,6 +48,14 @@ describe('the history of a workflow', () => {
     expect((await cluster.call('workflow.history', { name: 'w', version: 3 })).yaml).toContain('value: 3')
     await cluster.call('workflow.delete', { name: 'w' })
     expect(cluster.tables.versions.size).toBe(0)
+  })
+
+  it('has only the current version of a workflow that 0.6.0 has stored', async () => {
+    const cluster = await startWorkflows()
+    dropField(cluster.cluster, 'workflows', 'history')
+    for (const n of [1, 2]) await cluster.apply(version(n))
+    expect((await cluster.call('workflow.history', { name: 'w' })).versions).toMatchObject([{ version: 2, by: null }])
+    await expect(cluster.call('workflow.rollback', { name: 'w' })).rejects.toThrow('no earlier version')
   })
 })
 

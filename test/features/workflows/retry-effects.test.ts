@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { startWorkflows } from '../../cluster-simulation/workflows/workflow-cluster.ts'
+import { dropField } from '../../cluster-simulation/world/inside.ts'
 
 /** The tool `last` fails once, and `quote` answers 10 and then 9000. */
 async function start(options = {}) {
@@ -246,7 +247,8 @@ describe('a rollback to an earlier version', () => {
   })
 
   it('warns if the history has not recorded the pause', async () => {
-    const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 7 } } })
+    const cluster = await startWorkflows()
+    dropField(cluster.cluster, 'workflows', 'declaresPause')
     for (const version of [scheduled('a', true), scheduled('b', false)]) await cluster.apply(version)
     expect((await cluster.call('workflow.rollback', { name: 'w' })).warnings).toEqual([
       expect.stringContaining('will fire'),

@@ -16,7 +16,7 @@ export const dateText = (time: number): string => new Date(time).toISOString().s
 export function usageWarnings({ missingNodes, isCondensed }: Coverage): string[] {
   const warnings = []
   if (missingNodes.length > 0)
-    warnings.push(`calls through ${missingNodes.join(', ')} are missing: a node is away, older, or has lost its files`)
+    warnings.push(`calls through ${missingNodes.join(', ')} are missing: a node is away, or has lost its files`)
   if (isCondensed) warnings.push('some days no longer say who used what; their calls are left out, or shown as (other)')
   return warnings
 }
