@@ -15,7 +15,6 @@ beforeEach(() => {
   node.answers.clear()
   node.seen.length = 0
   node.answers.set('GET /v1/whoami', { body: { authentication: false, operations: [] } })
-  node.answers.set('GET /v1/status', { body: { featureLevel: 4 } })
   node.answers.set('GET /v1/servers', { body: { servers: [{ name: 'sql' }, { name: 'files' }] } })
 })
 
@@ -47,7 +46,7 @@ describe('server add', () => {
     ['-e A=1 -- docker run -e B=1 image', false],
     ['node server.js -e A=1', false],
   ])('warns if it takes an option from the middle of a command: %s', async (line, warns) => {
-    node.answers.set('POST /v1/servers', { body: { warnings: [] } })
+    node.answers.set('POST /v1/servers', { body: { warnings: [], defaults: [] } })
     const { code, stderr } = await run(`server add m --no-wait ${line}`)
     expect([code, stderr.includes('warning: Quorate takes -e; to pass it to docker')]).toEqual([0, warns])
   })
@@ -55,7 +54,7 @@ describe('server add', () => {
   it.each(['server.py', 'bin/mcp', './a.org/mcp', '/opt/My Tools/server', 'httpd', 'python3.12'])(
     'takes %s for a command',
     async (command) => {
-      node.answers.set('POST /v1/servers', { body: { warnings: [] } })
+      node.answers.set('POST /v1/servers', { body: { warnings: [], defaults: [] } })
       expect(await run(`server add m --no-wait '${command}'`)).toMatchObject({ code: 0 })
       expect(JSON.parse(node.seen.find(({ method }) => method === 'POST').body)).toMatchObject({ command })
     },

@@ -1,12 +1,14 @@
 import { expect, it } from 'vitest'
 import { principalPins } from '../../../../src/features/servers/bindings/pins.ts'
 import { affinityState, principalPinTtlMs } from '../../../../src/features/servers/bindings/state.ts'
+import { lowestFeatureLevel } from '../../../../src/model/cluster/feature-level.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 
 function twoNodes() {
   const clock = { time: 0, now: () => clock.time }
   const state = memoryState(affinityState, clock)
+  state.raiseLevel(lowestFeatureLevel)
   const [a, b] = [0, 1].map(() => principalPins(state.handle, { clock, log: silentLog }))
   return { clock, state, a, b }
 }

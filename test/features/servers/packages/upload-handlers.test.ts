@@ -34,10 +34,7 @@ it('refuses an upload where commands are refused', async () => {
   await expect(nodeWith({ allowCommands: false }).upload()).rejects.toMatchObject({ code: 'denied' })
 })
 
-it.each([
-  ['level', ['level']],
-  ['replicate', ['level', 'replicate']],
-])('commits nothing if the step "%s" fails', async (failing, expected) => {
+it.each([['replicate', ['replicate']]])('commits nothing if the step "%s" fails', async (failing, expected) => {
   const { upload, steps } = nodeWith({ failing })
   await expect(upload()).rejects.toThrow(`${failing} failed`)
   expect(steps).toEqual(expected)
