@@ -33,13 +33,3 @@ export function callOnFirstUse(file: RegExp, name: string, target: string): Plug
     },
   }
 }
-
-/** Imports a package from the separate bundle `target`. */
-export function loadFrom(name: string, target: string): Plugin {
-  return {
-    name: `separate-${name}`,
-    setup(build) {
-      build.onResolve({ filter: new RegExp(`^${name}$`) }, () => ({ path: target, external: true }))
-    },
-  }
-}

@@ -4,14 +4,14 @@
  */
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { copyFile, mkdtemp, readFile } from 'node:fs/promises'
+import { mkdtemp, readFile } from 'node:fs/promises'
 import path from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
 import { buildIdFile } from '../src/cli/replaced-program.ts'
 import { buildDashboard } from './build-dashboard.ts'
 import { writeInventory } from './build-inventory.ts'
 import { buildScripts } from './build-scripts.ts'
-import { callOnFirstUse, loadFrom, loadOnFirstUse } from './build-plugins.ts'
+import { callOnFirstUse, loadOnFirstUse } from './build-plugins.ts'
 import { replaceFiles } from './lib/replace-files.ts'
 
 /** Output name to source file. Configuration files refer to the `demo/` paths, so those are public. */
@@ -54,7 +54,6 @@ const common = {
 } satisfies BuildOptions
 const vendored = [
   loadOnFirstUse('undici', '../vendor/undici.cjs'),
-  loadFrom('sql.js', '../vendor/sql.cjs'),
   callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
   callOnFirstUse(/printers[/\\]table\.ts$/, 'tableText', '../vendor/table.cjs'),
 ]
@@ -87,15 +86,12 @@ const [dashboard, scripts, ...bundles] = await Promise.all([
     entryPoints: {
       'vendor/undici': 'undici',
       'vendor/table': 'src/cli/printers/table.ts',
-      'vendor/sql': 'sql.js',
       'vendor/expressions': 'src/expressions/for-config.ts',
     },
     format: 'cjs',
     outExtension: { '.js': '.cjs' },
   }),
 ])
-// The demo server needs one of the many builds in sql.js, which loads this file from its own folder.
-await copyFile(path.join(root, 'node_modules/sql.js/dist/sql-wasm.wasm'), path.join(dist, 'vendor/sql-wasm.wasm'))
 writeInventory(root, dist, [dashboard, ...scripts, ...bundles.map(({ metafile }) => metafile)])
 writeFileSync(path.join(dist, 'cli', buildIdFile), `${hashOfFiles(dist)}\n`)
 replaceFiles(dist, path.join(root, 'dist'))

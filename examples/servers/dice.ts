@@ -3,7 +3,6 @@
  * Every node of the example cluster runs it, so it speaks JSON-RPC itself and saves the time to load an SDK.
  */
 import { randomInt } from 'node:crypto'
-import { createInterface } from 'node:readline'
 
 type Request = { readonly id?: unknown; readonly method?: unknown; readonly params?: { readonly name?: unknown } }
 
@@ -37,7 +36,15 @@ function send(id: unknown, response: object): void {
 }
 
 process.stdout.once('error', () => process.exit(1))
-for await (const line of createInterface({ input: process.stdin })) {
+// `node:readline` would also end a line at U+2028, which JSON leaves unescaped.
+let rest = ''
+process.stdin.setEncoding('utf8').on('data', (text: string) => {
+  const lines = (rest + text).split('\n')
+  rest = lines.pop() ?? ''
+  for (const line of lines) receive(line)
+})
+
+function receive(line: string): void {
   try {
     const request = JSON.parse(line) as Request
     if (request.id !== undefined) send(request.id, answer(request))

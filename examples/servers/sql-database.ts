@@ -1,11 +1,12 @@
 /**
- * The database as the server sees it: requests run one after the other in a thread, each within a time limit and until
- * its signal aborts. A statement that does not end is stopped with its thread; the next request finds a new thread with
- * the last committed content. No change that was answered is lost by that, and none that was not answered stays.
+ * The database as the server sees it: requests run one after the other in a child process, each within a time limit
+ * and until its signal aborts. A statement that does not end is stopped with its process; the next request finds a new
+ * one with the last committed content. No change that was answered is lost by that, and none that was not answered
+ * stays.
  */
+import { fork, type ChildProcess } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { rename, writeFile } from 'node:fs/promises'
-import { Worker } from 'node:worker_threads'
 import type { Rows, SqlParams, SqlReply, SqlRequest } from './sql-worker.ts'
 
 /** The client can put it right: bad SQL, too slow, too much. */
@@ -18,8 +19,8 @@ const startMs = 60_000
 
 export class SqlDatabase {
   readonly #file: string | null
-  #thread: Promise<Worker> | null = null
-  /** What a new thread starts from; null is the example. */
+  #worker: Promise<ChildProcess> | null = null
+  /** What a new process starts from; null is the example. */
   #image: Uint8Array | null
   /** Settles when the last of the queue is done; never rejects. */
   #tail: Promise<unknown> = Promise.resolve()
@@ -63,24 +64,21 @@ export class SqlDatabase {
 
   async #run(request: SqlRequest, limits: SqlLimits): Promise<SqlReply> {
     limits.signal.throwIfAborted()
-    this.#thread ??= startThread(this.#image)
-    const thread = await this.#thread.catch((cause: unknown) => {
-      this.#thread = null
+    this.#worker ??= startWorker(this.#image)
+    const worker = await this.#worker.catch((cause: unknown) => {
+      this.#worker = null
       throw cause
     })
     const timeout = AbortSignal.timeout(limits.timeMs)
     try {
-      const answered = nextReply(thread, AbortSignal.any([limits.signal, timeout]))
-      thread.postMessage(request, [])
-      const reply = await answered
+      const reply = await ask(worker, request, AbortSignal.any([limits.signal, timeout]))
       if (reply.kind === 'executed') await this.#save(reply.image)
       if (reply.kind === 'refused') throw new SqlError(reply.reason)
       return reply
     } catch (cause) {
       if (cause instanceof SqlError) throw cause
-      this.#thread = null
-      // Not awaited: a thread that can not be ended must not keep the answer back.
-      void thread.terminate()
+      this.#worker = null
+      worker.kill('SIGKILL')
       if (timeout.aborted) throw new SqlError(`the statement was stopped after ${limits.timeMs} ms`, { cause })
       throw cause
     }
@@ -96,35 +94,43 @@ export class SqlDatabase {
   }
 }
 
-async function startThread(image: Uint8Array | null): Promise<Worker> {
-  const thread = new Worker(new URL('../demo/sql-worker.js', import.meta.url), { workerData: image })
+async function startWorker(image: Uint8Array | null): Promise<ChildProcess> {
+  const worker = fork(new URL('../demo/sql-worker.js', import.meta.url), {
+    serialization: 'advanced',
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  })
+  const kill = (): void => void worker.kill('SIGKILL')
+  process.on('exit', kill)
+  worker.once('close', () => process.off('exit', kill))
   try {
-    await nextReply(thread, AbortSignal.timeout(startMs))
-    return thread
+    const reply = await ask(worker, { kind: 'open', image }, AbortSignal.timeout(startMs))
+    if (reply.kind === 'refused') throw new Error(`cannot open the database: ${reply.reason}`)
+    return worker
   } catch (cause) {
-    void thread.terminate()
+    kill()
     throw cause
   }
 }
 
-/** The thread's next message; rejects when it ends, fails, or the signal aborts first. */
-function nextReply(thread: Worker, signal: AbortSignal): Promise<SqlReply> {
+/** Rejects if the process ends, fails, or the signal aborts first. */
+function ask(worker: ChildProcess, request: SqlRequest, signal: AbortSignal): Promise<SqlReply> {
   return new Promise((resolve, reject) => {
     const settle = (act: () => void): void => {
-      thread.off('message', onMessage)
-      thread.off('error', onError)
-      thread.off('exit', onExit)
+      worker.off('message', onMessage)
+      worker.off('error', onError)
+      worker.off('exit', onExit)
       signal.removeEventListener('abort', onAbort)
       act()
     }
     const onMessage = (reply: SqlReply): void => settle(() => resolve(reply))
     const onError = (error: unknown): void => settle(() => reject(error))
-    const onExit = (): void => settle(() => reject(new Error('the database thread ended')))
+    const onExit = (): void => settle(() => reject(new Error('the database process ended')))
     const onAbort = (): void => settle(() => reject(signal.reason))
-    thread.on('message', onMessage)
-    thread.on('error', onError)
-    thread.on('exit', onExit)
+    worker.on('message', onMessage)
+    worker.on('error', onError)
+    worker.on('exit', onExit)
     signal.addEventListener('abort', onAbort)
     if (signal.aborted) onAbort()
+    else worker.send(request)
   })
 }

@@ -2,7 +2,7 @@
  * The example shop of the SQL server: customers, products, orders and their lines over the two years 2024 and 2025.
  * Made from a fixed seed, so that every start, and every node, has the same rows.
  */
-import type { Database, SqlValue } from 'sql.js'
+import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite'
 
 const customerCount = 400
 const orderCount = 4000
@@ -64,10 +64,10 @@ const products: readonly (readonly [name: string, category: string, price: numbe
 ]
 
 /** Creates and fills the tables of an empty database. */
-export function fillExample(database: Database): void {
+export function fillExample(database: DatabaseSync): void {
   const random = seededRandom(20_240_101)
-  database.run('BEGIN')
-  database.run(schema)
+  database.exec('BEGIN')
+  database.exec(schema)
   const rows = insertInto(database)
   for (let id = 1; id <= customerCount; id += 1) {
     const name = `${pick(firstNames, random)} ${pick(lastNames, random)}`
@@ -88,21 +88,16 @@ export function fillExample(database: Database): void {
       rows('order_lines', [id, index + 1, 1 + Math.floor(random() * 3), Math.round(price * discount * 100) / 100])
     }
   }
-  rows.free()
-  database.run('COMMIT')
+  database.exec('COMMIT')
 }
 
-type InsertRow = ((table: string, values: SqlValue[]) => void) & { free(): void }
-
-function insertInto(database: Database): InsertRow {
-  const statements = new Map<string, ReturnType<Database['prepare']>>()
-  const insert = (table: string, values: SqlValue[]): void => {
-    const text = `INSERT INTO ${table} VALUES (${values.map(() => '?').join(', ')})`
-    const statement = statements.get(table) ?? database.prepare(text)
-    statements.set(table, statement)
-    statement.run(values)
+function insertInto(database: DatabaseSync): (table: string, values: SQLInputValue[]) => void {
+  const statements = new Map<string, StatementSync>()
+  return (table, values) => {
+    const prepare = (): StatementSync =>
+      database.prepare(`INSERT INTO ${table} VALUES (${values.map(() => '?').join(', ')})`)
+    statements.getOrInsertComputed(table, prepare).run(...values)
   }
-  return Object.assign(insert, { free: () => statements.forEach((statement) => statement.free()) })
 }
 
 function statusOf(share: number): string {

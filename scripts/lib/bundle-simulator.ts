@@ -33,7 +33,7 @@ export async function bundleSimulator(entry: string): Promise<string> {
     format: 'esm',
     platform: 'node',
     target: 'node26.15',
-    external: ['level', 'classic-level', 'msgpackr', 'pino', 'ws', 'sql.js'],
+    external: ['level', 'classic-level', 'msgpackr', 'pino', 'ws'],
     alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
     define: { 'import.meta.dirname': JSON.stringify(path.join(root, 'dist/shared')) },
     banner: { js: `import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);` },

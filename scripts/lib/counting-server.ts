@@ -5,7 +5,7 @@
  * without executing it.
  */
 import { fsyncSync, openSync, writeSync } from 'node:fs'
-import { createInterface } from 'node:readline'
+import { onLines } from './lines.ts'
 
 type Arguments = { id?: string; attempt?: number }
 type Message = { id?: string | number; method?: string; params?: { arguments?: Arguments } }
@@ -57,7 +57,7 @@ function answer({ id, method = '', params }: Message): object | null {
   }
 }
 
-createInterface({ input: process.stdin }).on('line', (line) => {
+onLines(process.stdin, (line) => {
   const message = JSON.parse(line) as Message
   const part = answer(message)
   if (part !== null) process.stdout.write(`${JSON.stringify({ jsonrpc: '2.0', id: message.id, ...part })}\n`)

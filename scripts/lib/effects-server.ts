@@ -5,7 +5,7 @@
  */
 import { appendFileSync, existsSync } from 'node:fs'
 import path from 'node:path'
-import { createInterface } from 'node:readline'
+import { onLines } from './lines.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 export type Effect = { event: 'start' | 'end' | 'cancelled'; key: string }
@@ -55,14 +55,13 @@ const fixedResults: Record<string, object> = {
   'tools/list': { tools: ['act', 'prepare'].map((name) => ({ name, inputSchema: { type: 'object' } })) },
 }
 
-createInterface({ input: process.stdin })
-  .on('close', () => process.exit())
-  .on('line', (line) => {
-    const { id, method, params = {} } = JSON.parse(line) as { id?: unknown; method: string; params?: Params }
-    const respond = (body: object): void =>
-      void process.stdout.write(`${JSON.stringify({ jsonrpc: '2.0', id, ...body })}\n`)
-    if (method === 'notifications/cancelled') cancelled.add(params.requestId)
-    else if (method === 'tools/call') void act(id, params).then((result) => respond({ result }))
-    else if (method in fixedResults) respond({ result: fixedResults[method] })
-    else if (id !== undefined) respond({ error: { code: -32601, message: 'Method not found' } })
-  })
+process.stdin.on('end', () => process.exit())
+onLines(process.stdin, (line) => {
+  const { id, method, params = {} } = JSON.parse(line) as { id?: unknown; method: string; params?: Params }
+  const respond = (body: object): void =>
+    void process.stdout.write(`${JSON.stringify({ jsonrpc: '2.0', id, ...body })}\n`)
+  if (method === 'notifications/cancelled') cancelled.add(params.requestId)
+  else if (method === 'tools/call') void act(id, params).then((result) => respond({ result }))
+  else if (method in fixedResults) respond({ result: fixedResults[method] })
+  else if (id !== undefined) respond({ error: { code: -32601, message: 'Method not found' } })
+})

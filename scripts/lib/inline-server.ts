@@ -6,7 +6,13 @@
 export function inlineServer(tools: Readonly<Record<string, string>>): { command: string; args: string[] } {
   const functions = Object.entries(tools).map(([name, source]) => `${name}: ${source}`)
   const program = `const fs = require('fs'), tools = { ${functions.join(', ')} }
-require('readline').createInterface(process.stdin).on('line', (line) => {
+let rest = ''
+process.stdin.setEncoding('utf8').on('data', (text) => {
+  const lines = (rest + text).split(String.fromCharCode(10))
+  rest = lines.pop()
+  lines.forEach(receive)
+})
+const receive = (line) => {
   const { id, method, params } = JSON.parse(line)
   const results = {
     initialize: () => ({ protocolVersion: '2025-06-18', capabilities: { tools: {} }, serverInfo: { name: 'inline', version: '1' } }),
@@ -16,6 +22,6 @@ require('readline').createInterface(process.stdin).on('line', (line) => {
   }
   const answer = results[method] ? { result: results[method]() } : { error: { code: -32601, message: 'Method not found' } }
   if (id !== undefined) console.log(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
-})`
+}`
   return { command: 'node', args: ['-e', program] }
 }

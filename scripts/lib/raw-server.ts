@@ -6,7 +6,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
-import { createInterface } from 'node:readline'
+import { onLines } from './lines.ts'
 
 type Message = { id?: string | number; method?: string; params?: { arguments?: Arguments } }
 type Arguments = { text?: string; shape?: string; bytes?: number }
@@ -108,8 +108,7 @@ async function bodyOf(request: IncomingMessage): Promise<string> {
 }
 
 function serveStdio(stubborn: boolean): void {
-  const lines = createInterface({ input: process.stdin })
-  lines.on('line', (line) => {
+  onLines(process.stdin, (line) => {
     const text = answer(line)
     if (text !== null) process.stdout.write(`${text}\n`)
   })

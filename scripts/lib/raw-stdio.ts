@@ -4,7 +4,7 @@
  */
 import { spawn, type ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
-import { createInterface } from 'node:readline'
+import { onLines } from './lines.ts'
 import type { Readable, Writable } from 'node:stream'
 
 export type StdioCommand = {
@@ -30,7 +30,7 @@ export class RawStdio {
       this.#failure = `${command.args.join(' ')} ended: ${said}`
       for (const settle of this.#waiting.values()) settle(this.#failure)
     })
-    createInterface({ input: this.#child.stdout }).on('line', (line) => {
+    onLines(this.#child.stdout, (line) => {
       const { id } = JSON.parse(line) as { id?: number }
       if (id === undefined) return
       this.#waiting.get(id)?.(line)

@@ -45,32 +45,36 @@ export function offsetMs(text: string): number | null {
 }
 
 /** By lower-case name. There are only some hundred zones. */
-const zoneFormats = new Map<string, Intl.DateTimeFormat>()
+const zoneIds = new Map<string, string>()
 
-function zoneFormat(budget: CostBudget, zone: string): Intl.DateTimeFormat {
+/** `Intl` knows more names than `Temporal`, such as PST, and takes no timestamp for a name. */
+function zoneIdOf(zone: string): string {
+  try {
+    const { timeZone } = new Intl.DateTimeFormat('en', { timeZone: zone }).resolvedOptions()
+    return new Temporal.ZonedDateTime(0n, timeZone).timeZoneId
+  } catch {
+    throw new ValueError('unknown time zone; use a name such as "Europe/Oslo", or "+02:00"')
+  }
+}
+
+/** A fixed offset in milliseconds, or the id of a named zone. */
+function readZone(budget: CostBudget, zone: string): number | string {
+  if (zone.length > zoneLengthMax) throw new ValueError(`a time zone exceeds the limit of ${zoneLengthMax} characters`)
+  const offset = offsetMs(zone)
+  if (offset !== null) return offset
+  budget.charge(25)
   const name = zone.toLowerCase()
   return budget.once(`zone ${name}`, () => {
     budget.charge(2000)
-    try {
-      const format =
-        zoneFormats.get(name) ?? new Intl.DateTimeFormat('en', { timeZone: zone, timeZoneName: 'longOffset' })
-      zoneFormats.set(name, format)
-      return format
-    } catch {
-      throw new ValueError('unknown time zone; use a name such as "Europe/Oslo", or "+02:00"')
-    }
+    return zoneIds.getOrInsertComputed(name, () => zoneIdOf(zone))
   })
 }
 
+const inZone = (time: Date, id: string): Temporal.ZonedDateTime => time.toTemporalInstant().toZonedDateTimeISO(id)
+
 export function wallClock(budget: CostBudget, time: Date, zone: string): Date {
-  if (zone.length > zoneLengthMax) throw new ValueError(`a time zone exceeds the limit of ${zoneLengthMax} characters`)
-  let offset = offsetMs(zone)
-  if (offset === null) {
-    budget.charge(25)
-    const text = zoneFormat(budget, zone).format(time)
-    offset = offsetMs(text.slice(text.indexOf('GMT') + 3).replace('−', '-')) ?? NaN
-  }
-  return new Date(time.getTime() + offset)
+  const read = readZone(budget, zone)
+  return new Date(time.getTime() + (typeof read === 'number' ? read : inZone(time, read).offsetNanoseconds / 1e6))
 }
 
 export function dayOfYear(time: Date): number {
@@ -84,12 +88,11 @@ export function dayOfYear(time: Date): number {
  * a clock change skips it, the time moves ahead by the length of the gap, or back if that would change the day.
  */
 export function instantOf(budget: CostBudget, wall: Date, zone: string): Date {
-  const shownAt = (time: number): Date => wallClock(budget, new Date(time), zone)
-  const withOffsetAt = (time: number): number => wall.getTime() - (shownAt(time).getTime() - time)
-  const byOldOffset = withOffsetAt(wall.getTime() - dayMs)
-  const shown = shownAt(byOldOffset)
-  if (shown.getTime() === wall.getTime()) return timestampAt(byOldOffset)
-  const byNewOffset = withOffsetAt(wall.getTime() + dayMs)
-  const isSkipped = shownAt(byNewOffset).getTime() !== wall.getTime()
-  return timestampAt(isSkipped && shown.getUTCDate() === wall.getUTCDate() ? byOldOffset : byNewOffset)
+  const read = readZone(budget, zone)
+  if (typeof read === 'number') return timestampAt(wall.getTime() - read)
+  budget.charge(25)
+  const local = inZone(wall, 'UTC').toPlainDateTime()
+  const usual = local.toZonedDateTime(read)
+  const time = usual.day === local.day ? usual : local.toZonedDateTime(read, { disambiguation: 'earlier' })
+  return timestampAt(time.epochMilliseconds)
 }

@@ -2,9 +2,10 @@
  * Fits the memory of a node that owns its process to its load. A busy node trades memory for speed, a quiet one collects
  * garbage early, and an idle one gives back what its start or a burst of work has left unused.
  */
+import { PerformanceObserver } from 'node:perf_hooks'
 import type { Timer } from '../std/clock.ts'
-import { AllocationMeter, youngGeneration } from '../std/heap/allocation-meter.ts'
 import { HeapGrowth, type HeapAllowance } from '../std/heap/heap-growth.ts'
+import { allocatedBytes, youngCapacityBytes } from '../std/heap/heap-statistics.ts'
 import { IdleRelease } from '../std/heap/idle-release.ts'
 import { onLargeMessage } from '../std/heap/large-messages.ts'
 import { releaseMemory } from '../std/heap/release-memory.ts'
@@ -55,20 +56,21 @@ export function growHeapsUnderLoad({ stops, clock, load }: Pick<NodeBase, 'stops
   // V8 allocates in the old generation at a place in the code whose objects have once survived. A burst of calls makes
   // that decision wrong: dead objects there keep their young parts alive, and each call costs up to a third more CPU.
   setFlagUnlessGiven('allocation-site-pretenuring', false)
-  const meter = new AllocationMeter(() => growth.checkYoungGeneration())
   const growth = new HeapGrowth({
     clock,
     cpuMs: () => load.cpuMs(),
-    takeAllocatedBytes: () => meter.take(),
-    youngBytes: () => youngGeneration().capacityBytes,
+    allocatedBytes,
+    youngBytes: youngCapacityBytes,
     youngBytesMax: isFlagGiven('max-semi-space-size') ? Infinity : youngBytesMax,
     setAllowance,
   })
+  const collections = new PerformanceObserver(() => growth.checkYoungGeneration())
+  collections.observe({ type: 'gc' })
   const unwatch = onLargeMessage(() => growth.expectLoad())
   stops.add('heap growth', () => {
     unwatch()
     growth.stop()
-    meter.stop()
+    collections.disconnect()
   })
 }
 

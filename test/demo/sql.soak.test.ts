@@ -27,6 +27,7 @@ describe('the sql server', () => {
     expect(answer.structured).toEqual({ columns: ['id', 'name'], rows: [[1, 'Desk lamp']], truncated: false })
     expect(await rowsOf('SELECT name FROM products WHERE id = :id', { ':id': 2 })).toEqual([['Floor lamp']])
     expect(answer.text).toMatch(/\n1 row$/)
+    expect(await rowsOf('SELECT 7 / ?, 7 / ?, 1 << 60; -- done', [2, 2.5])).toEqual([[3, 2.8, 2 ** 60]])
     expect(await rowsOf("SELECT x'0aff', NULL")).toEqual([["x'0aff'", null]])
   })
 
@@ -182,18 +183,22 @@ describe('the sql server', () => {
     await expect(demo.client.readResource({ uri: 'sql://tables/nope' })).rejects.toMatchObject({ code: -32002 })
   })
 
-  it('ends when its stdin ends, also in the middle of a statement', async () => {
+  it.each(['stdin ends', 'process is killed'])('ends a running statement when its %s', async (how) => {
     const script = new URL('../../dist/demo/sql.js', import.meta.url).pathname
-    const child = spawn(process.execPath, [script], { stdio: ['pipe', 'pipe', 'inherit'] })
+    const child = spawn(process.execPath, [script], { stdio: 'pipe' })
     const message = (id: number, method: string, params: unknown): string =>
       `${JSON.stringify({ jsonrpc: '2.0', id, method, params })}\n`
     const client = { protocolVersion: '2025-11-25', capabilities: {}, clientInfo: { name: 't', version: '1' } }
     child.stdin.write(message(1, 'initialize', client))
     await once(child.stdout, 'data')
-    child.stdin.write(message(2, 'tools/call', { name: 'query', arguments: { sql: endless } }))
-    child.stdin.write(message(3, 'ping', {}))
+    child.stdin.write(message(2, 'tools/call', { name: 'query', arguments: { sql: 'SELECT 1' } }))
+    child.stdin.write(message(3, 'tools/call', { name: 'query', arguments: { sql: endless } }))
     await once(child.stdout, 'data')
-    child.stdin.end()
-    expect((await once(child, 'exit'))[0]).toBe(0)
+    child.stdin.write(message(4, 'ping', {}))
+    await once(child.stdout, 'data')
+    if (how === 'stdin ends') child.stdin.end()
+    else child.kill('SIGKILL')
+    // The database's process shares stderr, so `close` waits for it too.
+    expect((await once(child, 'close'))[0]).toBe(how === 'stdin ends' ? 0 : null)
   })
 })

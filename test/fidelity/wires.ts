@@ -3,10 +3,10 @@
  * client, they resume streams that have event ids.
  */
 import { spawn } from 'node:child_process'
-import { createInterface } from 'node:readline'
 import { createParser } from 'eventsource-parser'
 import { Agent, request, type Dispatcher } from 'undici'
 import { memberOf } from '../fixtures/json-members.mjs'
+import { linesOf } from '../fixtures/lines.mjs'
 
 export type WireEvents = {
   /** `stream` is a request label, `standalone`, or `wire` on a single-channel transport. */
@@ -209,9 +209,7 @@ export class StdioWire implements Wire {
         resolve()
       })
     })
-    createInterface({ input: this.#child.stdout, crlfDelay: Infinity }).on('line', (line) =>
-      events.message('wire', line),
-    )
+    linesOf(this.#child.stdout).on('line', (line) => events.message('wire', line))
   }
 
   send(text: string): Promise<void> {

@@ -1,12 +1,10 @@
-/** V8's flags are no stable interface, so these tests check their effect under each version of Node.js. */
+/** V8's flags are no stable interface, so these tests check their effect. */
 import { constants, PerformanceObserver } from 'node:perf_hooks'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
 import { growHeapsUnderLoad } from '../../src/node/memory.ts'
-import { AllocationMeter } from '../../src/std/heap/allocation-meter.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
 
-const megabyte = 2 ** 20
 const kept = Array.from({ length: 6000 })
 let written = 0
 
@@ -17,15 +15,6 @@ async function churn(megabytes: number, slots = kept.length) {
     await nextTurn()
   }
 }
-
-it('estimates the short-lived allocations across collections', async () => {
-  await churn(200)
-  const meter = new AllocationMeter()
-  onTestFinished(() => meter.stop())
-  await churn(400, 1)
-  expect(meter.take() / megabyte).toSatisfy((estimate) => estimate > 200 && estimate < 800)
-  expect(meter.take() / megabyte).toBeLessThan(1)
-})
 
 it('takes back the headroom of a burst without waiting for the heap to fill it', async () => {
   let collections = 0

@@ -1,5 +1,5 @@
 /** The data server: SQL over generated purchases, and cleaning of data sets. */
-import initSqlJs, { type ParamsObject, type SqlValue } from 'sql.js'
+import { DatabaseSync, type SQLOutputValue } from 'node:sqlite'
 import { z } from 'zod'
 import { readRows, writeRows } from '../files.ts'
 import { fileTool, serve, tool } from './shared.ts'
@@ -10,25 +10,19 @@ const interests = [
   ['helmet', 'pump', 'saddle', 'lock', 'bell'],
 ]
 
+// ATTACH and VACUUM INTO would reach the machine's files.
+const database = new DatabaseSync(':memory:', { limits: { attach: 0 } })
 // Each customer buys four of the five products of one interest. Some rows are duplicated or incomplete.
-const database = new (await initSqlJs()).Database()
-database.run('CREATE TABLE purchases (customer TEXT, product TEXT, year INTEGER)')
+database.exec('CREATE TABLE purchases (customer TEXT, product TEXT, year INTEGER)')
 for (let customer = 0; customer < 60; customer++)
   for (const product of interests[customer % 3]?.toSpliced(customer % 5, 1) ?? [])
-    database.run('INSERT INTO purchases VALUES (?, ?, 2026)', [`c${customer}`, product])
-database.run(`
+    database.prepare('INSERT INTO purchases VALUES (?, ?, 2026)').run(`c${customer}`, product)
+database.exec(`
   INSERT INTO purchases SELECT customer, iif(rowid % 20, product, NULL), year FROM purchases WHERE rowid % 10 = 0;
   PRAGMA query_only = ON`)
 
-function query(sql: string, params: SqlValue[] = []): { rows: ParamsObject[] } {
-  const statement = database.prepare(sql, params)
-  try {
-    const rows = []
-    while (statement.step()) rows.push(statement.getAsObject())
-    return { rows }
-  } finally {
-    statement.free()
-  }
+function query(sql: string, params: (string | number)[] = []): { rows: Record<string, SQLOutputValue>[] } {
+  return { rows: database.prepare(sql).all(...params) }
 }
 
 await serve('data', [

@@ -5,13 +5,13 @@
  */
 import { spawn } from 'node:child_process'
 import { createServer, type ServerResponse } from 'node:http'
-import { createInterface } from 'node:readline'
+import { onLines } from '../../lib/lines.ts'
 
 const [port, command = '', ...args] = process.argv.slice(2)
 const child = spawn(command, args, { stdio: ['pipe', 'pipe', 'inherit'] })
 const waiting: ServerResponse[] = []
 
-createInterface({ input: child.stdout }).on('line', (line) => {
+onLines(child.stdout, (line) => {
   const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(line) }
   waiting.shift()?.writeHead(200, headers).end(line)
 })

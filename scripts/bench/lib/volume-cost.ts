@@ -12,23 +12,11 @@ import { median, quantile } from '../../lib/table.ts'
 import { untilHealthy } from '../../lib/unreliable-servers.ts'
 import { api } from '../../lib/workflow-api.ts'
 
-/** sql.js works in memory, so `save` writes the changed pages in place, as SQLite itself does. */
 const createDatabase = `
-  const database = new (await (await import('sql.js')).default()).Database()
-  database.run('CREATE TABLE t (data)')
-  database.run('WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10240) INSERT INTO t SELECT randomblob(1000) FROM n')
-  const file = fs.openSync(dir + '/data.db', 'w')
-  let saved = Buffer.alloc(0)
-  globalThis.execute = (sql) => {
-    database.run(sql)
-    const bytes = Buffer.from(database.export().buffer)
-    for (let at = 0; at < bytes.length; at += 4096)
-      if (!bytes.subarray(at, at + 4096).equals(saved.subarray(at, at + 4096))) fs.writeSync(file, bytes, at, 4096, at)
-    fs.fsyncSync(file)
-    saved = bytes
-  }
-  execute('SELECT 1')`
-const insertRow = `execute('INSERT INTO t VALUES (randomblob(100))')`
+  globalThis.database = new (await import('node:sqlite')).DatabaseSync(dir + '/data.db')
+  database.exec('CREATE TABLE t (data)')
+  database.exec('WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10240) INSERT INTO t SELECT randomblob(1000) FROM n')`
+const insertRow = `database.exec('INSERT INTO t VALUES (randomblob(100))')`
 
 const smallWrite = `fs.writeFileSync(dir + '/small', String(Math.random()))`
 const manyFiles = `for (let count = 0; count < 20_000; count++) {

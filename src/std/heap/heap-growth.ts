@@ -15,13 +15,13 @@ import type { Clock, Timer } from '../clock.ts'
 export class HeapGrowth {
   readonly #options: HeapGrowthOptions
   #timer: Timer
-  #last: { readonly atMs: number; readonly cpuMs: number }
+  #last: { readonly atMs: number; readonly cpuMs: number; readonly bytes: number }
   #generousUntilMs = -Infinity
   #allowance: HeapAllowance = { isOldGenerous: false, isYoungGrowing: false }
 
   constructor(options: HeapGrowthOptions) {
     this.#options = options
-    this.#last = { atMs: options.clock.monotonic(), cpuMs: options.cpuMs() }
+    this.#last = { atMs: options.clock.monotonic(), cpuMs: options.cpuMs(), bytes: options.allocatedBytes() }
     options.setAllowance(this.#allowance)
     this.#timer = options.clock.after(sampleMs, () => this.#sample())
   }
@@ -71,12 +71,12 @@ export class HeapGrowth {
    * little of it on a saturated machine. Allocations cover only the main thread, but do not depend on the machine.
    */
   #measureLoad(): boolean {
-    const { clock, cpuMs, takeAllocatedBytes } = this.#options
+    const { clock, cpuMs, allocatedBytes } = this.#options
     const before = this.#last
-    this.#last = { atMs: clock.monotonic(), cpuMs: cpuMs() }
+    this.#last = { atMs: clock.monotonic(), cpuMs: cpuMs(), bytes: allocatedBytes() }
     const elapsedMs = this.#last.atMs - before.atMs
-    const allocatedBytes = takeAllocatedBytes()
-    return allocatedBytes > elapsedMs * busyBytesPerMs || this.#last.cpuMs - before.cpuMs > elapsedMs * busyCoreShare
+    const bytes = this.#last.bytes - before.bytes
+    return bytes > elapsedMs * busyBytesPerMs || this.#last.cpuMs - before.cpuMs > elapsedMs * busyCoreShare
   }
 }
 
@@ -86,8 +86,8 @@ export type HeapGrowthOptions = {
   readonly clock: Clock
   /** The CPU time of the process so far. */
   readonly cpuMs: () => number
-  /** The bytes that the main thread has allocated since the last call. */
-  readonly takeAllocatedBytes: () => number
+  /** The bytes that the main thread has allocated so far. */
+  readonly allocatedBytes: () => number
   /** The capacity of the main thread's young generation. It takes twice that in memory. */
   readonly youngBytes: () => number
   readonly youngBytesMax: number
@@ -97,5 +97,5 @@ export type HeapGrowthOptions = {
 const sampleMs = 1000
 /** Light work takes about a third of each of these. */
 const busyCoreShare = 0.3
-const busyBytesPerMs = 20_000
+const busyBytesPerMs = 40_000
 const pauseMsMax = 10_000

@@ -30,7 +30,7 @@ describe('the package that is packed from an unbuilt clone', () => {
     expect(dependencies).toEqual(
       expect.arrayContaining(['@modelcontextprotocol/sdk', 'ws', 'msgpackr', 'level', 'zod', 'pino']),
     )
-    expect(dependencies).not.toContain('sql.js')
+    expect(dependencies).not.toContain('undici')
     const { components } = JSON.parse(read('dist/sbom.cdx.json'))
     const { version } = JSON.parse(readFileSync(path.join(repositoryRoot, 'node_modules/yaml/package.json'), 'utf8'))
     expect(components).toContainEqual(expect.objectContaining({ name: 'yaml', purl: `pkg:npm/yaml@${version}` }))

@@ -7,26 +7,26 @@ import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 const small = { isOldGenerous: false, isYoungGrowing: false }
 const growing = { isOldGenerous: true, isYoungGrowing: true }
 const paused = { isOldGenerous: true, isYoungGrowing: false }
-const light = { cores: 0.1, megabytes: 10 }
+const light = { cores: 0.1, megabytes: 20 }
 
 function watched() {
   const clock = new ManualClock()
   const rooms = []
   let cpuMs = 5000
-  let allocatedBytes = 0
+  let allocatedBytes = 5e8
   const young = { bytes: 1 }
   const growth = new HeapGrowth({
     clock,
     cpuMs: () => cpuMs,
-    takeAllocatedBytes: () => allocatedBytes,
+    allocatedBytes: () => allocatedBytes,
     youngBytes: () => young.bytes,
     youngBytesMax: 8,
     setAllowance: (room) => void rooms.push(room),
   })
   const work = (seconds: number, { cores, megabytes }) => {
-    allocatedBytes = megabytes * 1e6
     for (let second = 0; second < seconds; second += 1) {
       cpuMs += cores * 1000
+      allocatedBytes += megabytes * 1e6
       clock.advance(1000)
     }
   }
@@ -41,7 +41,7 @@ it('keeps heaps small during light work', () => {
 
 it.each([
   ['another thread is busy', { cores: 0.6, megabytes: 0.5 }],
-  ['a saturated machine leaves the process little CPU time', { cores: 0.15, megabytes: 30 }],
+  ['a saturated machine leaves the process little CPU time', { cores: 0.15, megabytes: 50 }],
 ])('lets heaps grow after one second in which %s', (_, load) => {
   const { rooms, work } = watched()
   work(1, load)

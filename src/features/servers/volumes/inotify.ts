@@ -73,6 +73,7 @@ export class Inotify {
     this.#process = spawnIsolated('perl', args, { cwd: '/', env, stdio: ['pipe', 'pipe', 'ignore'] })
     const { stdin, stdout } = this.#process.on('error', () => this.#close()).on('exit', () => this.#close())
     stdin?.on('error', () => this.#close())
+    // Replies are only digits and hex, so no file name can end a line.
     if (stdout) createInterface({ input: stdout }).on('line', (line) => this.#waiting.shift()?.(line))
   }
 

@@ -161,8 +161,7 @@ export class Draft {
 
   update(ref: TaskRef, changes: Partial<Task>): void {
     const before = this.get(ref.key)
-    // Adding properties after a spread is several times slower on Node 20.
-    const after = Object.assign({}, before, changes)
+    const after = { ...before, ...changes }
     this.#count(ref, before, -1)
     this.#count(ref, after, 1)
     this.tasks.set(ref.key, after)

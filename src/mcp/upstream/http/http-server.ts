@@ -139,7 +139,6 @@ export class HttpServer {
         method,
         body,
         headers: {
-          // A leading spread would give every request a new hidden class in Node 20.
           accept,
           ...this.#headers,
           ...(call && callerHeaders(this.#options.server, call.context?.principal, call.forwardedHeaders)),
