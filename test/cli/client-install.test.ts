@@ -149,7 +149,7 @@ describe('the rest of the file', () => {
     expect(read(cursor)).not.toMatch(before.includes('\r') ? /[^\r]\n/ : /\r/)
   })
 
-  it('keeps strict JSON strict, whatever it holds', () => {
+  it('keeps strict JSON strict, whatever it holds', async () => {
     const object = fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 2 }))
     const property = fc.property(object, object, fc.nat(4), (rest, servers, indent) => {
       const before = JSON.stringify({ ...rest, servers }, null, indent)
@@ -158,7 +158,7 @@ describe('the rest of the file', () => {
       expected.servers.quorate = { url: 'u' }
       expect(JSON.parse(after)).toEqual(expected)
     })
-    fc.assert(property, { seed: 1 })
+    await fc.assert(property, { seed: 1 })
   })
 
   it('replaces a different entry only with --force', async () => {
@@ -255,7 +255,7 @@ describe('an existing entry', () => {
     expect(read(cursor)).toContain('// for now\n')
   })
 
-  it('is changed into any other entry, in either format', () => {
+  it('is changed into any other entry, in either format', async () => {
     const value = fc.oneof(fc.string(), fc.array(fc.string()), fc.dictionary(fc.constantFrom('a', 'b'), fc.string()))
     const entry = fc.dictionary(fc.constantFrom('url', 'env', 'args', 'x y'), value, { minKeys: 1 })
     const property = fc.property(entry, entry, fc.nat(2), (old, next, indent) => {
@@ -264,7 +264,7 @@ describe('an existing entry', () => {
       expect(JSON.parse(jsonFile.withEntry(JSON.stringify(before, null, indent), edit))).toEqual(after)
       expect(parseToml(tomlFile.withEntry(stringifyToml(before), edit))).toEqual(after)
     })
-    fc.assert(property, { numRuns: 300 })
+    await fc.assert(property, { numRuns: 300 })
   })
 
   it('stays in the layout and the file that opencode already uses', async () => {

@@ -64,9 +64,9 @@ it.each(['yaml', 'json'])('rejects deeply nested %s', (format) => {
   expect(parseDocument('['.repeat(10_000) + ']'.repeat(10_000), { format }).problems).toHaveLength(1)
 })
 
-it('agrees with JSON.parse', () => {
+it('agrees with JSON.parse', async () => {
   const texts = fc.json({ maxDepth: 5 }).filter((text) => !text.includes('__proto__'))
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (text) => {
       expect(parseDocument(text, { format: 'json' }).value).toEqual(JSON.parse(text))
     }),

@@ -30,14 +30,14 @@ describe('forms', () => {
     expect(() => valueOf(fields, { '["tags"]': 'a, b' })).toThrow('"tags" is not valid JSON')
   })
 
-  it('accepts recursive and malformed schemas', () => {
+  it('accepts recursive and malformed schemas', async () => {
     expect(fieldsOf({ $ref: '#' })).toEqual([])
     expect(fieldsOf({ properties: { next: { $ref: '#' } } })[0].fields[0].fields[0].kind).toBe('json')
     const schemas = fc.dictionary(
       fc.constantFrom('type', 'enum', '$ref', 'anyOf', 'properties', 'required'),
       fc.jsonValue(),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(schemas, (a) => fieldsOf({ properties: { a } }).length === 1),
       { seed: 1 },
     )

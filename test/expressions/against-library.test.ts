@@ -48,25 +48,28 @@ const around = (value) => fc.oneof(scalar, mapOf(value), mapOf(value), fc.array(
 /** The library reads `int("")` as 0, takes a list or map as a key, and checks no types within `has()`. */
 const refusedOnPurpose = /the text is empty|a key must be .* but is a (?:list|map)|has\(.*(?:Cannot index|List index)/
 
-it.each(['V', 'B', 'O', 'I', 'S', 'L'])('agrees with the unpatched library on expressions of the rule %s', (name) => {
-  const variables = fc.record({ x: mapOf(around(around(scalar))), y: around(scalar) })
-  fc.assert(
-    fc.property(rules[name], variables, (source, given) => {
-      let expected
-      try {
-        expected = toJson(library.evaluate(source, given), new CostBudget())
-      } catch {
-        fc.pre(false)
-      }
-      let actual
-      try {
-        actual = compileExpression(source).evaluate(given)
-      } catch (error) {
-        fc.pre(!refusedOnPurpose.test(error.message))
-        throw error
-      }
-      expect(actual).toEqual(expected)
-    }),
-    { seed: 8, numRuns: bySuite(200, 20_000) },
-  )
-})
+it.each(['V', 'B', 'O', 'I', 'S', 'L'])(
+  'agrees with the unpatched library on expressions of the rule %s',
+  async (name) => {
+    const variables = fc.record({ x: mapOf(around(around(scalar))), y: around(scalar) })
+    await fc.assert(
+      fc.property(rules[name], variables, (source, given) => {
+        let expected
+        try {
+          expected = toJson(library.evaluate(source, given), new CostBudget())
+        } catch {
+          fc.pre(false)
+        }
+        let actual
+        try {
+          actual = compileExpression(source).evaluate(given)
+        } catch (error) {
+          fc.pre(!refusedOnPurpose.test(error.message))
+          throw error
+        }
+        expect(actual).toEqual(expected)
+      }),
+      { seed: 8, numRuns: bySuite(200, 20_000) },
+    )
+  },
+)

@@ -74,10 +74,10 @@ describe('properties of expressions', () => {
   const text = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 12 })
   const json = fc.jsonValue({ maxDepth: 3 }).map((value) => JSON.parse(JSON.stringify(value)))
 
-  it('searches as JavaScript does', () => {
+  it('searches as JavaScript does', async () => {
     const source = '[a.contains(b), a.indexOf(b), a.lastIndexOf(b), a.indexOf(b, n), a.lastIndexOf(b, n), a.split(b)]'
     const expression = compileExpression(source)
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, fc.nat(13), (a, long, n) => {
         const b = long.slice(0, 4)
         const expected = [
@@ -94,9 +94,9 @@ describe('properties of expressions', () => {
     )
   })
 
-  it('keeps any JSON value through text, and compares it by content', () => {
+  it('keeps any JSON value through text, and compares it by content', async () => {
     const expression = compileExpression('[toJson(fromJson(toJson(a))), [a] == [b], size([a, b, a].distinct())]')
-    fc.assert(
+    await fc.assert(
       fc.property(json, json, fc.boolean(), (a, other, isCopy) => {
         const b = isCopy ? structuredClone(a) : other
         const isSame = sameValue(a, b) && JSON.stringify(a).length === JSON.stringify(b).length
@@ -107,10 +107,10 @@ describe('properties of expressions', () => {
     )
   })
 
-  it('reads any time in any offset', () => {
+  it('reads any time in any offset', async () => {
     const expression = compileExpression('[timestamp(text), timestamp(text).getHours(zone)]')
     const date = fc.date({ min: new Date('0002-01-01'), max: new Date('9998-01-01'), noInvalidDate: true })
-    fc.assert(
+    await fc.assert(
       fc.property(date, fc.integer({ min: -12, max: 14 }), (time, hours) => {
         const zone = `${hours < 0 ? '-' : '+'}${String(Math.abs(hours)).padStart(2, '0')}:00`
         const local = new Date(time.getTime() + hours * 3_600_000)
@@ -121,12 +121,12 @@ describe('properties of expressions', () => {
     )
   })
 
-  it('gives JSON or a ValueError for any call, at the same cost each time', () => {
+  it('gives JSON or a ValueError for any call, at the same cost each time', async () => {
     const operand = fc.constantFrom(
       ...'a b 1 -1 2.5 "1s" [a,b] {"k":a} b"x" timestamp(1) duration("1s") a.?k'.split(' '),
     )
     const call = fc.tuple(fc.constantFrom(...overloads), fc.array(operand, { minLength: 9, maxLength: 9 }))
-    fc.assert(
+    await fc.assert(
       fc.property(call, json, json, ([{ name, receiver, parameters }, [first, ...rest]], a, b) => {
         const target = ['math', 'lists', 'base64', 'regex'].includes(receiver) ? receiver : `dyn(${first})`
         const operands = rest.slice(0, parameters.length).map((each) => `dyn(${each})`)

@@ -5,12 +5,12 @@ import { CostBudget } from '../../src/expressions/budget.ts'
 import { readRows } from '../../src/expressions/functions/csv-rows.ts'
 import { bySuite } from '../suite.ts'
 
-it('splits CSV as csv-parse does', () => {
+it('splits CSV as csv-parse does', async () => {
   const texts = fc.string({
     unit: fc.constantFrom('a', 'é', ',', ',', '"', '""', '"b,\n"', ' ', '\n', '\r'),
     maxLength: 12,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (text) => {
       const options = { record_delimiter: ['\r\n', '\n', '\r'], relax_column_count: true }
       let expected

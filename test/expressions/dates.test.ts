@@ -117,7 +117,7 @@ it.each([
   expect(() => evaluate(source)).toThrow(message)
 })
 
-it('parses what formatTime() writes', () => {
+it('parses what formatTime() writes', async () => {
   const expression = compileExpression('parseTime(formatTime(time, pattern, zone), pattern)')
   const given = fc.record({
     time: fc
@@ -131,7 +131,7 @@ it('parses what formatTime() writes', () => {
     ),
     zone: fc.constantFrom('UTC', 'Europe/Oslo', 'America/St_Johns', 'Australia/Lord_Howe'),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(given, (each) => expression.evaluate(each) === each.time),
     { seed: 8, numRuns: 300 },
   )

@@ -64,7 +64,7 @@ describe('schema validation', () => {
     expect(rows[0]).toEqual({ id: 0, name: 'n0' })
   })
 
-  it('decides as the unmetered validator does', () => {
+  it('decides as the unmetered validator does', async () => {
     const key = fc.constantFrom('a', 'const', 'properties', 'enum')
     const { value, schema } = fc.letrec((tie) => ({
       value: fc.oneof(
@@ -83,7 +83,7 @@ describe('schema validation', () => {
       ),
     }))
     const reference = new Ajv2020({ strict: false, meta: false, validateSchema: false })
-    fc.assert(
+    await fc.assert(
       fc.property(schema, fc.array(value, { minLength: 10, maxLength: 10 }), (generated, values) => {
         const plain = JSON.parse(JSON.stringify(generated))
         const [expected, actual] = [reference.compile(plain), compileSchema(plain, 'inputs')]

@@ -71,9 +71,9 @@ it.each([
   for (const redact of [redactText, redactSetting]) expect(redact(text)).toBe(expected.replace('#', '[redacted]'))
 })
 
-it("decodes a URL's password as the releases did that named sandbox homes after it", () => {
+it("decodes a URL's password as the releases did that named sandbox homes after it", async () => {
   const passwords = fc.string({ unit: fc.constantFrom('%', '%%', '4', 'e9', 'z', 'é', '€'), minLength: 1 })
-  fc.assert(
+  await fc.assert(
     fc.property(passwords, (password) => {
       const found = secretsInCommand([`db://app:${password}@db/shop`], [])
       expect(found).toContainEqual({ place: 'args', value: unescape(password) })

@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { pageOf } from '../../src/operations/paging.ts'
 
-it('pages through every item once, even when the item at the cursor is deleted', () => {
+it('pages through every item once, even when the item at the cursor is deleted', async () => {
   const property = fc.property(
     fc.uniqueArray(fc.string()),
     fc.integer({ min: 1, max: 4 }),
@@ -20,5 +20,5 @@ it('pages through every item once, even when the item at the cursor is deleted',
       expect(descending ? seen.toReversed() : seen).toEqual(all.toSorted())
     },
   )
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })

@@ -345,8 +345,8 @@ describe('the sessions of a cluster', () => {
     }
   })
 
-  it('match a reference model for any log, and their ends are reported', () => {
-    fc.assert(
+  it('match a reference model for any log, and their ends are reported', async () => {
+    await fc.assert(
       fc.property(anyLog(100), (log) => {
         const state = new Fed()
         let open = new Map<SessionId, { usedAt: number; idleMs: number }>()

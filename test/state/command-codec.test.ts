@@ -20,8 +20,8 @@ const set = (key: string, value = '1'): Envelope =>
   bare({ kind: 'kv-set', key, value: asJsonText(value), expect: null })
 
 describe('the command codec', () => {
-  it('round-trips every command', () => {
-    fc.assert(
+  it('round-trips every command', async () => {
+    await fc.assert(
       fc.property(anyEnvelope, (command) => {
         expect(decodeCommand(encodeCommand(command))).toEqual(command)
       }),
@@ -272,12 +272,12 @@ describe('the command codec', () => {
     expect(decodeCommand(pack(subscribe))).toMatchObject({ command: { kind: 'session-subscribe', server: 'files' } })
   })
 
-  it('never throws on random, truncated or mutated bytes', () => {
+  it('never throws on random, truncated or mutated bytes', async () => {
     const decode = (bytes: Uint8Array): void => {
       expect(typeof decodeCommand(bytes)).toBe('object')
     }
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), decode), { numRuns: bySuite(500, 2000) })
-    fc.assert(
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), decode), { numRuns: bySuite(500, 2000) })
+    await fc.assert(
       fc.property(anyEnvelope, fc.nat(), fc.nat({ max: 255 }), (command, place, byte) => {
         const bytes = encodeCommand(command)
         decode(bytes.subarray(0, place % bytes.length))

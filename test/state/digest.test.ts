@@ -67,8 +67,8 @@ function checked(indexes: number): ClusterState {
 }
 
 describe('the state digest', () => {
-  it('equals a full rehash after any entries, however often it is read', () => {
-    fc.assert(
+  it('equals a full rehash after any entries, however often it is read', async () => {
+    await fc.assert(
       fc.property(anyLog(100), fc.func(fc.boolean()), (log, isRead) => {
         const state = stateAt(4060)
         let time = 0

@@ -18,8 +18,8 @@ const seed = seedOr(1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? 20_000)
 
 const packr = new Packr({ useRecords: false, moreTypes: false })
-const samples = fc.sample(anyEnvelope, { seed, numRuns: 200 }).map((envelope) => encodeCommand(envelope))
-const snapshots = fc.sample(anyLog(40), { seed, numRuns: 40 }).map((log) => bytesOf(stateOf(log).capture()))
+const samples = (await fc.sample(anyEnvelope, { seed, numRuns: 200 })).map((envelope) => encodeCommand(envelope))
+const snapshots = (await fc.sample(anyLog(40), { seed, numRuns: 40 })).map((log) => bytesOf(stateOf(log).capture()))
 
 function stateOf(log: readonly { envelope: Envelope | null; laterMs: number }[]): ClusterState {
   const state = new ClusterState()
@@ -83,8 +83,8 @@ describe('fuzzed commands', () => {
     expect(read / rounds).toBeLessThan(0.9)
   })
 
-  it('are reported as malformed without affecting later decoding', () => {
-    fc.assert(
+  it('are reported as malformed without affecting later decoding', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), anyEnvelope, (bytes, envelope) => {
         const found = decodeCommand(bytes)
         if ('malformed' in found) expectSentence(found, bytes)
@@ -120,7 +120,7 @@ describe('fuzzed snapshots', () => {
     }
   })
 
-  it('decode only to valid, unique records, whatever their blocks hold', () => {
+  it('decode only to valid, unique records, whatever their blocks hold', async () => {
     const value = fc.letrec((tie) => ({
       any: fc.oneof(
         { maxDepth: 3 },
@@ -163,7 +163,7 @@ describe('fuzzed snapshots', () => {
       { maxLength: 4 },
     )
     const sums = fc.constantFrom<[number, number]>([0, 0], [1, 2])
-    fc.assert(
+    await fc.assert(
       fc.property(blocks, fc.array(fc.nat({ max: 3 }), { maxLength: 8 }), sums, (parts, counts, sum) => {
         const bytes = blocksOf([
           [0, 5, 9, 9],

@@ -87,9 +87,9 @@ describe('a write with an idempotency key', () => {
     expect(oldest?.key).toBe('k1')
   })
 
-  it('is applied exactly once in any interleaving of retries with other writes', () => {
+  it('is applied exactly once in any interleaving of retries with other writes', async () => {
     const write = fc.record({ id: fc.nat({ max: 5 }), other: fc.boolean() })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(write, { maxLength: 80 }), (writes) => {
         const state = new Fed()
         const answers = new Map<number, CommandResult>()

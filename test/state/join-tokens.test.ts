@@ -166,14 +166,14 @@ describe('a join token', () => {
     expect(held).toEqual(before)
   })
 
-  it('never admits too many nodes, for any entries and with or without snapshots', () => {
+  it('never admits too many nodes, for any entries and with or without snapshots', async () => {
     const step = fc.record({
       kind: fc.constantFrom('make', 'use', 'revoke', 'restore'),
       n: fc.nat({ max: 2 }),
       node: fc.constantFrom(n1, n2, n3),
       laterMs: fc.constantFrom(0, 1, 20_000, 60_000, joinTokenKnownForMs),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         let [state, whole] = [new Fed(), new Fed()]
         const letIn = new Map<string, Set<NodeId>>()

@@ -51,8 +51,8 @@ function filled(keys: number): ClusterState {
 }
 
 describe('a state snapshot', () => {
-  it('plus the later entries equals the full log, wherever it was taken', () => {
-    fc.assert(
+  it('plus the later entries equals the full log, wherever it was taken', async () => {
+    await fc.assert(
       fc.property(anyLog(), fc.nat(), (log, place) => {
         const takenAt = log.length === 0 ? 0 : place % (log.length + 1)
         const [whole, before, after] = [new ClusterState(), new ClusterState(), new ClusterState()]
@@ -127,9 +127,9 @@ describe('a state snapshot', () => {
     expect(decodeSnapshot(new Uint8Array([...bytes, 0]))).toHaveProperty('malformed')
   })
 
-  it('never makes the decoder throw', () => {
+  it('never makes the decoder throw', async () => {
     const bytes = bytesOf(filled(4).capture())
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(), fc.nat({ max: 255 }), (place, byte) => {
         const changed = new Uint8Array(bytes)
         changed[place % bytes.length] = byte
@@ -137,7 +137,7 @@ describe('a state snapshot', () => {
       }),
       { numRuns: bySuite(500, 2000) },
     )
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), (random) => 'malformed' in decodeSnapshot(random)))
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), (random) => 'malformed' in decodeSnapshot(random)))
   })
 
   it('in a later format is refused with an explanation', () => {

@@ -177,7 +177,7 @@ describe('the key-value store', () => {
     expect(state.kvList({ prefix: 'a/', after: 'A', limit: 1 })).toMatchObject({ entries: [{ key: 'a/1' }] })
   })
 
-  it('lists like a sorted copy after any writes and reads', () => {
+  it('lists like a sorted copy after any writes and reads', async () => {
     const keys = fc.constantFrom('a', 'b', 'ab', 'abc', '\u{1F600}', '\uFF21', 'é')
     const step = fc.record({ key: keys, deletes: fc.boolean(), reads: fc.boolean() })
     const question = fc.record({
@@ -185,7 +185,7 @@ describe('the key-value store', () => {
       after: fc.option(keys),
       limit: fc.integer({ min: 1, max: 4 }),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), question, (steps, asked) => {
         const state = makeState()
         const model = new Set<string>()
@@ -222,9 +222,9 @@ describe('the key-value store', () => {
     expect(state.kvBytes).toBe(0)
   })
 
-  it('compares keys as Buffer.compare does', () => {
+  it('compares keys as Buffer.compare does', async () => {
     const text = fc.string({ unit: 'binary' })
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, (a, b) => {
         expect(Math.sign(compareBytewise(a, b))).toBe(Buffer.compare(Buffer.from(a), Buffer.from(b)))
       }),
@@ -384,8 +384,8 @@ describe('the directory and the replicas', () => {
 })
 
 describe('the state', () => {
-  it('is equal on two nodes that applied the same entries, decoded or not, and read at different times', () => {
-    fc.assert(
+  it('is equal on two nodes that applied the same entries, decoded or not, and read at different times', async () => {
+    await fc.assert(
       fc.property(anyLog(), (log) => {
         const [direct, decoded] = [makeState(), makeState()]
         let time = 0

@@ -5,13 +5,13 @@ import { collectGarbage } from '../collect-garbage.ts'
 import { waitFor } from '../wait.ts'
 
 describe('ChurningMap', () => {
-  it('behaves like a Map for any operations', () => {
+  it('behaves like a Map for any operations', async () => {
     const change = fc.record({
       kind: fc.constantFrom('set', 'set', 'delete', 'clear'),
       key: fc.nat(8),
       value: fc.nat(),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 60 }), (changes) => {
         const [churning, plain] = [new ChurningMap<number, number>(), new Map<number, number>()]
         for (const { kind, key, value } of changes) {

@@ -126,7 +126,7 @@ describe('damaged input', { timeout: 600_000 }, () => {
   })
 })
 
-it('reads any value back from YAML and JSON', () => {
+it('reads any value back from YAML and JSON', async () => {
   const text = fc.string().filter((each) => each !== '__proto__')
   const { value } = fc.letrec((tie) => ({
     value: fc.oneof(
@@ -138,7 +138,7 @@ it('reads any value back from YAML and JSON', () => {
       fc.dictionary(text, tie('value')),
     ),
   }))
-  fc.assert(
+  await fc.assert(
     fc.property(value, (inner) => {
       for (const written of [toYaml({ inner }, { defaultStringType: 'QUOTE_DOUBLE' }), JSON.stringify({ inner })])
         expect(parseDocument(written)).toMatchObject({ value: { inner }, problems: [] })

@@ -24,8 +24,8 @@ describe('seeded random numbers', () => {
 })
 
 describe('backoff', () => {
-  it('keeps each delay within its limits, raises its ceiling, and restarts after a reset', () => {
-    fc.assert(
+  it('keeps each delay within its limits, raises its ceiling, and restarts after a reset', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffffffff }), fc.integer({ min: 0, max: 40 }), (seed, waits) => {
         const backoff = new Backoff({ minMs: 50, maxMs: 3000 }, new Random(seed))
         for (let n = 0; n < waits; n += 1) {

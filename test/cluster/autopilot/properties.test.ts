@@ -152,8 +152,8 @@ function follow(world: World): void {
 }
 
 describe('for any cluster history, autopilot', () => {
-  it('changes one member at a time, keeps a stable majority, and ends with an odd voter count', () => {
-    fc.assert(
+  it('changes one member at a time, keeps a stable majority, and ends with an odd voter count', async () => {
+    await fc.assert(
       fc.property(start, fc.array(step, { maxLength: 40 }), (of, steps) => {
         const world = new World(of)
         world.observe()
@@ -180,8 +180,8 @@ describe('for any cluster history, autopilot', () => {
     )
   })
 
-  it('reaches its target once the live nodes are healthy, and replaces dead voters when it can', () => {
-    fc.assert(
+  it('reaches its target once the live nodes are healthy, and replaces dead voters when it can', async () => {
+    await fc.assert(
       fc.property(start, fc.array(fc.nat(), { maxLength: 4 }), (of, dead) => {
         const world = new World(of)
         const chosen = new Set(dead.map((at) => world.members[1 + (at % Math.max(1, world.members.length - 1))] ?? '1'))

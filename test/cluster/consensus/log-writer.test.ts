@@ -71,7 +71,7 @@ function persistOf(seq: number, { entries, commit }: { entries: readonly Entry[]
 describe('mergePersists', () => {
   it('has the same effect as the batches in sequence', async () => {
     await fc.assert(
-      fc.asyncProperty(persistsOf, async (persists) => {
+      fc.property(persistsOf, async (persists) => {
         const inTurn = await diskAfter(persists.map((persist) => ({ ...persist, sync: persist.mustSync })))
         expect(await diskAfter([mergePersists(persists)])).toEqual(inTurn)
       }),

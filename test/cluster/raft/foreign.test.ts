@@ -65,9 +65,9 @@ const ids = ['n1', 'n2', 'n3', 'n9'] as NodeId[]
 const head = fc.record({ from: fc.constantFrom(...ids), to: fc.constantFrom(...ids), term: count })
 
 describe('untrusted input', () => {
-  it('never makes a node throw or corrupts its state, in any role', () => {
+  it('never makes a node throw or corrupts its state, in any role', async () => {
     const messages = fc.array(fc.tuple(head, body), { minLength: 1, maxLength: 30 })
-    fc.assert(
+    await fc.assert(
       fc.property(messages, fc.constantFrom('follower', 'candidate', 'leader'), (parts, role) => {
         const lab = new Lab({ size: 3, limits: { appendBytesMax: 100 } }).startAll()
         if (role === 'leader') lab.elect('n1')

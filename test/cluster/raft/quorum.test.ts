@@ -23,8 +23,8 @@ function isQuorum(configuration: Configuration, has: (id: NodeId) => boolean): b
 }
 
 describe('quorums', () => {
-  it('the quorum index is the highest that a quorum has reached', () => {
-    fc.assert(
+  it('the quorum index is the highest that a quorum has reached', async () => {
+    await fc.assert(
       fc.property(configurations, fc.array(fc.nat(12), { minLength: 9, maxLength: 9 }), (configuration, matches) => {
         const matchOf = (id: NodeId): number => matches[ids.indexOf(id)] ?? 0
         const index = quorumIndex(configuration, matchOf)
@@ -34,9 +34,9 @@ describe('quorums', () => {
     )
   })
 
-  it('a vote is won with a quorum, lost when none is possible, and open otherwise', () => {
+  it('a vote is won with a quorum, lost when none is possible, and open otherwise', async () => {
     const answers = fc.array(fc.constantFrom(true, false, undefined), { minLength: 9, maxLength: 9 })
-    fc.assert(
+    await fc.assert(
       fc.property(configurations, answers, (configuration, answers) => {
         const votes = new Map<NodeId, boolean>()
         for (const [at, id] of ids.entries()) {

@@ -43,10 +43,10 @@ describe('the pattern of a watch', () => {
     expect(others.filter(matches)).toEqual([])
   })
 
-  it('matches like the equivalent regular expression on any text', () => {
+  it('matches like the equivalent regular expression on any text', async () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 12 })
     const pattern = fc.string({ unit: fc.constantFrom('a', 'b', '*'), maxLength: 8 })
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, text, (pattern, key) => {
         const expression = new RegExp(`^${pattern.replaceAll('*', '.*')}$`, 's')
         expect(wildcardMatcher(pattern)(key)).toBe(expression.test(key))
@@ -166,7 +166,7 @@ describe('a watch of keys', () => {
   it('misses and repeats nothing, for any resume point and any batching of changes', async () => {
     const step = fc.record({ keys: fc.array(fc.constantFrom('a', 'b', null), { maxLength: 4 }), resume: fc.boolean() })
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 30 }), async (steps) => {
         const watches = new KvWatches()
         const expected: number[] = []
         const told: number[] = []

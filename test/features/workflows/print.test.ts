@@ -27,8 +27,8 @@ const text = fc.oneof(awkward, fc.string(), fc.string({ unit: fc.constantFrom(' 
 const pasted = fc.constantFrom('“a”', '\u00A0a', '– a', '\uFEFF', 'a\u2028b', 'a\n\u00A0b')
 const scalar = fc.oneof(text, pasted, fc.integer(), fc.boolean(), fc.constantFrom(null, 0.5, 1e-9))
 
-it('prints YAML that reads back as the same definition', () => {
-  fc.assert(
+it('prints YAML that reads back as the same definition', async () => {
+  await fc.assert(
     fc.property(fc.dictionary(text, fc.oneof(scalar, fc.array(scalar), fc.dictionary(text, scalar))), (values) => {
       const definition = { name: 'w', steps: { a: { tool: 't', arguments: values } } }
       const { value, problems } = parseDocument(printDefinition(definition))

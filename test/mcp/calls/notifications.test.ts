@@ -418,7 +418,7 @@ describe('the notification router', () => {
     const ids = ['a', 'b', 'c']
     const id = (at: number): string => ids[at] ?? 'a'
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 40 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 40 }), async (steps) => {
         const nodes = new Nodes(...ids)
         const has = new Map(ids.map((each) => [each, [] as string[]]))
         let sent = 0

@@ -392,7 +392,7 @@ describe('any sequence of events, disconnects and resumes', () => {
 
   it('delivers every event exactly once, in order, and then the outcome', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 40 }), fc.nat(40), fc.boolean(), async (steps, endAt, isKept) => {
+      fc.property(fc.array(step, { maxLength: 40 }), fc.nat(40), fc.boolean(), async (steps, endAt, isKept) => {
         const { start, resume, work, clock, resumableCalls } = node()
         const first = start({ origin: { ...origin, isKept } })
         let client = first

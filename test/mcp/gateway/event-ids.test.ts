@@ -48,16 +48,16 @@ const feedEvent = fc.record({
 })
 
 describe('an event id', () => {
-  it('of a call round-trips, with the request id byte for byte', () => {
-    fc.assert(
+  it('of a call round-trips, with the request id byte for byte', async () => {
+    await fc.assert(
       fc.property(callEvent, (id) => {
         expect(readEventId(printCallEventId(id))).toEqual({ kind: 'call', ...id })
       }),
     )
   })
 
-  it('of a notification stream round-trips', () => {
-    fc.assert(
+  it('of a notification stream round-trips', async () => {
+    await fc.assert(
       fc.property(feedEvent, (id) => {
         const read = readEventId(printFeedEventId(id))
         expect(read).toEqual({ kind: 'feed', ...id })
@@ -66,16 +66,16 @@ describe('an event id', () => {
     )
   })
 
-  it('is visible ASCII and fits in a header', () => {
-    fc.assert(
+  it('is visible ASCII and fits in a header', async () => {
+    await fc.assert(
       fc.property(fc.oneof(callEvent.map(printCallEventId), feedEvent.map(printFeedEventId)), (text) => {
         expect(text).toMatch(/^[!-~]{1,8192}$/)
       }),
     )
   })
 
-  it('that is damaged never makes the parser throw', () => {
-    fc.assert(
+  it('that is damaged never makes the parser throw', async () => {
+    await fc.assert(
       fc.property(callEvent.map(printCallEventId), fc.nat(), fc.string({ maxLength: 3 }), (text, at, change) => {
         const damaged = text.slice(0, at % text.length) + change + text.slice((at % text.length) + 1)
         const read = readEventId(damaged)

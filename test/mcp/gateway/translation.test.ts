@@ -88,8 +88,8 @@ describe('task ids sent to the server', () => {
 })
 
 describe('translation', () => {
-  it('leaves text without task ids unchanged', () => {
-    fc.assert(
+  it('leaves text without task ids unchanged', async () => {
+    await fc.assert(
       fc.property(fc.json(), (json) => {
         fc.pre(!json.includes('taskId'))
         for (const kind of ['plain', 'task', 'task-made', 'task-list'] as const)
@@ -99,8 +99,8 @@ describe('translation', () => {
     )
   })
 
-  it('round-trips any task id', () => {
-    fc.assert(
+  it('round-trips any task id', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (own) => {
         const shown = JSON.parse(resultToClient(files, 'task', toJsonText({ taskId: own }))) as { taskId: string }
         expect(splitTaskId(shown.taskId)).toEqual({ server: 'files', own })

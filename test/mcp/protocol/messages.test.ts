@@ -31,8 +31,8 @@ it.each([
   expect(readServerMessages(text)).toMatchObject([message])
 })
 
-it('finds the top-level id of an oversized message, however it is chunked', () => {
-  fc.assert(
+it('finds the top-level id of an oversized message, however it is chunked', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), fc.string(), fc.integer({ min: 1, max: 50 }), (value, text, size) => {
       const bytes = Buffer.from(
         JSON.stringify({ jsonrpc: '2.0', note: text.repeat(200), result: { id: 1, value }, id: 7, more: [{ id: 2 }] }),

@@ -13,7 +13,7 @@ const names = (catalog: Catalog): string[] => catalog.all.tools.entries.map((ent
 const name = (text: string): ServerName => text as ServerName
 
 describe('the catalog', () => {
-  it('is the same for every order of the replicas', () => {
+  it('is the same for every order of the replicas', async () => {
     const replicas: Replica[] = [
       replica({
         server: 'files',
@@ -39,7 +39,7 @@ describe('the catalog', () => {
         catalog.faults,
       ])
     const expected = text(buildCatalog(replicas))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.shuffledSubarray(replicas, { minLength: replicas.length }), (shuffled) => {
         expect(text(buildCatalog(shuffled))).toBe(expected)
       }),
@@ -141,8 +141,8 @@ describe('the catalog', () => {
     expect(catalog.faults[0]).toMatchObject({ server: 'odd', node: 'n1' })
   })
 
-  it('never throws on arbitrary JSON or non-JSON text', () => {
-    fc.assert(
+  it('never throws on arbitrary JSON or non-JSON text', async () => {
+    await fc.assert(
       fc.property(fc.oneof(fc.json(), fc.string()), fc.array(fc.jsonValue()), (text, entries) => {
         const list = JSON.stringify(entries)
         const catalog = buildCatalog([

@@ -39,10 +39,10 @@ it.each([
   ['prompts', 'name', PromptSchema],
   ['resources', 'uri', ResourceSchema],
   ['resourceTemplates', 'uriTemplate', ResourceTemplateSchema],
-])('the official client accepts any repaired entry of %s', (list, naming, schema) => {
+])('the official client accepts any repaired entry of %s', async (list, naming, schema) => {
   const keys = `name title description icons src sizes theme _meta mimeType size annotations audience priority lastModified
     inputSchema outputSchema type properties required readOnlyHint execution taskSupport arguments`
-  fc.assert(
+  await fc.assert(
     fc.property(jumble(keys, ['object', 'user'], 8), (members) => {
       expect(schema.safeParse(repaired(list, { ...members, [naming]: 'x' })).error).toBeUndefined()
     }),
@@ -50,13 +50,13 @@ it.each([
   )
 })
 
-it('the official client compiles any outputSchema that is kept', () => {
+it('the official client compiles any outputSchema that is kept', async () => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => undefined)
   const keys = `type $ref $defs $id $anchor id a properties patternProperties additionalProperties items anyOf not if then enum
     const required pattern format nullable minimum exclusiveMinimum maxLength uniqueItems dependencies $comment $schema`
   const values = ['string', 'int', '#', '#/properties/a', '#/$defs/a', 'other.json', '(', String.raw`\-`]
   const validator = new AjvJsonSchemaValidator()
-  fc.assert(
+  await fc.assert(
     fc.property(jumble(keys, values, 2), (a) => {
       const { outputSchema } = repaired('tools', toolWith({ properties: { a } }))
       expect(() => outputSchema && validator.getValidator(outputSchema)).not.toThrow()

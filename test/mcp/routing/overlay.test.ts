@@ -57,7 +57,7 @@ function contentsOf(catalog) {
 }
 
 describe("a caller's catalog", () => {
-  it('equals one that is built from its listings, with and without a role', () => {
+  it('equals one that is built from its listings, with and without a role', async () => {
     const anyCase = fc.record({
       parts: fc.tuple(...servers.map(() => anyServer)),
       naming: fc.constantFrom('always', 'conditional', 'never'),
@@ -80,7 +80,7 @@ describe("a caller's catalog", () => {
       expect(contentsOf(overlaid)).toBe(contentsOf(whole))
       expect(contentsOf(viewOf(overlaid).visible)).toBe(contentsOf(viewOf(whole).visible))
     })
-    fc.assert(property, { numRuns: 100, seed: 1 })
+    await fc.assert(property, { numRuns: 100, seed: 1 })
   })
 
   it('merges only its own entries, and shares the groups without its servers', () => {

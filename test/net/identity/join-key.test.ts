@@ -23,8 +23,8 @@ describe('a sealed join grant', () => {
     expect(sealed()).not.toEqual(box)
   })
 
-  it('carries arbitrary bytes', () => {
-    fc.assert(
+  it('carries arbitrary bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 2000 }), (bytes) => {
         const box = key.seal(bytes, { own: there, theirs: here.publicBytes, context })
         expect(key.open(box ?? bytes, { own: here, theirs: there.publicBytes, context })).toEqual(bytes)

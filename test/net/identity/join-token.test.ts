@@ -57,10 +57,10 @@ describe('a join token', () => {
     expect(verifies(`\r\n ${text}\n\n`, secret)).toBe(true)
   })
 
-  it('is invalid or unverifiable when any character is changed', () => {
+  it('is invalid or unverifiable when any character is changed', async () => {
     const { text } = makeJoinToken(secret, clusterId)
     const character = fc.constantFrom(...Array.from('abcdefABCDEF0129_-.+/= \u00e9'))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat({ max: text.length - 1 }), character, (at, changed) => {
         fc.pre(text[at] !== changed)
         const wrong = `${text.slice(0, at)}${changed}${text.slice(at + 1)}`
@@ -98,8 +98,8 @@ describe('a join token', () => {
     expect(redactText(message)).toBe(message)
   })
 
-  it('rejects arbitrary text with a configuration error', () => {
-    fc.assert(
+  it('rejects arbitrary text with a configuration error', async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.string({ unit: 'binary' }),

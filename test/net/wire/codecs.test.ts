@@ -85,8 +85,8 @@ const families: Record<
 }
 
 describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode }) => {
-  it('round-trip through their encoding', () => {
-    fc.assert(
+  it('round-trip through their encoding', async () => {
+    await fc.assert(
       fc.property(any, (message) => {
         const { type, payload } = encode(message)
         expect(plain(decode(type, payload))).toEqual(plain(message))
@@ -95,8 +95,8 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('are never read from a frame that was truncated, extended or has a flipped bit', () => {
-    fc.assert(
+  it('are never read from a frame that was truncated, extended or has a flipped bit', async () => {
+    await fc.assert(
       fc.property(any, seqs, damage, (message, seq, change) => {
         const damaged = change(encodeFrame({ ...encode(message), seq }))
         expect(decodeFrame(damaged)).toHaveProperty('malformed')
@@ -105,8 +105,8 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('decode or are reported as malformed, without throwing, when the payload is corrupt', () => {
-    fc.assert(
+  it('decode or are reported as malformed, without throwing, when the payload is corrupt', async () => {
+    await fc.assert(
       fc.property(any, damage, (message, change) => {
         const { type, payload } = encode(message)
         expect(decode(type, change(payload))).toBeTypeOf('object')
@@ -115,8 +115,8 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('never throw when decoded from random bytes', () => {
-    fc.assert(
+  it('never throw when decoded from random bytes', async () => {
+    await fc.assert(
       fc.property(fc.nat(255), fc.uint8Array({ maxLength: 200 }), (type, payload) => {
         expect(decode(type, payload)).toBeTypeOf('object')
         expect(decodeFrame(payload)).toBeTypeOf('object')
@@ -126,8 +126,8 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('may have trailing fields that this version does not know', () => {
-    fc.assert(
+  it('may have trailing fields that this version does not know', async () => {
+    await fc.assert(
       fc.property(any, (message) => {
         const { type, payload } = encode(message)
         const fields = unpack(payload)

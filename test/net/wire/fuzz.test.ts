@@ -87,47 +87,47 @@ const handshakeMessages: readonly HandshakeMessage[] = [
   { kind: 'refuse', code: 'wiped-node', message: 'it came without its data', proof },
 ]
 
-const sampled = <T>(any: fc.Arbitrary<T>, encode: (message: T) => Encoded): Encoded[] =>
-  fc.sample(any, { seed, numRuns: 60 }).map((message) => encode(message))
+const sampled = async <T>(any: fc.Arbitrary<T>, encode: (message: T) => Encoded): Promise<Encoded[]> =>
+  (await fc.sample(any, { seed, numRuns: 60 })).map((message) => encode(message))
 
 const families: Record<string, Family> = {
   raft: {
-    samples: sampled(raftMessage, encodeMessage),
+    samples: await sampled(raftMessage, encodeMessage),
     decode: (type, payload) => decodeMessage(type, payload, envelope),
     encode: (message: Message) => encodeMessage(message),
   },
   forming: {
-    samples: sampled(bootstrapMessage, encodeBootstrapMessage),
+    samples: await sampled(bootstrapMessage, encodeBootstrapMessage),
     decode: decodeBootstrapMessage,
     encode: (message: BootstrapMessage) => encodeBootstrapMessage(message),
   },
   snapshot: {
-    samples: sampled(snapshotMessage, encodeSnapshotMessage),
+    samples: await sampled(snapshotMessage, encodeSnapshotMessage),
     decode: decodeSnapshotMessage,
     encode: (message: SnapshotMessage) => encodeSnapshotMessage(message),
   },
   call: {
-    samples: sampled(callMessage, encodeCallMessage),
+    samples: await sampled(callMessage, encodeCallMessage),
     decode: decodeCallMessage,
     encode: (message: CallMessage) => encodeCallMessage(message),
   },
   mail: {
-    samples: sampled(mailMessage, encodeQueueMessage),
+    samples: await sampled(mailMessage, encodeQueueMessage),
     decode: decodeQueueMessage,
     encode: (message: QueueMessage) => encodeQueueMessage(message),
   },
   word: {
-    samples: sampled(saidWord, encodeControlMessage),
+    samples: await sampled(saidWord, encodeControlMessage),
     decode: decodeControlMessage,
     encode: (message: SessionControlMessage) => encodeControlMessage(message),
   },
   hand: {
-    samples: sampled(handMessage, encodeHandoffMessage),
+    samples: await sampled(handMessage, encodeHandoffMessage),
     decode: decodeHandoffMessage,
     encode: (message: HandoffMessage) => encodeHandoffMessage(message),
   },
   gossip: {
-    samples: sampled(gossipMessage, encodeGossipMessage),
+    samples: await sampled(gossipMessage, encodeGossipMessage),
     decode: decodeGossipMessage,
     encode: (message: GossipMessage) => encodeGossipMessage(message),
   },
@@ -220,12 +220,12 @@ describe('a payload', () => {
     expect(read).toBeGreaterThan(rounds / 50)
   })
 
-  it('preserves valid text, and truncated text stays within its limit', () => {
+  it('preserves valid text, and truncated text stays within its limit', async () => {
     const any = fc.string({
       unit: fc.constantFrom('a', 'é', '€', '😀', '\u0000', '\uFEFF', '\uFFFF', '\uD83D'),
       maxLength: 200,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(any, fc.nat(200), (text, charsMax) => {
         const cut = cutText(text, charsMax)
         expect(cut.length).toBeLessThanOrEqual(charsMax)

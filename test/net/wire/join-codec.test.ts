@@ -114,7 +114,7 @@ describe('the join codec', () => {
     expect(decodeJoinAnswer(Buffer.from(encodeJoinAnswer(answer)))).toEqual(answer)
   })
 
-  it('decodes or rejects arbitrary, truncated and mutated bytes', () => {
+  it('decodes or rejects arbitrary, truncated and mutated bytes', async () => {
     const random = new Random(seedOr(1))
     const samples = [body(plain(request)), Buffer.from(encodeJoinAnswer(welcome)), encodeJoinGrant(grant)]
     const decoders = [decodeJoinBody, decodeJoinAnswer, decodeJoinGrant]
@@ -127,7 +127,7 @@ describe('the join codec', () => {
     for (const each of samples) for (let length = 0; length < each.length; length += 1) read(each.subarray(0, length))
     const sample = (): Uint8Array => samples[random.below(samples.length)] ?? bytes(1)
     for (let round = 0; round < 5000; round += 1) read(mutate(random, sample(), sample()))
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), read))
-    fc.assert(fc.property(fc.json(), (text) => read(Buffer.from(text))))
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), read))
+    await fc.assert(fc.property(fc.json(), (text) => read(Buffer.from(text))))
   })
 })

@@ -16,11 +16,11 @@ function split(chunks: readonly Uint8Array[]): { lines: string[]; cut: string[] 
 }
 
 describe('a stream of lines', () => {
-  it('is split into the same lines however it is chunked', () => {
+  it('is split into the same lines however it is chunked', async () => {
     // Single-byte and multi-byte characters, lines from empty to over the limit, and both line endings.
     const line = fc.string({ unit: fc.constantFrom('a', 'b', 'ä', '\u{1F600}'), maxLength: 16 })
     const text = fc.array(fc.tuple(line, fc.constantFrom('\n', '\r\n')), { maxLength: 12 })
-    fc.assert(
+    await fc.assert(
       fc.property(text, fc.array(fc.nat(200), { maxLength: 12 }), (lines, cuts) => {
         const bytes = Buffer.from(lines.flat().join(''))
         const at = [0, ...cuts.map((cut) => cut % (bytes.length + 1)).sort((a, b) => a - b), bytes.length]

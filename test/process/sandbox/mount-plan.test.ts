@@ -36,7 +36,7 @@ it('hides the directory of a private file, unless the entry names that directory
   expect(plan({ ...view, grants: [grant('/srv/node')] })).toEqual(['read /srv/node', 'hide-file /srv/node/secret'])
 })
 
-it('never shows a hidden path, writes a read-only one, or exceeds the grants', () => {
+it('never shows a hidden path, writes a read-only one, or exceeds the grants', async () => {
   const path = fc.array(fc.constantFrom('a', 'b'), { minLength: 1, maxLength: 4 }).map((steps) => `/${steps.join('/')}`)
   const paths = fc.array(path, { maxLength: 2 })
   const grants = fc.array(fc.record({ path, isWritable: fc.boolean(), origin: fc.constantFrom('named', 'implied') }))
@@ -49,5 +49,5 @@ it('never shows a hidden path, writes a read-only one, or exceeds the grants', (
     const mayWrite = mayRead && granted.some((each) => each.isWritable) && !isUnder(view.readOnly)
     expect([undefined, 'hide-directory', mayRead && 'read', mayWrite && 'write']).toContain(access)
   })
-  fc.assert(property, { seed: 34, numRuns: 2000 })
+  await fc.assert(property, { seed: 34, numRuns: 2000 })
 })

@@ -86,7 +86,7 @@ describe('names', () => {
     const server = new NameServer({ refusal: () => 'no', onRefused: () => undefined, addressOf: () => '127.64.0.1' })
     const query = encode({ type: 'query', id: 1, questions: [{ name: 'a.corp', type: 'A' }] })
     const damage = fc.array(fc.tuple(fc.nat(query.length - 1), fc.nat(255)), { maxLength: 4 })
-    const property = fc.asyncProperty(damage, async (changes) => {
+    const property = fc.property(damage, async (changes) => {
       const damaged = Buffer.from(query)
       for (const [index, byte] of changes) damaged[index] = byte
       expect(

@@ -14,8 +14,8 @@ const depthOf = (value) => (partsOf(value) === null ? 0 : 1 + Math.max(0, ...par
 const withoutObjects = (value) => partsOf(value)?.map(withoutObjects) ?? value
 
 describe('the JSON budget', () => {
-  it('counts values, levels and bytes exactly, whatever the white space', () => {
-    fc.assert(
+  it('counts values, levels and bytes exactly, whatever the white space', async () => {
+    await fc.assert(
       fc.property(json, fc.nat(2), (value, indent) => {
         const text = JSON.stringify(value, null, indent)
         const exact = { bytes: Buffer.byteLength(text), depth: depthOf(value), values: measureJson(text) }
@@ -30,8 +30,8 @@ describe('the JSON budget', () => {
     )
   })
 
-  it('prints every value that it would parse', () => {
-    fc.assert(
+  it('prints every value that it would parse', async () => {
+    await fc.assert(
       fc.property(json, (value) => {
         const text = JSON.stringify(value)
         const exact = { bytes: Buffer.byteLength(text), depth: depthOf(value), values: measureJson(text) }
@@ -66,7 +66,7 @@ describe('the JSON budget', () => {
   })
 })
 
-it('gives two values one identity exactly if they are equal', () => {
+it('gives two values one identity exactly if they are equal', async () => {
   const reversed = (value) =>
     Array.isArray(value) || partsOf(value) === null
       ? (partsOf(value)?.map(reversed) ?? value)
@@ -76,7 +76,7 @@ it('gives two values one identity exactly if they are equal', () => {
             .toReversed(),
         )
   const identity = (value) => jsonIdentity(value, () => undefined)
-  fc.assert(
+  await fc.assert(
     fc.property(json, fc.nat(2000), (value, length) => {
       const padded = [value, 'x'.repeat(length)]
       expect(identity(reversed(padded))).toBe(identity(padded))

@@ -20,9 +20,9 @@ const tokens = [
 ].flat()
 
 describe('isJson', () => {
-  it('agrees with JSON.parse on random token sequences', () => {
+  it('agrees with JSON.parse on random token sequences', async () => {
     const texts = fc.array(fc.constantFrom(...tokens), { maxLength: 12 }).map((parts) => parts.join(''))
-    fc.assert(
+    await fc.assert(
       fc.property(texts, (text) => {
         expect(isJson(text)).toBe(isParsed(text))
       }),
@@ -30,14 +30,14 @@ describe('isJson', () => {
     )
   })
 
-  it('agrees with JSON.parse on valid JSON with one mutation', () => {
+  it('agrees with JSON.parse on valid JSON with one mutation', async () => {
     const changes = fc.record({
       text: fc.json({ maxDepth: 4 }),
       at: fc.nat(),
       removed: fc.nat({ max: 2 }),
       added: fc.constantFrom('', ...tokens),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(changes, ({ text, at, removed, added }) => {
         expect(isJson(text)).toBe(true)
         const from = at % (text.length + 1)

@@ -18,8 +18,8 @@ import { collectionsOf } from '../collections.ts'
 import { recordDuration } from '../../durations.ts'
 
 describe('JSON text', () => {
-  it('finds every member of any object, with any values and whitespace', () => {
-    fc.assert(
+  it('finds every member of any object, with any values and whitespace', async () => {
+    await fc.assert(
       fc.property(fc.dictionary(fc.string(), fc.jsonValue()), fc.constantFrom(undefined, 1, '\t'), (object, space) => {
         const text = JSON.stringify(object, null, space)
         const members = jsonMembers(text)

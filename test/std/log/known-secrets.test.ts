@@ -151,7 +151,7 @@ it('hides every text if there are too many values', () => {
   expect(secrets.mask('any other text')).toBe('[redacted]')
 })
 
-it('rules out only a text in which the full search finds nothing', () => {
+it('rules out only a text in which the full search finds nothing', async () => {
   const disguises = [
     ...['', ' \n', '\\n', '"+"', '\u001B[1m', '%20', '&quot;'].map((filler) => (unit) => unit + filler),
     ...['%', '\\u00', '%5Cx'].map((prefix) => (unit) => prefix + hex(unit.charCodeAt(0), 2)),
@@ -162,6 +162,6 @@ it('rules out only a text in which the full search finds nothing', () => {
     const secrets = new KnownSecrets([value])
     return secrets.mayBeIn(text) || secrets.find(text).length === 0
   })
-  fc.assert(property, { numRuns: 500 })
+  await fc.assert(property, { numRuns: 500 })
   expect(new KnownSecrets(['a-long-token']).mayBeIn('{"text": "a long story"}')).toBe(false)
 })

@@ -63,8 +63,8 @@ const tree = fc.letrec<{ value: unknown; secret: unknown }>((tie) => ({
 }))
 
 describe('the redactor', () => {
-  it('lets no planted secret through, at any depth and in any container', () => {
-    fc.assert(
+  it('lets no planted secret through, at any depth and in any container', async () => {
+    await fc.assert(
       fc.property(tree.value, (value) => {
         expect(JSON.stringify(redact(value)) ?? '').not.toContain(planted)
       }),
@@ -72,8 +72,8 @@ describe('the redactor', () => {
     )
   })
 
-  it('returns plain JSON for any value, without mutating it', () => {
-    fc.assert(
+  it('returns plain JSON for any value, without mutating it', async () => {
+    await fc.assert(
       fc.property(fc.anything({ withMap: true, withSet: true, withDate: true, withBigInt: true }), (value) => {
         const before = fc.stringify(value)
         const copy = redact(value)

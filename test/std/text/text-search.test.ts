@@ -2,9 +2,9 @@ import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { TextSearch } from '../../../src/std/text/text-search.ts'
 
-it('finds what a search for each string finds', () => {
+it('finds what a search for each string finds', async () => {
   const strings = fc.array(fc.stringMatching(/^[abc]{2,10}$/), { maxLength: 6 })
-  fc.assert(
+  await fc.assert(
     fc.property(strings, fc.stringMatching(/^[abc]{0,30}$/), (given, text) => {
       const search = new TextSearch(new Set(given))
       const places = Array.from({ length: text.length }, (_, at) => at)

@@ -99,7 +99,7 @@ it('interrupts a slow pattern and leaves a broken schema to the server', () => {
   expect(argumentProblem({ inputSchema: { $ref: '#/missing' } }, {})).toBeNull()
 })
 
-it('fits any resources into the prompt, and says when it cut them', () => {
+it('fits any resources into the prompt, and says when it cut them', async () => {
   const texts = fc.array(
     fc.tuple(fc.string({ unit: 'binary-ascii' }), fc.nat(300)).map(([text, n]) => text.repeat(n)),
     { maxLength: 20 },
@@ -111,7 +111,7 @@ it('fits any resources into the prompt, and says when it cut them', () => {
     expect(lines.join('\n').length).toBeLessThanOrEqual(3000)
     expect(isTruncated).toBe(JSON.stringify(lines.map((line) => JSON.parse(line).content)) !== JSON.stringify(all))
   })
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })
 
 it.each([100, 50_000])('begins every prompt alike, with a resource of %i characters', (length) => {

@@ -79,7 +79,7 @@ describe.each(names)('%s', (name) => {
   })
 })
 
-it('adapts any schema so that every provider accepts it', () => {
+it('adapts any schema so that every provider accepts it', async () => {
   const { schema } = fc.letrec((tie) => ({
     schema: fc.oneof(
       { maxDepth: 4 },
@@ -104,7 +104,7 @@ it('adapts any schema so that every provider accepts it', () => {
     const body = { messages: [], tools: [{ function: { name: 'f', parameters } }] }
     expect(names.map((name) => providers[name].problemOf(body)).filter(Boolean)).toEqual([])
   })
-  fc.assert(property, { seed: 39, numRuns: bySuite(75, 300) })
+  await fc.assert(property, { seed: 39, numRuns: bySuite(75, 300) })
 })
 
 it('keeps what the model needs to know in the adapted schema', () => {

@@ -51,7 +51,7 @@ const machine = fc.record({
   mayVote: fc.boolean(),
 })
 
-it('writes a file that loads with the same values, for any flags that join accepts, also on a second join', () => {
+it('writes a file that loads with the same values, for any flags that join accepts, also on a second join', async () => {
   const dir = mkdtempSync(path.join(tmpdir(), 'quorate-node-file-'))
   onTestFinished(() => rmSync(dir, { recursive: true }))
   const file = path.join(dir, 'cluster.yaml')
@@ -73,7 +73,7 @@ it('writes a file that loads with the same values, for any flags that join accep
       expect(config.node.labels).toEqual(labels)
     }
   })
-  fc.assert(property, { seed: 1, numRuns: bySuite(200, 2000) })
+  await fc.assert(property, { seed: 1, numRuns: bySuite(200, 2000) })
 })
 
 it('accepts the labels that people write', () => {

@@ -44,9 +44,9 @@ async function callsByTier(store) {
   return counts
 }
 
-it('estimates percentiles to within 10%', () => {
+it('estimates percentiles to within 10%', async () => {
   const durations = fc.array(fc.double({ min: 0.02, max: 1e8, noNaN: true }), { minLength: 1, maxLength: 200 })
-  fc.assert(
+  await fc.assert(
     fc.property(durations, fc.constantFrom(0.5, 0.95, 0.99), (values, share) => {
       const exact = values.toSorted((a, b) => a - b)[Math.ceil(values.length * share) - 1]
       expect(Math.abs(Number(percentile(callsOf(values), share)) / exact - 1)).toBeLessThan(0.1)
@@ -81,8 +81,8 @@ it('merges nodes by their calls, and tells an idle step from a gap', () => {
   expect(values('cpu', { by: 'server' })).toEqual({ a: [0.75, null, null] })
 })
 
-it('bounds the points of any range', () => {
-  fc.assert(
+it('bounds the points of any range', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: -hour, max: 2000 * hour }), fc.integer({ min: 1, max: 48 * hour }), (age, stepMs) => {
       const grid = gridOf({ from: start - age, to: 2 * start, stepMs }, start)
       expect(timesOf(grid).length).toBeLessThanOrEqual(721)

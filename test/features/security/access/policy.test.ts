@@ -115,14 +115,14 @@ function authorizerFor(role, naming = 'always') {
 }
 
 describe('roles', () => {
-  it('list exactly what they can call, on every endpoint and with every naming', () => {
+  it('list exactly what they can call, on every endpoint and with every naming', async () => {
     const patterns = fc.subarray(['*', 'sql__*', 'sql__a b', '*__query', 'ping', 'quorate__*', 'sql___*', 'o*'])
     const scopes = (catalog) => [
       catalog.all,
       catalog.groups.get('g'),
       ...Object.keys(tools).map((name) => catalog.servers.get(name)),
     ]
-    fc.assert(
+    await fc.assert(
       fc.property(patterns, fc.constantFrom('always', 'never', 'conditional'), (given, naming) => {
         const { access, catalog, context, may } = authorizerFor({ tools: given }, naming)
         const isCallable = ({ server, own }) => may(server, 'tools/call', JSON.stringify({ name: own }))
@@ -165,8 +165,8 @@ describe('roles', () => {
     expect(contexts.map((context) => access.mayCall({ ...call, context }))).toEqual([false, false, false, true])
   })
 
-  it('match like the equivalent regular expression', () => {
-    fc.assert(
+  it('match like the equivalent regular expression', async () => {
+    await fc.assert(
       fc.property(
         fc.stringMatching(/^[ab*]{0,6}$/),
         fc.stringMatching(/^[ab]{0,6}$/),

@@ -19,7 +19,7 @@ function verdict(when, given, api = entry(), properties = { multipart: { title: 
 
 const large = 'arguments.?body.amount.orValue(0) > 100'
 
-it('gives a payment the same verdict in every form, whichever form the condition reads', () => {
+it('gives a payment the same verdict in every form, whichever form the condition reads', async () => {
   const conditions = [
     ['arguments.?FORM.amount.orValue(0) > 100', ({ amount }) => amount > 100],
     ['has(arguments.FORM) && arguments.FORM.to.account != "42"', ({ to }) => to.account !== '42'],
@@ -33,7 +33,7 @@ it('gives a payment the same verdict in every form, whichever form the condition
     to: fc.record({ account: fc.constantFrom('42', '43', '7', 'a&b') }),
   })
   const forms = fc.constantFrom('body', 'form', 'multipart')
-  fc.assert(
+  await fc.assert(
     fc.property(payments, fc.constantFrom(...conditions), forms, (payment, [when, applies], form) => {
       const flat = { amount: `${payment.amount}`, urgent: `${payment.urgent}`, 'to[account]': payment.to.account }
       const spellings = [

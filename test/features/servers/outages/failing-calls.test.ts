@@ -127,14 +127,14 @@ it('keeps reporting an outage while many other servers fail once', () => {
   expect(nodes.states[0].get(failingCallsRule.gossipKey).length).toBeLessThanOrEqual(1024)
 })
 
-it('reports only what the rule says, and misses no outage that lasts on one node', () => {
+it('reports only what the rule says, and misses no outage that lasts on one node', async () => {
   const call = fc.record({
     node: fc.nat(2),
     isSuccess: fc.nat(24).map((draw) => draw === 12),
     pauseMs: fc.constantFrom(1, 200, 3000, 9000, 25_000),
   })
   const verdicts = new Set()
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(call, { maxLength: 150, size: 'max' }), (calls) => {
       const nodes = threeNodes()
       let failures = []

@@ -157,7 +157,7 @@ describe('a drain', () => {
     expect(drainHolds(w.drain('a'), 'a')).toEqual([{ server: 't', reason, isStuck: true }])
   })
 
-  it('never takes down a server that may run elsewhere, and never waits without saying that it is stuck', () => {
+  it('never takes down a server that may run elsewhere, and never waits without saying that it is stuck', async () => {
     const ids = ['a', 'b', 'c', 'd']
     const options = fc.record({
       replicas: fc.integer({ min: 0, max: 3 }),
@@ -165,7 +165,7 @@ describe('a drain', () => {
       on: fc.subarray(ids, { minLength: 2 }),
     })
     const event = fc.tuple(fc.constantFrom('plan', 'plan', 'run', 'run', 'run', 'drain'), fc.constantFrom(...ids))
-    fc.assert(
+    await fc.assert(
       fc.property(
         options,
         fc.subarray(ids),

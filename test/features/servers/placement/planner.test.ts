@@ -112,7 +112,7 @@ describe('the planner', () => {
     expect(w.settle().nodes.map(({ id }) => w.on(id).length)).toEqual([10, 10, 10])
   })
 
-  it('never exceeds capacity or the count of exclusive replicas, and always settles', () => {
+  it('never exceeds capacity or the count of exclusive replicas, and always settles', async () => {
     const nodes = fc.array(
       fc.record({ labels: fc.constantFrom({}, { zone: 'a' }, { zone: 'b' }), capacity: fc.record({ gpu: fc.nat(5) }) }),
       { minLength: 1, maxLength: 6 },
@@ -146,7 +146,7 @@ describe('the planner', () => {
         expect(w.of(name).filter(isCounted).length + (w.placements.get(name)?.pending?.count ?? 0)).toBe(replicas)
       expect(w.nodes.filter(({ id, status }) => status === 'down' && w.on(id).length > 0)).toEqual([])
     })
-    fc.assert(property, { seed: 20, numRuns: bySuite(200, 5000) })
+    await fc.assert(property, { seed: 20, numRuns: bySuite(200, 5000) })
   })
 
   it('places 3,000 replicas evenly on 1,000 nodes, and moves only those of a lost node', () => {

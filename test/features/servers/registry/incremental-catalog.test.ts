@@ -74,12 +74,12 @@ const contentsOf = (catalog) =>
     (_, value) => (value instanceof Map || value instanceof Set ? [...value] : value),
   )
 
-it('equals a catalog and a view that are built from scratch, whenever it is read', () => {
+it('equals a catalog and a view that are built from scratch, whenever it is read', async () => {
   const steps = fc.array(fc.tuple(anEvent, fc.constantFrom('now', 'now', 'later', 'never')), {
     minLength: 20,
     maxLength: 50,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom('always', 'never', 'conditional'), steps, (naming, events) => {
       const { state, catalog, apply, publish, generationOf } = clusterOf(naming)
       const view = viewOf(state)

@@ -12,7 +12,7 @@ const envelope = { [metaKeys.protocolVersion]: '2026-07-28', [metaKeys.clientCap
 const reader = new RequestReader()
 const read = (params: string) => reader.read({ method: 'tools/call', params }, standardHeaders('tools/call', params))
 
-it('removes the envelope and nothing else, in any layout', () => {
+it('removes the envelope and nothing else, in any layout', async () => {
   const rest = fc.constantFrom(undefined, { progressToken: 0 })
   const order = fc.shuffledSubarray(['name', 'arguments', '_meta'], { minLength: 3 })
   const property = fc.property(
@@ -27,7 +27,7 @@ it('removes the envelope and nothing else, in any layout', () => {
       expect(JSON.parse(read(text).params)).toEqual({ ...params, _meta })
     },
   )
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
   expect(read(`{"_meta":${JSON.stringify(envelope)},"name":"a","n":12345678901234567890}`).params).toContain(
     '12345678901234567890',
   )

@@ -46,7 +46,7 @@ function readingsOf({ url }) {
 /** `act` makes calls. The property must see enough of them arrive. */
 async function expectConfined(arbitrary, act, least = 1) {
   let arrived = 0
-  const property = fc.asyncProperty(arbitrary, async (value) => {
+  const property = fc.property(arbitrary, async (value) => {
     api.answer()
     await act(value)
     if (api.requests.length >= least) arrived += 1
@@ -136,7 +136,7 @@ const echoes = [
 
 it('shows the credential in no result or error', () => {
   const cases = [encodings, echoes, [200, 302, 400, 429, 500]].map((all) => fc.constantFrom(...all))
-  const property = fc.asyncProperty(...cases, fc.stringMatching(/^[a-z]{0,3}$/), async (encode, echo, status, lead) => {
+  const property = fc.property(...cases, fc.stringMatching(/^[a-z]{0,3}$/), async (encode, echo, status, lead) => {
     api.answer(reply(status, ...echo(encode(lead + secret))))
     const { raw, output } = await plain.call('get')
     const shown = raw + (output?.encoding ? atob(output.body) : '')

@@ -58,9 +58,9 @@ describe('the listing filter', () => {
     expect(under.allows('resources', uri)).toBe(expected)
   })
 
-  it('matches like the equivalent regular expression', () => {
+  it('matches like the equivalent regular expression', async () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '*', '.'), maxLength: 8 })
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, (pattern, name) => {
         const parts = pattern.split('*').map((part) => part.replaceAll('.', String.raw`\.`))
         const expected = pattern === '' ? name === '' : new RegExp(`^${parts.join('[^]*')}$`).test(name)
