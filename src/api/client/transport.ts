@@ -26,7 +26,7 @@ export class Transport {
   /** By base URL, because each may have its own CA. */
   readonly #access = new Map<string, NodeAccess | undefined>()
   readonly #directPools = new Map<string, DirectPool>()
-  readonly #undiciPools = new Map<string, Dispatcher>()
+  readonly #otherPools = new Map<string, Dispatcher>()
   #isClosed = false
   /** The node that answered last comes first. */
   #urls: readonly string[]
@@ -108,10 +108,10 @@ export class Transport {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all([...this.#directPools.values(), ...this.#undiciPools.values()].map((pool) => pool.destroy()))
+    await Promise.all([...this.#directPools.values(), ...this.#otherPools.values()].map((pool) => pool.destroy()))
   }
 
-  /** Only proxied requests and uploads use undici, because loading it would double the cost of a command. */
+  /** A `DirectPool` needs only a small part of undici, so a command without a proxy or an upload starts sooner. */
   #sender(url: string, host: string | undefined, { body, waitMs }: TransportRequest): Pick<Sender, 'dispatch'> {
     const env = this.#env
     const { ca } = this.#access.get(url) ?? this.#options
@@ -126,8 +126,8 @@ export class Transport {
       return direct
     }
     const options = { connect: { timeout: connectTimeoutMs, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
-    const pool = this.#undiciPools.get(url) ?? openPool(origin, options, env)
-    this.#undiciPools.set(url, pool)
+    const pool = this.#otherPools.get(url) ?? openPool(origin, options, env)
+    this.#otherPools.set(url, pool)
     if (!isUpload(body)) return pool
     // undici's own timeout starts again while an upload makes progress.
     const upload = { body: Readable.from(body, { objectMode: false }), headersTimeout: waitMs }

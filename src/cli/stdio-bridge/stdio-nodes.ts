@@ -364,7 +364,6 @@ const readiness: NodeRequest = {
   message: () => undefined,
 }
 
-/** Only a proxy needs undici, which would double the bridge's start and memory. */
 function poolFor({ origin }: URL, ca: string | undefined): Sender {
   if (proxyFor(origin, process.env) === null)
     return new DirectPool({ origin, host: undefined, ca, lookup: sharedLookup, connectTimeoutMs })

@@ -1,12 +1,8 @@
-/** The codes are undici's, which serves proxied requests, so that a failure reads the same with and without a proxy. */
+/** The codes are undici's, so that a failure reads the same whether undici or the code around it has noticed it. */
 const codes = {
-  'invalid request': 'UND_ERR_INVALID_ARG',
-  'connect timeout': 'UND_ERR_CONNECT_TIMEOUT',
   'response timeout': 'UND_ERR_HEADERS_TIMEOUT',
   'body timeout': 'UND_ERR_BODY_TIMEOUT',
   'connection closed': 'UND_ERR_SOCKET',
-  'response headers too large': 'UND_ERR_HEADERS_OVERFLOW',
-  'invalid response': 'HTTPParserError',
   'client closed': 'UND_ERR_DESTROYED',
 } as const
 

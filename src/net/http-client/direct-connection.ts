@@ -1,168 +1,178 @@
-/** One connection of a `DirectPool`, which carries one request at a time, and that request's state. */
+/**
+ * One connection of a `DirectPool`, which carries one request at a time. An undici `Client` writes and parses HTTP. It
+ * would reconnect by itself, so it is destroyed with its first socket. A request can therefore never be written twice.
+ */
 import type { IncomingHttpHeaders } from 'node:http'
 import type { Socket } from 'node:net'
+import { Client, type buildConnector, type Dispatcher } from 'undici'
 import { clientError } from './client-error.ts'
-import { ResponseParser, type ResponseEvents } from './response-parser.ts'
-import type { Controller, Greeting, ResponseHandler } from './sender.ts'
+import type { Controller, OutgoingRequest, ResponseHandler } from './sender.ts'
 
 export type UnsentRequest = {
-  readonly head: string
-  readonly body: string | Buffer
+  readonly outgoing: OutgoingRequest
   readonly handler: ResponseHandler
-  readonly greeting?: Greeting & { readonly head: string }
   /** The request has already waited in `Greetings` for a connection that the server reads (greetings.ts). */
   readonly wasHeld?: true
 }
 
 export type ConnectionOwner = {
-  /** The response is complete, and the connection may carry another request within `keepAliveMs`. */
-  onIdle(connection: DirectConnection, keepAliveMs: number): void
-  onClosed(connection: DirectConnection, error: Error): void
+  /** The connection may carry another request. */
+  onIdle(connection: DirectConnection): void
+  onClosed(connection: DirectConnection): void
+  /** A connection that had been idle has closed before any byte of `request` was written. */
+  onStale(request: UnsentRequest): void
+}
+
+/** Like undici's connector, which also returns the socket while it connects. */
+export type Connector = (target: buildConnector.Options, done: buildConnector.Callback) => Socket
+
+export type ConnectionSettings = {
+  readonly origin: string
+  readonly connect: Connector
+  /** The name that TLS sends and checks, if it is not the origin's. */
+  readonly servername: string | undefined
+  readonly keepAliveMs: number
 }
 
 export class DirectConnection {
-  readonly socket: Socket
-  readonly keepAliveMs: number | undefined
-  /** The monotonic time after which the idle connection must not be used. */
-  expiresAt = 0
+  readonly #client: Client
   readonly #owner: ConnectionOwner
+  readonly #servername: string | undefined
+  #socket: Socket | undefined
   #request: RunningRequest | null = null
-  #isReading = false
-  #isClosed = false
+  #wasIdle = false
 
-  constructor(socket: Socket, owner: ConnectionOwner, keepAliveMs?: number) {
-    this.keepAliveMs = keepAliveMs
+  constructor({ origin, connect, servername, keepAliveMs }: ConnectionSettings, owner: ConnectionOwner) {
     this.#owner = owner
-    this.socket = socket
-    this.socket.on('data', (bytes: Buffer) => this.#onRead(bytes))
-    this.socket.on('end', () => this.#onEnd(clientError('connection closed')))
-    this.socket.on('error', (error: NodeJS.ErrnoException) =>
-      error.code === 'ECONNRESET' ? this.#onEnd(error) : this.close(error),
-    )
-    this.socket.on('close', () => this.#isClosed || this.close(clientError('connection closed')))
+    this.#servername = servername
+    this.#client = new Client(origin, {
+      connect: (target, done) => void (this.#socket = connect(target, done)),
+      keepAliveTimeout: keepAliveMs,
+      headersTimeout: 0,
+      bodyTimeout: 0,
+    }).on('disconnect', (_origin, _targets, error) => this.close(error))
   }
 
   get isClosed(): boolean {
-    return this.#isClosed || this.socket.destroyed
+    return this.#client.destroyed || this.#socket?.destroyed === true
+  }
+
+  get wasReset(): boolean {
+    return (this.#socket?.errored as NodeJS.ErrnoException | null | undefined)?.code === 'ECONNRESET'
   }
 
   get awaitsHead(): boolean {
     return this.#request?.hasHead === false
   }
 
-  send({ head, body, handler }: UnsentRequest): void {
-    const request = new RunningRequest(this, handler)
-    this.#request = request
-    handler.onRequestStart(request)
-    if (request.hasEnded) return
-    // Headers are Latin-1 and the body is UTF-8, which agree on ASCII.
-    if (typeof body === 'string' && Buffer.byteLength(head) === head.length) this.socket.write(head + body)
-    else
-      this.socket.write(
-        Buffer.concat([Buffer.from(head, 'latin1'), typeof body === 'string' ? Buffer.from(body) : body]),
-      )
+  send(unsent: UnsentRequest): void {
+    const { path, method, headers, body } = unsent.outgoing
+    const options = { path, method, headers, body, servername: this.#servername } as Dispatcher.DispatchOptions
+    this.#request = new RunningRequest(this, unsent)
+    this.#client.dispatch(options, this.#request)
   }
 
   /** Fails the running request with `error`. */
   close(error: Error): void {
-    if (this.#isClosed) return
-    this.#isClosed = true
-    this.socket.destroy()
-    this.#owner.onClosed(this, error)
-    this.#request?.fail(error)
+    if (this.#client.destroyed) return
+    this.#owner.onClosed(this)
+    void this.#client.destroy(error)
+    // undici lets a socket finish connecting, which would keep a command from exiting.
+    this.#socket?.destroy(error)
+  }
+
+  onComplete(): void {
     this.#request = null
-  }
-
-  /** The connection survives if the bytes that are being read complete the response, as they do for most refusals. */
-  onAborted(reason: Error): void {
-    if (!this.#isReading) this.close(reason)
-  }
-
-  #onRead(bytes: Buffer): void {
-    const request = this.#request
-    // Bytes that nobody asked for must not become the next request's response.
-    if (request === null) return this.close(clientError('invalid response'))
-    try {
-      this.#isReading = true
-      request.parser.feed(bytes)
-      this.#isReading = false
-      if (request.parser.isComplete) this.#complete(request)
-      else if (request.hasEnded) this.close(clientError('connection closed'))
-    } catch (error) {
-      this.close(error as Error)
-    }
-  }
-
-  #onEnd(error: NodeJS.ErrnoException): void {
-    if (this.#request?.parser.endsWithConnection !== true) return this.close(error)
-    this.#request.wasReset = error.code === 'ECONNRESET'
-    this.#complete(this.#request)
-  }
-
-  #complete(request: RunningRequest): void {
-    const { keepAliveMs } = request.parser
-    this.#request = null
-    if (request.isPaused) this.socket.resume()
     // A server that responds early may never read the rest of the request.
-    if (keepAliveMs === 0 || this.socket.writableLength > 0) this.close(notReusable)
-    else if (!this.#isClosed) this.#owner.onIdle(this, keepAliveMs)
-    request.end()
+    if (this.isClosed || this.#socket?.writableLength !== 0) return this.close(notReusable)
+    this.#wasIdle = true
+    this.#owner.onIdle(this)
+  }
+
+  /** Returns whether the request has moved to another connection. */
+  onFailed(unsent: UnsentRequest | null): boolean {
+    const isStale = unsent !== null && this.#wasIdle && this.isClosed
+    this.#request = null
+    this.close(notReusable)
+    if (isStale) this.#owner.onStale(unsent)
+    return isStale
   }
 }
 
-/** Once it has ended, it no longer acts on the connection, which may already carry the next request. */
-class RunningRequest implements Controller, ResponseEvents {
-  readonly parser: ResponseParser
-  wasReset = false
-  isPaused = false
+/** Stands between undici and the handler. Once it has ended, it no longer acts on the connection. */
+class RunningRequest implements Controller, Dispatcher.DispatchHandler {
   hasHead = false
-  hasEnded = false
+  wasReset = false
   readonly #connection: DirectConnection
+  readonly #unsent: UnsentRequest
   readonly #handler: ResponseHandler
+  /** Null until the request is about to be written. */
+  #controller: Dispatcher.DispatchController | null = null
+  #unreadBytes = Infinity
+  #isPaused = false
+  #hasEnded = false
 
-  constructor(connection: DirectConnection, handler: ResponseHandler) {
-    this.parser = new ResponseParser(this, connection.keepAliveMs)
+  constructor(connection: DirectConnection, unsent: UnsentRequest) {
     this.#connection = connection
-    this.#handler = handler
+    this.#unsent = unsent
+    this.#handler = unsent.handler
   }
 
+  /** The connection survives if the bytes that are being read complete the response, as they do for most refusals. */
   abort(reason: Error): void {
-    if (this.hasEnded) return
-    this.#connection.onAborted(reason)
-    this.fail(reason)
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    if (this.hasHead) queueMicrotask(() => this.#controller?.abort(reason))
+    else this.#controller?.abort(reason)
+    this.#handler.onResponseError(this, reason)
   }
 
+  /** Takes effect after the next piece of the body. */
   pause(): void {
-    if (this.hasEnded || this.isPaused) return
-    this.isPaused = true
-    this.#connection.socket.pause()
+    this.#isPaused = true
   }
 
+  /** undici parses at once when it resumes, which it cannot do from within the callback of any response. */
   resume(): void {
-    if (this.hasEnded || !this.isPaused) return
-    this.isPaused = false
-    this.#connection.socket.resume()
+    if (!this.#isPaused) return
+    this.#isPaused = false
+    queueMicrotask(() => this.#isPaused || this.#hasEnded || this.#controller?.resume())
   }
 
-  onHead(status: number, headers: IncomingHttpHeaders): void {
+  onRequestStart(controller: Dispatcher.DispatchController): void {
+    this.#controller = controller
+    this.#handler.onRequestStart(this)
+  }
+
+  onResponseStart(_: unknown, status: number, headers: IncomingHttpHeaders): void {
+    if (status < 200 || this.#hasEnded) return
     this.hasHead = true
-    if (!this.hasEnded) this.#handler.onResponseStart(this, status, headers)
+    this.#unreadBytes = Number(headers['content-length'] ?? Infinity)
+    this.#handler.onResponseStart(this, status, headers)
   }
 
-  onBody(bytes: Buffer): void {
-    if (!this.hasEnded) this.#handler.onResponseData(this, bytes)
+  onResponseData(_: unknown, chunk: Buffer): void {
+    if (this.#hasEnded) return
+    this.#unreadBytes -= chunk.length
+    this.#handler.onResponseData(this, chunk)
+    // If undici paused after the last byte, it would fail the complete response when the server closes the connection.
+    if (this.#isPaused && this.#unreadBytes > 0) this.#controller?.pause()
   }
 
-  end(): void {
-    if (this.hasEnded) return
-    this.hasEnded = true
+  onResponseEnd(): void {
+    this.wasReset = this.#connection.wasReset
+    this.#connection.onComplete()
+    if (this.#hasEnded) return
+    this.#hasEnded = true
     this.#handler.onResponseEnd()
   }
 
-  fail(error: Error): void {
-    if (this.hasEnded) return
-    this.hasEnded = true
-    this.#handler.onResponseError(this, error)
+  onResponseError(_: unknown, error: Error): void {
+    const isSent = this.#controller !== null
+    const hasMoved = this.#connection.onFailed(isSent ? null : this.#unsent)
+    if (hasMoved || this.#hasEnded) return
+    this.#hasEnded = true
+    this.#handler.onResponseError(isSent ? this : null, error)
   }
 }
 

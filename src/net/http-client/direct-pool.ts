@@ -1,19 +1,25 @@
 /**
- * An HTTP/1.1 client for one origin that is reached without a proxy. It does only what calls to MCP servers and nodes
- * need: text bodies, streamed responses and keep-alive. Redirects, cookies, compression and timeouts after connecting
- * belong to its users. It exists because it needs a third less CPU per request than undici, and no WebAssembly.
+ * The connections to one origin that is reached without a proxy. undici speaks HTTP/1.1 on each (direct-connection.ts),
+ * and this file chooses the connection. undici's own `Pool` cannot hold a request for a greeting (greetings.ts), and it
+ * fails a request whose idle connection was reset, although another connection could take it.
  *
  * A request is written at most once. It counts as sent from `onRequestStart`, which directly precedes its only write.
- * Before that, it may move from a connection that turned out to be closed to another one. There is no pipelining.
+ * Before that, it may move from a connection that turned out to be closed to another one. Redirects, cookies,
+ * compression and timeouts after connecting belong to the pool's users.
  */
-import { connect, isIP, type LookupFunction, type Socket } from 'node:net'
-import { connect as connectTls, type ConnectionOptions } from 'node:tls'
+import { isIP, type LookupFunction } from 'node:net'
+import { buildConnector } from 'undici'
 import { openFiles, tooManyFiles } from '../../std/os/open-files.ts'
 import { clientError } from './client-error.ts'
-import { DirectConnection, type ConnectionOwner, type UnsentRequest } from './direct-connection.ts'
-import { connectOnThisMachine } from './future-certificate.ts'
+import {
+  DirectConnection,
+  type ConnectionOwner,
+  type ConnectionSettings,
+  type Connector,
+  type UnsentRequest,
+} from './direct-connection.ts'
+import { connectorForThisMachine } from './future-certificate.ts'
 import { Greetings } from './greetings.ts'
-import { requestHead } from './request-head.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
 import { presenting, type ClientTls } from './trust.ts'
 
@@ -24,7 +30,7 @@ export type DirectPoolOptions = ClientTls & {
   readonly lookup: LookupFunction
   /** Includes the lookup and the TLS handshake. */
   readonly connectTimeoutMs: number
-  /** How long a connection may be idle if the server does not say. */
+  /** How long a connection may be idle if the server does not say. Default: 4 s. */
   readonly keepAliveMs?: number | undefined
   /** See future-certificate.ts. */
   readonly acceptsFutureCa?: boolean | undefined
@@ -32,62 +38,52 @@ export type DirectPoolOptions = ClientTls & {
 
 export class DirectPool implements Sender, ConnectionOwner {
   readonly #options: DirectPoolOptions
-  readonly #url: URL
-  readonly #host: string
-  /** Each connection, and while it connects, the function that fails its first request. */
-  readonly #connections = new Map<DirectConnection, ((error: Error) => void) | null>()
+  /** Made for the first request, so that an unused pool does not load undici. */
+  #settings: ConnectionSettings | undefined
+  readonly #connections = new Set<DirectConnection>()
   /** The most recently used is last and is taken first, so that surplus connections expire. */
-  #idle: DirectConnection[] = []
+  readonly #idle: DirectConnection[] = []
   #reused: { readonly connection: DirectConnection; readonly request: UnsentRequest }[] = []
-  #sweep: { readonly at: number; readonly timer: NodeJS.Timeout } | null = null
   #greetings: Greetings | undefined
-  #tlsSession: Buffer | undefined
   #isDestroyed = false
 
   constructor(options: DirectPoolOptions) {
     this.#options = options
-    this.#url = new URL(options.origin)
-    this.#host = this.#url.host
   }
 
-  dispatch(request: OutgoingRequest, handler: ResponseHandler): void {
-    const head = requestHead(request, this.#host)
-    if (head === null) return handler.onResponseError(null, clientError('invalid request'))
-    const unsent = { head, body: request.body ?? '', handler }
-    if (request.greeting === undefined) return this.#assign(unsent)
-    const { path } = request.greeting
-    const greetingHead = requestHead(
-      { origin: request.origin, path, method: 'GET', headers: {}, body: null },
-      this.#host,
-    )
-    if (greetingHead === null) return handler.onResponseError(null, clientError('invalid request'))
-    this.#assign({ ...unsent, greeting: { ...request.greeting, head: greetingHead } })
+  dispatch(outgoing: OutgoingRequest, handler: ResponseHandler): void {
+    this.#assign({ outgoing, handler })
   }
 
   destroy(): Promise<void> {
     this.#isDestroyed = true
-    this.#idle = []
-    clearTimeout(this.#sweep?.timer)
+    this.#idle.length = 0
     const error = clientError('client closed')
     this.#greetings?.failAll(error)
-    for (const connection of this.#connections.keys()) connection.close(error)
+    for (const connection of this.#connections) connection.close(error)
     return Promise.resolve()
   }
 
-  onIdle(connection: DirectConnection, keepAliveMs: number): void {
-    connection.expiresAt = performance.now() + keepAliveMs
-    connection.socket.unref()
+  onIdle(connection: DirectConnection): void {
     this.#idle.push(connection)
-    this.#sweepAt(connection.expiresAt)
-    const held = this.#greetings?.take()
-    if (held !== undefined) this.#assign({ ...held, wasHeld: true })
+    if (this.#greetings === undefined) return
+    // If the response forbids reuse, undici closes the connection only after this call.
+    queueMicrotask(() => {
+      const held = !connection.isClosed && this.#idle.includes(connection) ? this.#greetings?.take() : undefined
+      if (held !== undefined) this.#assign({ ...held, wasHeld: true })
+    })
   }
 
-  /** A closed connection stays in the idle list until it is taken or swept. */
-  onClosed(connection: DirectConnection, error: Error): void {
-    const fail = this.#connections.get(connection)
+  onClosed(connection: DirectConnection): void {
     this.#connections.delete(connection)
-    fail?.(error)
+    const at = this.#idle.indexOf(connection)
+    if (at !== -1) this.#idle.splice(at, 1)
+  }
+
+  onStale(request: UnsentRequest): void {
+    // A server that closes each connection just after its response would otherwise be greeted forever.
+    if (request.wasHeld === true && !this.#isDestroyed) this.#open(request)
+    else this.#assign(request)
   }
 
   #assign(request: UnsentRequest): void {
@@ -95,37 +91,27 @@ export class DirectPool implements Sender, ConnectionOwner {
     let connection = this.#idle.pop()
     while (connection?.isClosed === true) connection = this.#idle.pop()
     if (connection === undefined) return this.#awaitConnection(request)
-    connection.socket.ref()
     // The server may have closed the connection while this thread was busy. Writing to it would make the outcome
     // unknown, so the write waits until the event loop has polled its sockets, which it always does between two rounds
-    // of immediates.
-    if (this.#reused.push({ connection, request }) === 1) setImmediate(this.#awaitPoll)
+    // of immediates. This is the first round, and undici waits for the second.
+    if (this.#reused.push({ connection, request }) === 1) setImmediate(this.#sendReused)
   }
 
-  readonly #awaitPoll = (): void => {
+  readonly #sendReused = (): void => {
     const reused = this.#reused
     this.#reused = []
-    setImmediate(() => {
-      const now = performance.now()
-      for (const { connection, request } of reused) {
-        if (connection.expiresAt <= now) connection.close(expired)
-        // A server that closes each connection just after its response would otherwise be greeted forever.
-        if (connection.isClosed && request.wasHeld === true && !this.#isDestroyed) this.#open(request)
-        else if (connection.isClosed) this.#assign(request)
-        else connection.send(request)
-      }
-    })
+    for (const { connection, request } of reused) {
+      if (connection.isClosed) this.onStale(request)
+      else connection.send(request)
+    }
   }
 
   get #awaitedHeads(): number {
-    const awaiting = [...this.#connections].filter(
-      ([{ awaitsHead }, failConnecting]) => awaitsHead || failConnecting !== null,
-    )
-    return awaiting.length + this.#reused.length
+    return [...this.#connections].filter(({ awaitsHead }) => awaitsHead).length + this.#reused.length
   }
 
   #awaitConnection(request: UnsentRequest): void {
-    const { greeting } = request
+    const { greeting } = request.outgoing
     if (greeting === undefined) return void this.#open(request)
     this.#greetings ??= new Greetings(
       (first) => this.#open(first),
@@ -138,61 +124,32 @@ export class DirectPool implements Sender, ConnectionOwner {
     let connection: DirectConnection
     try {
       if (!openFiles().take('work')) throw tooManyFiles()
-      connection = new DirectConnection(this.#connect(), this, this.#options.keepAliveMs)
+      connection = new DirectConnection((this.#settings ??= settingsOf(this.#options)), this)
     } catch (error) {
       request.handler.onResponseError(null, error as Error)
       return null
     }
-    // After a stall, timers run before the poll that would report the connection.
-    const timer = setTimeout(
-      () => setImmediate(() => this.#connections.get(connection) && connection.close(clientError('connect timeout'))),
-      this.#options.connectTimeoutMs,
-    )
-    this.#connections.set(connection, (error) => {
-      clearTimeout(timer)
-      request.handler.onResponseError(null, error)
-    })
-    connection.socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs)
-    connection.socket.once(this.#url.protocol === 'https:' ? 'secureConnect' : 'connect', () => {
-      if (connection.isClosed || connection.socket.destroyed) return
-      clearTimeout(timer)
-      this.#connections.set(connection, null)
-      connection.send(request)
-    })
+    this.#connections.add(connection)
+    connection.send(request)
     return connection
   }
+}
 
-  #connect(): Socket {
-    const { protocol, hostname, port } = this.#url
-    const options = { host: withoutPort(hostname), lookup: this.#options.lookup }
-    if (protocol !== 'https:') return connect({ ...options, port: Number(port || 80) })
-    const name = withoutPort(this.#options.host || hostname)
-    const tls: ConnectionOptions = {
-      ...options,
-      ...presenting(this.#options),
-      port: Number(port || 443),
-      ALPNProtocols: ['http/1.1'],
-    }
+function settingsOf(options: DirectPoolOptions): ConnectionSettings {
+  const { origin, host, lookup, connectTimeoutMs, keepAliveMs = 4000, acceptsFutureCa } = options
+  const { protocol, hostname } = new URL(origin)
+  const name = withoutPort(host || hostname)
+  const connecting = { timeout: connectTimeoutMs, lookup, allowH2: false, ...presenting(options) }
+  const isTls = protocol === 'https:'
+  return {
+    origin,
+    keepAliveMs,
     // TLS allows no IP address as the server's name.
-    tls.servername = [name, options.host].find((each) => isIP(each) === 0)
-    if (this.#options.acceptsFutureCa === true) return connectOnThisMachine(tls, name, this.#options.ca ?? '')
-    tls.session = this.#tlsSession
-    return connectTls(tls).on('session', (session: Buffer) => (this.#tlsSession = session))
-  }
-
-  /** One timer closes all expired connections, so that a request needs none. */
-  #sweepAt(at: number): void {
-    if (this.#sweep !== null && this.#sweep.at <= at) return
-    clearTimeout(this.#sweep?.timer)
-    const sweep = (): void => {
-      this.#sweep = null
-      const now = performance.now()
-      for (const connection of this.#idle) if (connection.expiresAt <= now) connection.close(expired)
-      this.#idle = this.#idle.filter(({ isClosed }) => !isClosed)
-      const next = this.#idle.reduce((earliest, { expiresAt }) => Math.min(earliest, expiresAt), Infinity)
-      if (next !== Infinity) this.#sweepAt(next)
-    }
-    this.#sweep = { at, timer: setTimeout(sweep, at - performance.now() + sweepDelayMs).unref() }
+    servername: isTls && isIP(name) === 0 ? name : undefined,
+    connect:
+      isTls && acceptsFutureCa === true
+        ? connectorForThisMachine(connecting, name, options.ca ?? '')
+        : (buildConnector(connecting) as Connector),
   }
 }
 
@@ -200,8 +157,3 @@ export class DirectPool implements Sender, ConnectionOwner {
 function withoutPort(host: string): string {
   return /^\[([^\]]*)\]/.exec(host)?.[1] ?? host.replace(/:.*/, '')
 }
-
-const tcpKeepAliveMs = 60_000
-/** Lets one sweep close the connections that expire at about the same time. */
-const sweepDelayMs = 250
-const expired = clientError('connection closed')

@@ -7,8 +7,10 @@
  * before anything is sent unless it passes the checks here.
  */
 import { networkInterfaces } from 'node:os'
-import { checkServerIdentity, connect, type ConnectionOptions, type TLSSocket } from 'node:tls'
+import { checkServerIdentity, type TLSSocket } from 'node:tls'
+import { buildConnector } from 'undici'
 import { isLoopbackHost } from '../../model/addresses.ts'
+import type { Connector } from './direct-connection.ts'
 import { authoritiesIn } from './trust.ts'
 
 const notYetValid = 'CERT_NOT_YET_VALID'
@@ -19,26 +21,34 @@ export function isFutureCertificateError(error: unknown): error is Error {
 }
 
 /**
- * Connects to the port of `tls` on this machine, whatever its host is, because a node behind NAT does not have the address
+ * Connects to the target's port on this machine, whatever its host is, because a node behind NAT does not have the address
  * that it advertises. The certificate must still be valid for `name`.
  */
-export function connectOnThisMachine(tls: ConnectionOptions, name: string, ca: string): TLSSocket {
-  const { host = '' } = tls
-  const socket = connect({
-    ...tls,
-    host: isOwnAddress(host) ? host : '127.0.0.1',
+export function connectorForThisMachine(options: buildConnector.BuildOptions, name: string, ca: string): Connector {
+  const connect = buildConnector({
+    ...options,
+    // A resumed session shows no certificate.
+    maxCachedSessions: 0,
     rejectUnauthorized: false,
     checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
-  })
-  // This listener is the first, so it runs before a request is written.
-  return socket.once('secureConnect', () => {
-    if (socket.authorized) return
-    const code = String(socket.authorizationError)
-    const { remoteAddress = '', localAddress } = socket
-    const isOnThisMachine = isLoopbackHost(remoteAddress) || remoteAddress === localAddress
-    if (code === notYetValid && isOnThisMachine && isSignedFor(socket, name, ca)) return
-    socket.destroy(Object.assign(new Error(`its certificate was rejected (${code})`), { code }))
-  })
+  }) as Connector
+  return (target, done) =>
+    connect({ ...target, hostname: isOwnAddress(target.hostname) ? target.hostname : '127.0.0.1' }, (error, socket) => {
+      if (error !== null) return done(error, null)
+      const rejection = rejectionOf(socket as TLSSocket, name, ca)
+      if (rejection === null) return done(null, socket)
+      socket.destroy()
+      return done(rejection, null)
+    })
+}
+
+function rejectionOf(socket: TLSSocket, name: string, ca: string): Error | null {
+  if (socket.authorized) return null
+  const code = String(socket.authorizationError)
+  const { remoteAddress = '', localAddress } = socket
+  const isOnThisMachine = isLoopbackHost(remoteAddress) || remoteAddress === localAddress
+  if (code === notYetValid && isOnThisMachine && isSignedFor(socket, name, ca)) return null
+  return Object.assign(new Error(`its certificate was rejected (${code})`), { code })
 }
 
 function isOwnAddress(host: string): boolean {

@@ -13,8 +13,9 @@
  */
 import { clientError } from './client-error.ts'
 import type { UnsentRequest } from './direct-connection.ts'
+import type { Greeting } from './sender.ts'
 
-type HeldRequest = UnsentRequest & Required<Pick<UnsentRequest, 'greeting'>>
+type HeldRequest = UnsentRequest & { readonly greeting: Greeting }
 
 /** Sends a request on a new connection. Returns null if that has already failed. */
 type Open = (request: UnsentRequest) => { readonly isClosed: boolean; close(error: Error): void } | null
@@ -77,16 +78,17 @@ export class Greetings {
         this.#recheck = setTimeout(() => this.#greetAsNeeded(), 2 * lateMs).unref()
         return
       }
-      this.#greet(next.greeting)
+      this.#greet(next)
     }
   }
 
-  #greet({ head, roundTripMs = 0 }: HeldRequest['greeting']): void {
+  #greet({ outgoing: { origin }, greeting: { path, roundTripMs = 0 } }: HeldRequest): void {
     const distanceMs = Math.min(roundTripMs, roundTripMaxMs)
     const growth = 1 + Math.floor(distanceMs / roundTripPerGreetingMs)
     this.#unanswered += 1
     let sentAtMs: number | undefined
     let isOverdue = false
+    let connection: ReturnType<Open> = null
     const timer = setTimeout(() => {
       isOverdue = true
       connection?.close(clientError('response timeout'))
@@ -104,14 +106,14 @@ export class Greetings {
       if (request !== undefined) this.#open(request)
       this.#greetAsNeeded()
     }
-    const connection = this.#open({
-      head,
-      body: '',
+    connection = this.#open({
+      outgoing: { origin, path, method: 'GET', headers: {}, body: null },
       handler: {
         onRequestStart: () => void (sentAtMs = performance.now()),
         onResponseStart: () => undefined,
         onResponseData: () => undefined,
-        onResponseEnd: () => end(),
+        // Only afterwards does the connection show whether the response has closed it.
+        onResponseEnd: () => queueMicrotask(end),
         onResponseError: (_controller, error) => end(error),
       },
     })

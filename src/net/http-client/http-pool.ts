@@ -10,7 +10,9 @@ import type { Sender } from './sender.ts'
  * Opens a connection pool for one origin, through the proxy that the environment names for it. `guard` checks a proxied
  * host.
  */
-export function openPool(origin: string, options: Pool.Options, env: Environment, guard?: LookupFunction): Dispatcher {
+export function openPool(origin: string, given: Pool.Options, env: Environment, guard?: LookupFunction): Dispatcher {
+  // With HTTP/2, undici may send a request again after the server has turned it away.
+  const options = { ...given, allowH2: false }
   const proxy = proxyFor(origin, env)
   if (proxy === null) return new Pool(origin, options)
   const host = new URL(origin).hostname.replace(/^\[(.*)\]$/, '$1')

@@ -70,6 +70,7 @@ export function sendRequest(
         return limit(waitMs, 'response timeout')
       },
       onResponseStart(_, status, headers) {
+        if (status < 200) return
         limit(0, 'response timeout')
         resolve({ status, headers, body })
       },

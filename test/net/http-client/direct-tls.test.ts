@@ -1,19 +1,17 @@
 import { once } from 'node:events'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import type * as tls from 'node:tls'
-import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import * as tls from 'node:tls'
+import { afterAll, describe, expect, it, onTestFinished } from 'vitest'
 import { createAuthority } from '../../../src/features/security/tls/authority.ts'
 import { PoolShare } from '../../../src/net/http-client/pool-share.ts'
 import { StatusProbe } from '../../../src/net/http-client/status-probe.ts'
 
-// Stands in for NODE_EXTRA_CA_CERTS, which Node reads only when it starts.
-vi.mock('node:tls', async (original) => {
-  const real = await original<typeof tls>()
-  return { ...real, connect: (options: tls.ConnectionOptions) => real.connect({ ca: trusted.cert, ...options }) }
-})
-
 const trusted = await createAuthority('trusted', Date.now())
+// Stands in for NODE_EXTRA_CA_CERTS, which Node reads only when it starts.
+const usual = tls.getCACertificates()
+tls.setDefaultCACertificates([trusted.cert])
+afterAll(() => tls.setDefaultCACertificates(usual))
 
 async function startHttps(names: readonly string[], authority = trusted) {
   const seen: { name: unknown; isResumed: boolean }[] = []
