@@ -1,5 +1,12 @@
 import type { Transform } from 'node:stream'
-import { constants, createBrotliDecompress, createGunzip, createInflate, createInflateRaw } from 'node:zlib'
+import {
+  constants,
+  createBrotliDecompress,
+  createGunzip,
+  createInflate,
+  createInflateRaw,
+  createZstdDecompress,
+} from 'node:zlib'
 
 /** Decodes a compressed response body as it arrives. Accepts the encodings that `fetch` accepts. */
 export class Decompressor {
@@ -45,6 +52,8 @@ export class Decompressor {
 
   #open(first: Buffer): void {
     this.#stages = this.#encodings.map((name, at) => {
+      // zstd yields nothing of a block that is cut, so without its end a body could look empty.
+      if (name === 'zstd') return createZstdDecompress({ params: zstdParams })
       const finishFlush = name === 'br' ? constants.BROTLI_OPERATION_FLUSH : constants.Z_SYNC_FLUSH
       const options = this.#needsEnd ? {} : { finishFlush }
       if (name === 'br') return createBrotliDecompress(options)
@@ -75,6 +84,8 @@ function isSupported(encodings: readonly string[]): boolean {
 
 type DecompressorEvents = { data(chunk: Buffer): void; drained(): void; failed(): void }
 
-const supported: ReadonlySet<string> = new Set(['gzip', 'x-gzip', 'deflate', 'br'])
+const supported: ReadonlySet<string> = new Set(['gzip', 'x-gzip', 'deflate', 'br', 'zstd'])
 const others = /^(?:x-)?(?:zstd|compress|dc[bz]|bzip2|xz|lzma|lz4|snappy|exi|aes128gcm)$/
 const encodingsMax = 3
+/** HTTP limits the window to 8 MiB (RFC 9659). By default, a response of a few bytes could claim 128 MiB. */
+const zstdParams = { [constants.ZSTD_d_windowLogMax]: 23 }

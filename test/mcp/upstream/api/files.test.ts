@@ -189,7 +189,7 @@ describe('saveAs', () => {
   it.each([
     ['a break', breaks, 'broke off'],
     ['cut gzip', reply(200, gzipSync(data).subarray(0, 400_000), gzip), 'broke off'],
-    ['zstd', reply(200, data, { 'content-encoding': 'zstd' }), 'cannot decode'],
+    ['xz', reply(200, data, { 'content-encoding': 'xz' }), 'cannot decode'],
     ['an error', reply(404, { a: 1 }), '404: {"a":1}'],
     ['a part', reply(206, 'ab', { 'content-range': 'bytes 0-1/9' }), 'only a part'],
     ['a secret at the end', reply(200, Buffer.concat([data, Buffer.from(btoa(token))])), 'secrets'],

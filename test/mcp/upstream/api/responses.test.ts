@@ -1,6 +1,6 @@
 /** What an API's responses mean: statuses, encodings, next pages and large bodies. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib'
+import { brotliCompressSync, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { parseServerEntry } from '../../../../src/config/server-entry.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
@@ -25,6 +25,7 @@ describe('a body that is cut', () => {
     ['gzip', gzipSync],
     ['deflate', deflateSync],
     ['br', brotliCompressSync],
+    ['zstd', zstdCompressSync],
   ])('is broken in %s, however it is framed', async (encoding, compress) => {
     const whole = compress(rows)
     for (const type of ['text/csv', 'application/json'])
@@ -75,8 +76,8 @@ it.each([
 })
 
 it.each([
-  ['get', 'zstd', 'tool-error'],
-  ['post', 'gzip, zstd', 'unknown'],
+  ['get', 'xz', 'tool-error'],
+  ['post', 'gzip, xz', 'unknown'],
   ['get', 'utf-8', 'result'],
 ])('answers a %s whose response has the encoding %s with a %s', async (tool, encoding, kind) => {
   api.answer(reply(200, [], { 'content-encoding': encoding }))

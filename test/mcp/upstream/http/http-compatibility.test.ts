@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { brotliCompressSync, createGzip, deflateRawSync, deflateSync, gzipSync } from 'node:zlib'
+import { brotliCompressSync, createGzip, deflateRawSync, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { redirectTarget } from '../../../../src/mcp/upstream/http/http-redirect.ts'
 import { waitFor } from '../../../wait.ts'
@@ -70,6 +70,7 @@ describe('response bodies', () => {
     ['deflate', deflateSync],
     ['deflate', deflateRawSync],
     ['br', brotli],
+    ['zstd', zstdCompressSync],
     ['gzip, br', (body) => brotli(gzipSync(body))],
     ['utf-8', (body) => body],
   ])('are decoded from %s', async (encoding, encode) => {
