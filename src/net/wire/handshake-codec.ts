@@ -101,7 +101,11 @@ export function encodeHandshakeMessage(message: HandshakeMessage): { type: numbe
   }
 }
 
+/** The peer has not proved the secret yet, and decoding can take 40 times the size of a payload. */
+const payloadBytesMax = 32 * 1024
+
 export function decodeHandshakeMessage(type: number, payload: Uint8Array): HandshakeMessage | Malformed {
+  if (payload.length > payloadBytesMax) return { malformed: `handshake message exceeds ${payloadBytesMax} bytes` }
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const [first, second, third] = fields

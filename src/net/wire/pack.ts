@@ -4,14 +4,14 @@ import type { Malformed } from './frame.ts'
 
 /**
  * Payloads are MessagePack arrays of positional fields. New fields are appended, and a reader ignores those that it
- * does not know. Received bytes are decoded by std/message-pack.ts.
+ * does not know.
  */
 export type PackedValue = null | boolean | number | string | Uint8Array | readonly PackedValue[]
 
 const packr = new Packr({ useRecords: false })
 
 const depthMax = 4
-/** Maximum values per payload, at all levels. A decoded array of empty values takes many times its encoded size. */
+/** Maximum values per payload, at all levels. */
 const valuesMax = 262_144
 
 export function pack(fields: readonly PackedValue[]): Uint8Array {

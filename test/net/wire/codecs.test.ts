@@ -207,7 +207,7 @@ describe('a payload', () => {
     ['nothing', []],
     ['an array five levels deep', [0x91, 0x91, 0x91, 0x91, 0x91, 0xc0]],
     ['trailing bytes', [0x90, 0x90]],
-  ])('of %s is malformed before anything is allocated', (_, bytes) => {
+  ])('of %s is malformed, and allocates little', (_, bytes) => {
     const before = process.memoryUsage()
     expect(unpack(Uint8Array.from(bytes))).toHaveProperty('malformed')
     const after = process.memoryUsage()
@@ -218,6 +218,17 @@ describe('a payload', () => {
     const bytes = new Uint8Array(300_005).fill(0xc0)
     bytes.set([0xdd, 0x00, 0x04, 0x93, 0xe0])
     expect(unpack(bytes)).toEqual({ malformed: 'payload holds too many values' })
+  })
+
+  it.each([1, 20, 70, 300, 70_000])('keeps U+FEFF at the start of a text of %i characters', (length) => {
+    const fields = ['\uFEFF'.padEnd(length, 'a'), 'é'.repeat(length), 'b'.repeat(length), '']
+    expect(unpack(pack(fields))).toEqual(fields)
+  })
+
+  it('of a handshake is not decoded if it is large', () => {
+    const welcome = (bytes: number) => decodeHandshakeMessage(frameTypes.welcome, pack([new Uint8Array(bytes)]))
+    expect(welcome(32_000)).toEqual({ kind: 'welcome' })
+    expect(welcome(33_000)).toEqual({ malformed: 'handshake message exceeds 32768 bytes' })
   })
 
   it('is not kept alive by the data of a decoded entry', () => {
