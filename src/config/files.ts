@@ -2,8 +2,9 @@
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, resolve } from 'node:path'
 import { describeError, OperatingError } from '../model/operating-error.ts'
-import { decodeText, encodingOf } from '../std/text/decode-text.ts'
+import { decodeText } from '../std/text/decode-text.ts'
 import { readClientTls } from '../std/os/pem-files.ts'
+import { describePasted } from './document/pasted.ts'
 import { keyText } from './document/tree.ts'
 import { parseEnvFile } from './env-file.ts'
 import type { Config } from './schema.ts'
@@ -11,6 +12,9 @@ import { placeText, type Source } from './source.ts'
 
 export const configBytesMax = 4_194_304
 const secretBytesMax = 4096
+/** ASCII text in UTF-16 of either byte order, with one character for each byte. */
+// oxlint-disable-next-line no-control-regex -- every other byte is zero
+const utf16Ascii = /^(?:(?:\xFF\xFE)?(?:[ -~\r\n]\0)+|(?:\xFE\xFF)?(?:\0[ -~\r\n])+)$/
 
 export function readConfigFile(file: string): string {
   try {
@@ -39,9 +43,7 @@ export function readSecretFile({ cluster }: Config, source: Source): void {
   const generate = `generate one with: openssl rand -hex 32 > ${file}`
   try {
     const bytes = readBounded(file, secretBytesMax)
-    // A secret of random bytes can begin like UTF-16 by chance.
-    const isUtf16 = encodingOf(bytes) !== 'utf-8' && /^[ -~\r\n]+$/.test(decodeText(bytes))
-    if (isUtf16)
+    if (utf16Ascii.test(bytes.toString('latin1')))
       source.warnings.push(
         `secret file ${file} is UTF-16 and is not decoded; every node needs an exact copy, because the same text in UTF-8 is a different secret`,
       )
@@ -81,6 +83,9 @@ export function readEnvFiles(config: Config, source: Source): void {
       if (invalidLine !== null)
         source.reject(path, `${server.envFile}:${invalidLine}: expected NAME=value or a # comment`)
       for (const { line, text } of warnings.slice(0, 10)) source.warn(path, `${server.envFile}:${line}: ${text}`)
+      for (const [variable, value] of Object.entries(variables))
+        if (value.includes('\uFFFD'))
+          source.reject(path, `${server.envFile}: ${variable} contains ${describePasted('\uFFFD')}`)
       for (const variable of Object.keys(variables))
         if (!Object.hasOwn(server.env, variable))
           source.places.set(keyText(['mcpServers', name, 'env', variable]), source.placeOf(path))

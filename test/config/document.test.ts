@@ -12,12 +12,18 @@ describe.each([
   it.each(['\n', '\r\n', '\r'])('is the same in every encoding with line end %j', (end) => {
     for (const mark of ['', '\uFEFF']) {
       const saved = mark + text.replaceAll('\n', end)
-      for (const bytes of [Buffer.from(saved), Buffer.from(saved, 'utf16le'), Buffer.from(saved, 'utf16le').swap16()]) {
+      const utf16 = [Buffer.from(saved, 'utf16le'), Buffer.from(saved, 'utf16le').swap16()]
+      for (const bytes of [Buffer.from(saved), ...(mark === '' ? [] : utf16)]) {
         const parsed = parseDocument(decodeText(bytes), { format })
         expect(parsed).toMatchObject({ value: { args: ['café', '--safe'] }, problems: [], warnings: [] })
         expect(parsed.lines.get('args')).toBe(2)
       }
     }
+  })
+
+  it('names the encoding if UTF-16 has no byte order mark', () => {
+    for (const bytes of [Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()])
+      expect(() => decodeText(bytes)).toThrow('save it as UTF-8')
   })
 
   it('names the encoding if a value is not UTF-8', () => {

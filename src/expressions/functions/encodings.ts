@@ -48,8 +48,7 @@ function decodeText(_: CostBudget, data: Uint8Array, charset: string): string {
     if (marked !== decoder.encoding && mark.every((byte, index) => data[index] === byte))
       throw new ValueError(`the bytes start with the byte order mark of ${marked}; name that charset`)
   try {
-    // Without `stream`, some versions of Node.js read windows-1252 as ISO 8859-1, and lose signs such as the euro.
-    return decoder.decode(data, { stream: true }) + decoder.decode()
+    return decoder.decode(data)
   } catch {
     throw new ValueError(`the bytes are not valid ${decoder.encoding}; name the charset that they were written in`)
   }

@@ -4,12 +4,9 @@
  */
 import { closingQuote, quote } from './json-syntax.ts'
 
-/**
- * While it is parsed or printed, such a number is a string with this prefix. It is secret, so no real string has it.
- */
+/** While it is parsed, such a number is a string with this prefix. It is secret, so no real string has it. */
 const marker = `exact-${crypto.getRandomValues(new Uint32Array(3)).join('-')}:`
-const markedNumber = new RegExp(`"${marker}([^"]*)"`, 'g')
-let printing: { hasMarker: boolean } | null = null
+let isPrintingExactly = false
 
 export class ExactNumber {
   /** A JSON number. */
@@ -37,10 +34,8 @@ export class ExactNumber {
     return this.text
   }
 
-  toJSON(): string | number {
-    if (printing === null) return this.approximation
-    printing.hasMarker = true
-    return marker + this.text
+  toJSON(): unknown {
+    return isPrintingExactly ? JSON.rawJSON(this.text) : this.approximation
   }
 }
 
@@ -49,15 +44,14 @@ export function stringifyExact(value: unknown, indent?: number): string {
   return printExact(() => JSON.stringify(value, null, indent))
 }
 
-/** Makes any JSON printer that calls `toJSON` keep the digits. */
+/** Makes a printer that passes each ExactNumber to JSON.stringify keep the digits. */
 export function printExact(print: () => string): string {
-  const outer = printing
-  const own = (printing = { hasMarker: false })
+  const outer = isPrintingExactly
+  isPrintingExactly = true
   try {
-    const text = print()
-    return own.hasMarker ? text.replaceAll(markedNumber, '$1') : text
+    return print()
   } finally {
-    printing = outer
+    isPrintingExactly = outer
   }
 }
 

@@ -67,13 +67,7 @@ function textDecoder(): (part: unknown, encoding: string | null) => unknown {
   return (part, encoding) => {
     if (!Buffer.isBuffer(part)) return part
     const options = { fatal: true, ignoreBOM: encoding?.startsWith('utf-16') !== true }
-    const decoder = decoders.get(encoding) ?? new TextDecoder(encoding ?? 'utf-8', options)
-    // A decoder that has failed may keep a part of a character, so it is not used again.
-    decoders.delete(encoding)
-    // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
-    const text = decoder.decode(part, { stream: true }) + decoder.decode()
-    decoders.set(encoding, decoder)
-    return text
+    return decoders.getOrInsertComputed(encoding, () => new TextDecoder(encoding ?? 'utf-8', options)).decode(part)
   }
 }
 

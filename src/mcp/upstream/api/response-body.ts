@@ -112,9 +112,7 @@ function decodeBody(bytes: Buffer, type: string, contentType: string): string | 
   const charset = !isText && binaryTypes.test(type) ? 'utf-8' : charsetOf(bytes, contentType)
   if (/^utf-?8$/i.test(charset)) return isUtf8(bytes) && !bytes.includes(0) ? textOf(bytes) : null
   try {
-    // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
-    const decoder = new TextDecoder(charset, { fatal: true })
-    const text = decoder.decode(bytes, { stream: true }) + decoder.decode()
+    const text = new TextDecoder(charset, { fatal: true }).decode(bytes)
     return (isText ? text.includes('\0') : /[^\P{Cc}\s]/u.test(text)) ? null : text
   } catch {
     return null

@@ -50,8 +50,14 @@ const methods = [
 ]
 
 export function compileDocument(bytes: Uint8Array): Compiled {
+  let source: string
   try {
-    const document = upgraded(membersOf(parse(decodeText(bytes))))
+    source = decodeText(bytes)
+  } catch (error) {
+    return { problem: `cannot be read: ${(error as Error).message}` }
+  }
+  try {
+    const document = upgraded(membersOf(parse(source)))
     if (document === null) return { problem: 'is neither OpenAPI 3 nor Swagger 2; name the JSON or YAML file itself' }
     const table = tableOf(document)
     const [first] = table.skipped
