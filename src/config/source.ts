@@ -53,12 +53,7 @@ export class Source {
 
   /** Returns false if the document is too malformed for validation to be meaningful. */
   read({ tree, problems, warnings }: ParsedTree, normalize: (root: MapEditor) => void): boolean {
-    const found: Diagnostics = { problems: [], warnings: [...warnings] }
-    for (const { asWarning, ...problem } of problems) {
-      if (asWarning !== undefined && this.#isLenientAt(problem.path))
-        found.warnings.push({ ...problem, text: asWarning })
-      else found.problems.push(problem)
-    }
+    const found: Diagnostics = { problems: [...problems], warnings: [...warnings] }
     if (tree.kind !== 'map' && plainValue(tree) !== null)
       found.problems.push({
         line: tree.line,
@@ -68,9 +63,7 @@ export class Source {
     const isWellFormed = found.problems.length === 0
     if (isWellFormed && tree.kind !== 'map') this.warn([], 'the configuration is empty')
     if (isWellFormed && tree.kind === 'map') {
-      const root = new MapEditor(tree, [], found)
-      if (this.#isLenientAt([])) dropEmptyForeignKeys(root)
-      normalize(root)
+      normalize(new MapEditor(tree, [], found))
       this.written = plainValue(tree) as Record<string, unknown>
       this.values = this.#map(tree, [])
     }
@@ -127,14 +120,6 @@ export class Source {
     if (!this.problems.has(key)) this.problems.set(key, { ...problem, text })
   }
 
-  /**
-   * Whether some mistakes at this path are only warnings, so that files which the first release accepted still load.
-   * That release had no `auth`, `groups` or `policies`, and loaded only files, so everything else is strict.
-   */
-  #isLenientAt([section]: Path): boolean {
-    return this.#origin.kind === 'file' && section !== 'auth' && section !== 'groups' && section !== 'policies'
-  }
-
   #atLine(line: number): Place {
     return this.#origin.kind === 'file' ? { ...this.#origin, line } : this.#origin
   }
@@ -157,11 +142,7 @@ export class Source {
           `has no value, so ${name === 'when' ? 'the policy always applies' : 'any operator decides'}`,
         )
       if (value === null && namesUnder(path).includes(name)) continue
-      if (value === null && (this.#isLenientAt(path) || mayHaveEmptyEntries(path)))
-        this.warn(
-          [...path, name],
-          `has no value and ${path.at(-1) === 'where' ? 'does not restrict placement' : 'is ignored'}`,
-        )
+      if (value === null && mayHaveEmptyEntries(path)) this.warn([...path, name], 'has no value and is ignored')
       else values[name] = value
     }
     return values
@@ -182,20 +163,6 @@ export class Source {
     const note = schema === undefined ? undefined : noteOf(schema)
     return note === undefined ? text : fromText(text, note.kind)
   }
-}
-
-/** Otherwise the dialects would translate a key such as `timeout:` and reject its missing value. */
-function dropEmptyForeignKeys(root: MapEditor): void {
-  const drop = (map: MapEditor | undefined, path: Path): void => {
-    for (const name of map?.names() ?? []) {
-      if (map?.value(name) !== null || namesUnder(path).includes(name)) continue
-      map.warn(name, 'has no value and is ignored')
-      map.remove(name)
-    }
-  }
-  drop(root, [])
-  const servers = root.child('mcpServers')
-  for (const name of servers?.names() ?? []) drop(servers?.child(name), ['mcpServers', name])
 }
 
 /** In a group, `${{` starts an expression, not a variable. */

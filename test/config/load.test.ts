@@ -618,31 +618,23 @@ describe('config show', () => {
   })
 })
 
-describe('a file that the first release accepted', () => {
+describe('a file with a mistake that could change its meaning', () => {
   const server = (keys) => `mcpServers: { a: { command: x, ${keys} } }`
 
   it.each([
-    ['extras:', '', 'extras: has no value'],
-    [server('enabled: '), server(''), 'enabled: has no value'],
-    ['log: { colour }', '', 'has no value'],
-    [server('denny: null'), server(''), 'denny: has no value'],
-    [server('placement: { where: { zone: } }'), server(''), 'does not restrict placement'],
-    ['node: { id: !name n7 }', 'node: { id: n7 }', 'tag'],
-    ['node: !section { id: n7 }', 'node: { id: n7 }', 'tag'],
-    ['log: &defaults', '', 'anchor without a value'],
-  ])('loads %j with a warning', (text, equivalent, warning) => {
-    const { config, warnings } = load(`${secretLine}\n${text}`)
-    expect(config).toEqual(load(`${secretLine}\n${equivalent}`).config)
-    expect(warnings).toContainEqual(expect.stringMatching(`cluster.yaml:2: .*${warning}`))
-  })
-
-  it.each([
+    ['extras:', 'extras: unknown key'],
+    [server('enabled: '), 'enabled: expected true or false'],
+    ['log: { colour }', 'a key has no value'],
+    [server('denny: null'), 'did you mean deny?'],
+    [server('placement: { where: { zone: } }'), 'where.zone: expected a map of strings'],
+    ['node: { id: !name n7 }', 'starts with "!"'],
+    ['log: &defaults', 'anchor without a value'],
     [server('disabled:true'), 'space after the colon'],
     [server('placement: { where: {node:n1} }'), 'space after the colon'],
     [server('deny: *dangr'), 'unknown YAML alias'],
     ['auth: { apiKeys: [{ name: a, key: !env ADMIN_KEY }] }', 'starts with "!"'],
     ['auth: { apiKey: }', 'unknown key'],
-  ])('does not extend to %j', (text, cause) => {
+  ])('is refused: %j', (text, cause) => {
     expect(refusal(`${secretLine}\n${text}`)).toContain(cause)
   })
 })

@@ -6,8 +6,6 @@ export type Diagnostic = {
   readonly line: number
   readonly path: Path
   readonly text: string
-  /** Set on a problem that leaves the tree usable: what to say if the caller tolerates it. */
-  readonly asWarning?: string
 }
 
 /** `text` is the spelling of a number or boolean in the file, such as `1.10`. */

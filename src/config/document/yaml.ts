@@ -43,13 +43,12 @@ class YamlReader {
       const nearby = lines.slice(Math.max(0, line - 2), line + 1)
       return this.#builder.reject(line, [], `invalid YAML: ${describeError(error)}${pastedHint(nearby.join('\n'))}`)
     }
-    for (const warning of document.warnings)
-      if (warning.code === 'TAG_RESOLVE_FAILED') this.#unknownTag(warning.pos[0], document.contents)
+    for (const warning of document.warnings) if (warning.code === 'TAG_RESOLVE_FAILED') this.#unknownTag(warning.pos[0])
     // Alias.resolve() scans the whole document, which is quadratic over all aliases.
     visit(document, {
       Node: (_, node) => {
         // A lone "!" is a valid tag, so `when: ! x` would silently lose its negation.
-        if (isScalar(node) && node.tag === '!') this.#unknownTag(node.range?.[0] ?? 0, document.contents)
+        if (isScalar(node) && node.tag === '!') this.#unknownTag(node.range?.[0] ?? 0)
         if (isAlias(node)) this.#targets.set(node, this.#anchors.get(node.source))
         else if (node.anchor !== undefined) this.#anchors.set(node.anchor, node)
       },
@@ -57,17 +56,9 @@ class YamlReader {
     return this.#value(document.contents, [], this.#lineOf(document.contents))
   }
 
-  /** The parser discards an unknown tag and keeps its value. The problem names the top-level section. */
-  #unknownTag(offset: number, root: unknown): void {
-    const section = isMap(root)
-      ? root.items.findLast(({ key }) => isNode(key) && (key.range?.[0] ?? 0) < offset)?.key
-      : null
-    this.#builder.problems.push({
-      line: this.#lines.linePos(offset).line,
-      path: isScalar(section) ? [String(section.value)] : [],
-      text: `invalid YAML: ${tagHint}`,
-      asWarning: `ignoring an unknown YAML tag; ${tagHint}`,
-    })
+  /** The parser would discard an unknown tag and keep its value. */
+  #unknownTag(offset: number): void {
+    this.#builder.reject(this.#lines.linePos(offset).line, [], `invalid YAML: ${tagHint}`)
   }
 
   #value(node: unknown, path: Path, line: number): TreeNode {
@@ -98,10 +89,8 @@ class YamlReader {
   }
 
   #scalar(node: Scalar, path: Path, line: number): TreeNode {
-    if (node.anchor !== undefined && node.value === null && node.source === '') {
-      const text = 'YAML anchor without a value; quote a string that starts with "&"'
-      this.#builder.problems.push({ line, path, text, asWarning: text })
-    }
+    if (node.anchor !== undefined && node.value === null && node.source === '')
+      this.#builder.reject(line, path, 'YAML anchor without a value; quote a string that starts with "&"')
     if (node.type === 'PLAIN') {
       const raw = this.#text.slice(node.range?.[0], node.range?.[1])
       // Look-alikes where YAML expects a separator turn a map, list or comment into part of a string.
@@ -130,11 +119,9 @@ class YamlReader {
       const pasted =
         key.type === 'PLAIN' ? describePasted(value === null ? name : name.slice(0, 1) + name.slice(-1)) : undefined
       if (pasted !== undefined) this.#builder.reject(keyLine, path, `a key contains ${pasted}`)
-      else if (value === null) {
-        const text = 'a key has no value; write "key: value", with a space after the colon'
-        // In `{disabled:true}` the key has swallowed a value, which must not be lost.
-        this.#builder.problems.push({ line: keyLine, path, text, ...(!name.includes(':') && { asWarning: text }) })
-      } else if (name === '<<' && key.type === 'PLAIN') merged.push(this.#value(value, [...path, name], keyLine))
+      else if (value === null)
+        this.#builder.reject(keyLine, path, 'a key has no value; write "key: value", with a space after the colon')
+      else if (name === '<<' && key.type === 'PLAIN') merged.push(this.#value(value, [...path, name], keyLine))
       else this.#builder.add(map, path, name, this.#value(value, [...path, name], keyLine))
     }
     for (const source of merged.flatMap((item) => (item.kind === 'list' ? item.items : [item]))) {
