@@ -44,7 +44,8 @@ export function timeRange(
   const read = (flag: string, text: string | undefined): Bound | undefined => {
     if (text === undefined) return undefined
     const written = readTime(flag, text)
-    const bound = written === null ? looseDate(flag, text, rules) : resolve(written, now, rules)
+    if (written === null) throw invalidTime(flag, text, `expected ${forms}`)
+    const bound = resolve(written, now, rules)
     // Whoever types 1403 or 20270101 hardly means 1970.
     const reading = /^\d{1,8}$/.test(text) ? `a Unix time, which is ${timeText(bound.time)}` : bound.reading
     if (reading !== undefined) say(terminal, `${flag} ${shellWord(text)} is read as ${reading}`)
@@ -79,16 +80,6 @@ function resolve(written: WrittenTime, now: number, { hasLocalDates, countsDays 
     default:
       return unreachable(written)
   }
-}
-
-/** `audit list` was released with all that `Date.parse` reads after a month, such as "2027-01-05 2:03 PM EST". */
-function looseDate(flag: string, text: string, { hasLocalDates }: Rules): Bound {
-  const [date] = /^\d{4}-\d\d(?:-\d\d)?/.exec(text) ?? []
-  const time = hasLocalDates && date !== undefined ? Date.parse(text) : NaN
-  if (date === undefined || Number.isNaN(time)) throw invalidTime(flag, text, `expected ${forms}`)
-  // Refuses a day that its month lacks.
-  readTime(flag, date)
-  return { ...at(time), reading: timeText(time) }
 }
 
 /** A route would take a small number for seconds. */

@@ -38,7 +38,9 @@ beforeEach(() => {
   home = fs.mkdtempSync(path.join(tmpdir(), 'quorate-home-'))
   node.answers.set('GET /v1/tools', { body: { tools: [] } })
   node.answers.set('GET /v1/offer', { body: { servers: [], groups: [] } })
-  node.answers.set('GET /v1/whoami', { body: {} })
+  node.answers.set('GET /v1/whoami', {
+    body: { principal: null, groups: [], tools: ['*'], resources: ['*'], prompts: ['*'] },
+  })
   node.answers.set('GET /mcp', refuse(401, 'unauthenticated'))
   node.answers.set('GET /v1/status', { body: {} })
   node.answers.set('GET /v1/groups', { body: { groups: [{ name: 'support' }] } })

@@ -21,6 +21,6 @@ it('does not take a cluster of 0.8.0, which records no processes, for a stopped 
   mkdirSync(path.join(dataDir, 'n1'))
   writeFileSync(path.join(dataDir, 'n1/node.yaml.dev-recipe'), JSON.stringify(recipe))
   await expect(joinCluster({ self: 'quorate', env: {} }, dataDir)).rejects.toThrow(
-    `http://${http} is in use by another program, or by "quorate dev" from before 0.9.0; stop it`,
+    `http://${http} is in use by another program; stop it`,
   )
 })

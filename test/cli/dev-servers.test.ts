@@ -6,7 +6,7 @@ it('reports a server that no node can take, and waits for one whose node is stil
   const entry = { command: 'node', placement: { replicas: 1 } }
   const pending = { count: 1, reason: 'n1: not enough gpu', blocked: true }
   const blocked = { status: 'pending', replicas: [], desiredReplicas: 1, pending }
-  const ready = { status: 'ready', replicas: [{ status: 'ready' }], desiredReplicas: 1, pending: null }
+  const ready = { status: 'ready', isServing: true, replicas: [{ status: 'ready' }], desiredReplicas: 1, pending: null }
   let polls = 0
   let output = ''
   await reportServers({
@@ -34,7 +34,7 @@ it.each(['unreachable', 'unreported', 'moved'])(
     const left = { node: 'n3', status: 'failed', cause, reason: 'from the earlier run' }
     const views = [
       { status: 'failed', replicas: [left] },
-      { status: 'ready', replicas: [left, { node: 'n1', status: 'ready', cause: null }] },
+      { status: 'ready', isServing: true, replicas: [left, { node: 'n1', status: 'ready', cause: null }] },
     ]
     let output = ''
     await reportServers({
@@ -50,7 +50,7 @@ it.each(['unreachable', 'unreported', 'moved'])(
 
 it('says that its count omits the servers that an earlier run has added', async () => {
   const servers = [
-    { name: 'sql', status: 'ready', replicas: [{ status: 'ready' }] },
+    { name: 'sql', status: 'ready', isServing: true, replicas: [{ status: 'ready' }] },
     { name: 'added', status: 'failed', replicas: [{ status: 'failed', cause: 'failed' }] },
   ]
   let output = ''

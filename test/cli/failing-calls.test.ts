@@ -4,8 +4,6 @@ import { printServer } from '../../src/cli/printers/server-printers.ts'
 it.each([
   [1_800_000_000_000, true],
   [null, false],
-  // A node of an older release.
-  [undefined, false],
 ])('warns in "server show" if callsFailingSince is %s: %s', (callsFailingSince, warns) => {
   let text = ''
   const server = { name: 'db', status: 'ready', health: 'healthy', replicas: [], callsFailingSince }

@@ -31,9 +31,11 @@ const asked = (of: FakeNode): string[] =>
     .filter(({ method, url: path }) => method !== 'GET' && path !== '/v1/changes/preview')
     .map(({ method, url: path }) => `${method} ${path}`)
 
+const noMoves = { moves: [], unavailable: [], losesData: [] }
+
 describe('node drain', () => {
   it('waits until the node is drained, and says how to cancel', async () => {
-    node.answers.set('POST /v1/nodes/n2/drain', { body: { id: 'n2', wanted: 'drain' } })
+    node.answers.set('POST /v1/nodes/n2/drain', { body: { ...noMoves, id: 'n2', wanted: 'drain' } })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, n2), members(n1, { ...n2, draining: 'drained' })])
     expect(await runAgainst(url, ['node', 'drain', 'n2'])).toEqual({
       code: 0,
@@ -45,38 +47,15 @@ describe('node drain', () => {
     expect(node.seen.filter(({ url: path }) => path === '/v1/members')).toHaveLength(3)
   })
 
-  it('warns only of servers that lose their data or their last replica', async () => {
-    const server = (name, nodes, more = {}) => ({
-      name,
-      desiredReplicas: nodes.length,
-      replicas: nodes.map((id) => ({ node: id, status: 'ready', transport: name === 'web' ? 'http' : 'stdio' })),
-      ...more,
-    })
-    const servers = [
-      ...['memory', 'stored', 'web'].map((name) => server(name, ['n2'])),
-      server('pinned', ['n2'], { desiredReplicas: null }),
-      server('twice', ['n2', 'n1']),
-      server('elsewhere', ['n1']),
-    ]
-    node.answers.set('GET /v1/servers', { body: { servers } })
-    node.answers.set('GET /v1/servers/memory', { body: { volume: null } })
-    node.answers.set('GET /v1/servers/stored', { body: { volume: {} } })
-    node.answers.set('POST /v1/nodes/n2/drain', { body: {} })
-    expect((await runAgainst(url, ['node', 'drain', 'n2', '--no-wait'])).stderr.match(/^warning: .*/gm)).toEqual([
-      expect.stringMatching(/only replica of server memory will move off n2; it has no volume/),
-      'warning: server pinned runs only on n2, and will be unavailable',
-    ])
-  })
-
   it('--no-wait reports that the drain has begun, and --json prints the response', async () => {
-    node.answers.set('POST /v1/nodes/n2/drain', { body: { id: 'n2', wanted: 'drain' } })
+    node.answers.set('POST /v1/nodes/n2/drain', { body: { ...noMoves, id: 'n2', wanted: 'drain' } })
     expect(await runAgainst(url, ['node', 'drain', 'n2', '--no-wait'])).toEqual({
       code: 0,
       stdout: '',
       stderr: 'n2 is draining; to cancel: quorate node drain n2 --cancel\n',
     })
     const { stdout } = await runAgainst(url, ['node', 'drain', 'n2', '--no-wait', '--json'])
-    expect(JSON.parse(stdout)).toEqual({ id: 'n2', wanted: 'drain' })
+    expect(JSON.parse(stdout)).toEqual({ ...noMoves, id: 'n2', wanted: 'drain' })
   })
 
   it.each([
@@ -111,7 +90,7 @@ describe('node drain', () => {
 
   it.each(['drain', 'leave'])('exits with 1 when its %s is cancelled while it waits', async (what) => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
-    node.answers.set(`POST /v1/nodes/n2/${what}`, { body: {} })
+    node.answers.set(`POST /v1/nodes/n2/${what}`, { body: { ...noMoves } })
     const serving = members(n1, { ...n2, draining: 'no' })
     // Leave reads the members once before it sends the request.
     const before = what === 'leave' ? [serving] : []
@@ -124,7 +103,7 @@ describe('node drain', () => {
     ['dies', { ...n2, status: 'dead' }, 'n2 died before finishing its drain; to remove it: quorate node remove n2'],
     ['stops', { ...n2, status: 'left' }, 'n2 stopped before the drain finished'],
   ])('exits with 1 when the node %s meanwhile', async (_, gone, message) => {
-    node.answers.set('POST /v1/nodes/n2/drain', { body: {} })
+    node.answers.set('POST /v1/nodes/n2/drain', { body: { ...noMoves } })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, gone)])
     const { code, stderr } = await runAgainst(url, ['node', 'drain', 'n2'])
     expect([code, stderr.split('\n')[1]]).toEqual([1, `error: ${message}`])
@@ -134,7 +113,7 @@ describe('node drain', () => {
     [['drain', 'n2'], 'n2 has not received the request to drain: ', '; to cancel: quorate node drain n2 --cancel'],
     [['drain', 'n2', '--cancel'], 'n2 is not back in service yet: ', ''],
   ])('does not wait forever for a node that never sees the request: %s', async (args, begin, end) => {
-    node.answers.set('POST /v1/nodes/n2/drain', { body: {} })
+    node.answers.set('POST /v1/nodes/n2/drain', { body: { ...noMoves } })
     node.answers.set('DELETE /v1/nodes/n2/drain', { body: {} })
     node.answers.set('GET /v1/members', members(n1, { ...n2, draining: 'wanted' }))
     let nowMs = 0
@@ -160,7 +139,7 @@ describe('node drain', () => {
 describe('node leave', () => {
   it('waits until another node is no longer a member', async () => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
-    node.answers.set('POST /v1/nodes/n2/leave', { body: { id: 'n2', wanted: 'leave' } })
+    node.answers.set('POST /v1/nodes/n2/leave', { body: { ...noMoves, id: 'n2', wanted: 'leave' } })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, n2), members(n1)])
     node.answers.set('GET /v1/raft', { body: { voters: ['n1'] } })
     expect(await runAgainst(url, ['node', 'leave', 'n2'])).toEqual({
@@ -174,7 +153,7 @@ describe('node leave', () => {
 
   it('finishes when the node is out of the Raft configuration, even if gossip still lists it', async () => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
-    node.answers.set('POST /v1/nodes/n2/leave', { body: { id: 'n2', wanted: 'leave' } })
+    node.answers.set('POST /v1/nodes/n2/leave', { body: { ...noMoves, id: 'n2', wanted: 'leave' } })
     const leaving = members(n1, { ...n2, raft: 'learner' })
     node.answers.set('GET /v1/members', [leaving, leaving, members(n1, { ...n2, raft: 'none', draining: 'no' })])
     node.answers.set('GET /v1/raft', { body: { voters: ['n1'] } })
@@ -186,7 +165,7 @@ describe('node leave', () => {
     const witness = { ...n2, draining: 'no', addresses: { http: new URL(otherUrl).host } }
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set('GET /v1/members', members(n1, witness))
-    node.answers.set('POST /v1/nodes/n1/leave', { body: { id: 'n1', wanted: 'leave' } })
+    node.answers.set('POST /v1/nodes/n1/leave', { body: { ...noMoves, id: 'n1', wanted: 'leave' } })
     other.answers.set('GET /v1/members', [members(n1, witness), members(witness)])
     other.answers.set('GET /v1/raft', { body: { voters: ['n2', 'n3'] } })
     const { code, stderr } = await runAgainst(url, ['node', 'leave'])
@@ -201,7 +180,7 @@ describe('node leave', () => {
     const witness = { ...n2, draining: 'no', addresses: { http: new URL(otherUrl).host } }
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set('GET /v1/members', members(n1, witness))
-    node.answers.set('POST /v1/nodes/n1/leave', { body: { id: 'n1', wanted: 'leave' } })
+    node.answers.set('POST /v1/nodes/n1/leave', { body: { ...noMoves, id: 'n1', wanted: 'leave' } })
     other.answers.set('GET /v1/members', members({ ...n1, status: 'dead' }, witness))
     const { code, stderr } = await runAgainst(url, ['node', 'leave'])
     expect([code, stderr.split('\n')[1]]).toEqual([

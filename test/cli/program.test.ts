@@ -39,7 +39,7 @@ const server = {
   name: 'files',
   status: 'ready',
   replicas: [
-    { node: 'n1', status: 'ready', reason: '' },
+    { node: 'n1', status: 'ready', isServing: true, reason: '' },
     { node: 'n2', status: 'failed', reason: 'the program\tis not\nthere' },
   ],
   tools: 5,
@@ -192,6 +192,7 @@ describe('views', () => {
     appliedIndex: 9,
     version: '1.2.3',
     members: [member],
+    verdict: { state: 'healthy', summary: 'Healthy', problems: [] },
   }
 
   it.each([
@@ -224,8 +225,6 @@ describe('views', () => {
       'autopilot\tn5 stays a learner for now',
       'warning\t4 voters: even',
     ])
-    node.answers.set('GET /v1/status', { body: { ...status, leader: 'n2', autopilot: null, warnings: [] } })
-    expect((await run(['status'])).stdout).toContain('autopilot\truns on the leader, n2; query it with --url\n')
   })
 
   it.each([
@@ -251,6 +250,7 @@ describe('views', () => {
       'applied\t9',
       'member\tn1\talive\tleader\t127.0.0.1:6270\t127.0.0.1:6271\t127.0.0.1:6272\t1.2.3\t-',
       'server\tfiles\tready\tn1:ready n2:failed\t5\t0\t1\tn2: the program is not there',
+      'verdict\thealthy\tHealthy',
       '',
     ])
   })
@@ -305,14 +305,12 @@ describe('views', () => {
       ['healthy', 0],
       ['degraded', 4],
       ['unavailable', 4],
-      [undefined, 4],
     ])(
       'status --healthy exits for the state %s with %i, and --check still asks only for a leader',
       async (state, code) => {
         answer()
-        node.answers.set('GET /v1/status', { body: { ...status, ...(state && { verdict: { ...verdict, state } }) } })
-        const healthy = await run(['status', '--healthy'])
-        expect([healthy.code, healthy.stderr.includes('gives no verdict')]).toEqual([code, state === undefined])
+        node.answers.set('GET /v1/status', { body: { ...status, verdict: { ...verdict, state } } })
+        expect((await run(['status', '--healthy'])).code).toBe(code)
         expect((await run(['status', '--check'])).code).toBe(0)
       },
     )

@@ -31,7 +31,7 @@ async function host(authority: Authority) {
     const body = await text(request)
     heard.push(`${route} ${headers.authorization} ${body}`)
     const usual = {
-      '/v1/whoami': { ...self, operations: [], rateLimit: null },
+      '/v1/whoami': { ...self, operations: [], groups: [], claims: {}, rateLimit: null },
       '/v1/client-setup': { urls: [url] },
       '/v1/invitation/accept': { principal: 'key:new', key: 'qk1.invited' },
       '/v1/keys/ada/rotate': { name: 'ada', key: 'qk1.rotated' },

@@ -34,8 +34,6 @@ it.each<[string, Setting, string]>([
   ['2027-01-01T22:48', {}, '2027-01-01T22:48Z'],
   ['2027-01-01T22:48', audit, '2027-01-01T21:48Z'],
   ['2027-01-01', audit, '2027-01-01T00:00Z'],
-  ['2027-01', audit, '2027-01-01T00:00Z'],
-  ['2027-01-01 2:03 PM EST', audit, '2027-01-01T19:03Z'],
   ['2027-01-01 10:00:00.123456 -0330', {}, '2027-01-01T13:30:00.123Z'],
   ['2024-02-29T24:00Z', {}, '2024-03-01T00:00Z'],
   // Days of 23 and 25 hours, and one without a midnight.
@@ -58,7 +56,7 @@ it.each<[string, Setting, string]>([
 
 it.each(['15m', '2027-01-01T10:00+01:00'])('says nothing about %s', (text) => expect(read(text).said).toBe(''))
 
-it.each(['2027-02-29', '2026-04-31T10:00Z', '2026-13-01', '2026-02-30 2:00 PM', '24:01', 'yesterday 12:60'])(
+it.each(['2027-02-29', '2026-04-31T10:00Z', '2026-13-01', '24:01', 'yesterday 12:60'])(
   'refuses %s, which does not exist',
   (text) => expect(() => read(text, audit)).toThrow('there is no such'),
 )

@@ -112,7 +112,7 @@ export class ApiClient {
 export type CallOptions = {
   /** Called only by operations that report progress. */
   readonly onProgress?: ((update: Progress) => void) | undefined
-  /** Gets a sentence for each attempt of a tool call, even if the call fails. An older node sends none. */
+  /** Gets a sentence for each attempt of a tool call, even if the call fails. */
   readonly onRoute?: ((sentence: string) => void) | undefined
   readonly signal?: AbortSignal | undefined
   /** Returns the result that comes with the operation's `failingStatus`, instead of throwing. */

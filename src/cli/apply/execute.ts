@@ -93,7 +93,7 @@ export class Execution {
     if (action === 'await-start') return void this.#starting.push({ name })
     if (action === 'await-rollout') return follow(name, null)
     if (action === 'pause' || action === 'resume') {
-      // `schedule.paused` leaves a webhook alone. An older node has no webhooks, and would refuse the field.
+      // `schedule.paused` leaves a webhook alone. Without a webhook, the whole workflow is meant.
       const trigger = declaration?.value['webhook'] === undefined ? undefined : 'schedule'
       await client.call(action === 'pause' ? workflowPause : workflowResume, { name, trigger })
     } else if (action === 'disable') {

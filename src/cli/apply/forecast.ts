@@ -14,7 +14,7 @@ import { serverInput, type Survey } from './survey.ts'
 
 export type Forecast = Result<typeof changePreview.output>
 
-/** Null if the node is of an older release, or the caller's role lacks the operation. */
+/** Null if the caller's role lacks the operation. */
 export function forecastRun(
   client: Client,
   survey: Survey,
@@ -76,7 +76,7 @@ async function ask(client: Client, change: z.input<typeof changePreview.input>):
   try {
     return await client.call(changePreview, change)
   } catch (error) {
-    if (error instanceof OperatingError && (error.code === 'not-found' || error.code === 'denied')) return null
+    if (error instanceof OperatingError && error.code === 'denied') return null
     throw error
   }
 }

@@ -135,9 +135,7 @@ export async function makePlan(
   const pruned = toRemove.filter((object) => !isLeftover(object)).map(plain)
   const forecast = await forecastRun(client, survey, declared)
   if (forecast === null && pruned.length > 0)
-    findings.warn(
-      'the plan cannot say which data the removals leave behind; that needs an upgraded node, and the right to change.preview',
-    )
+    findings.warn('the plan cannot say which data the removals leave behind; that needs the right to change.preview')
   for (const { text } of [...(forecast?.consequences ?? []), ...(forecast?.broken ?? [])]) findings.warn(text)
   const liftedRules = await liftedRulesOf(client, forecast, survey, declared)
   if (forecast === null) for (const text of liftedRules) findings.warn(text)

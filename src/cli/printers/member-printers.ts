@@ -1,4 +1,4 @@
-/** Prints members and autopilot. Any field may be missing, because the node may be of an older release. */
+/** Prints members and autopilot. */
 import type { MemberView } from '../../features/cluster/membership/schemas.ts'
 import { memberState } from '../../model/shown-states.ts'
 import { durationInWords } from '../../std/text/duration.ts'

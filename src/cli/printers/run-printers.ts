@@ -118,8 +118,7 @@ export function printReport(terminal: Terminal, report: ReportView): void {
     ['coordination overhead', durationText(report.overheadMs)],
     ['parallel efficiency', `${(report.parallelEfficiency * 100).toFixed(1)} %`],
     ['speedup', `${report.speedup.toFixed(2)}x or more (calls that overlap at one server count once)`],
-    // A node of an earlier release reports no resources.
-    ...Object.entries(report.resourceSeconds ?? {}).map(([name, seconds]): [string, string] =>
+    ...Object.entries(report.resourceSeconds).map(([name, seconds]): [string, string] =>
       name === 'memory'
         ? ['memory time', `${(seconds / 2 ** 30).toFixed(1)} GiB s`]
         : [`${name} time`, `${seconds.toFixed(1)} s`],

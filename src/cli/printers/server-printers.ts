@@ -1,12 +1,7 @@
-/** Prints servers. For the list and `show`, any field may be missing, because the node may be of an older release. */
+/** Prints servers. */
 import type { View } from '../../operations/operation.ts'
 import type { serverHeadroom } from '../../features/servers/placement/operations.ts'
-import {
-  serves,
-  type LogLine,
-  type serverMatrix,
-  type ServerView,
-} from '../../features/servers/management/operations.ts'
+import { type LogLine, type serverMatrix, type ServerView } from '../../features/servers/management/operations.ts'
 import { serverState } from '../../model/shown-states.ts'
 import { isObject } from '../../std/is-object.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
@@ -35,9 +30,7 @@ export function printServers(terminal: Terminal, servers: readonly Row[]): void 
 
 /** A person reads the same word as on the dashboard. A script keeps getting `status`, which has fewer values. */
 export function withShownState({ stdout }: Terminal, server: Row): Row {
-  return stdout.isTTY === true && 'isServing' in server
-    ? { ...server, status: serverState(server as ServerView) }
-    : server
+  return stdout.isTTY === true ? { ...server, status: serverState(server as ServerView) } : server
 }
 
 export function printServer(terminal: Terminal, server: Row): void {
@@ -100,10 +93,9 @@ export function printHeadroom(terminal: Terminal, { nodes }: View<typeof serverH
     { title: 'FITS', text: ({ fits }) => (fits ? 'yes' : 'no') },
     {
       title: 'UNPLACED',
-      // A node of an older release does not report the majority.
       text: ({ unplaced, keepsMajority }) =>
         [
-          ...((keepsMajority as boolean | undefined) !== false ? [] : ['the cluster would lose its majority']),
+          ...(keepsMajority ? [] : ['the cluster would lose its majority']),
           ...unplaced.map(({ server, reason }) => `${server}: ${reason}`),
         ].join('; ') || '-',
       max: 120,
@@ -125,7 +117,6 @@ export function warningsOf({ warnings }: Row): string[] {
   return Array.isArray(warnings) ? warnings.map(String) : []
 }
 
-/** A node of an older release sends none. */
 export function notesOf({ notes }: Row): string[] {
   return Array.isArray(notes) ? notes.map(String) : []
 }
@@ -141,7 +132,6 @@ function refusalText(refusal: Row): string {
 }
 
 function failingCallPairs(server: Row): Pair[] {
-  // An older node does not send the field.
   if ((server['callsFailingSince'] ?? null) === null) return []
   const { message, advice } = describeFailingCalls(fieldText(server, 'name'))
   return [['warning', `${message}. ${advice}`]]
@@ -218,7 +208,7 @@ export const serverColumns: readonly Column<Row>[] = [
     text: (row) =>
       [
         ...listOf(row, 'replicas')
-          .filter((replica) => !serves(replica) || Boolean(replica['reason']))
+          .filter((replica) => replica['isServing'] !== true || Boolean(replica['reason']))
           .map((replica) => `${fieldText(replica, 'node')}: ${fieldText(replica, 'reason')}`),
         ...pendingText(row),
         ...refusalReasons(row),

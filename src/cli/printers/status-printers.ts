@@ -1,6 +1,6 @@
 /**
  * Prints `quorate status`. A person gets the verdict first, and none of Raft's details. A script gets lines whose first
- * field names their kind. Any field may be missing, because the node may be of an older release.
+ * field names their kind.
  */
 import { createColors } from 'picocolors'
 import { verdictRules } from '../../model/cluster/verdict-rules.ts'
@@ -19,18 +19,15 @@ export function printStatus(terminal: Terminal, view: Row): void {
   const isTerminal = terminal.stdout.isTTY === true
   if (isTerminal) printForPerson(terminal, view)
   else printForScript(terminal, view)
-  if (view['leader'] === null && !(isTerminal && 'verdict' in view))
-    say(terminal, `no leader is known: ${whyNoLeader(view)}`)
+  if (view['leader'] === null && !isTerminal) say(terminal, `no leader is known: ${whyNoLeader(view)}`)
 }
 
 function printForPerson(terminal: Terminal, view: Row): void {
-  const verdict = objectOf(view['verdict'])
-  if ('summary' in verdict) printVerdict(terminal, verdict)
-  const alerts = listOf(view, 'alerts').filter(({ rule }) => !('summary' in verdict && verdictRules.has(String(rule))))
+  printVerdict(terminal, objectOf(view['verdict']))
+  const alerts = listOf(view, 'alerts').filter(({ rule }) => !verdictRules.has(String(rule)))
   printPairs(terminal, [
     ...fieldPairs(view, ['node', 'version', 'leader']),
     ...sandboxRows(view),
-    ...('summary' in verdict ? [] : linkRows(view)),
     ...callerRows(view),
     ...troubles({ ...view, alerts }),
   ])
@@ -54,23 +51,18 @@ function printVerdict(terminal: Terminal, verdict: Row): void {
 
 /** New kinds of lines follow the released ones, which keep their places. */
 function printForScript(terminal: Terminal, view: Row): void {
-  const { autopilot, leader } = view
   printPairs(terminal, [
     ...fieldPairs(view, ['node', 'version', 'leader', 'term']),
     ['committed', fieldText(view, 'commitIndex')],
     ['applied', fieldText(view, 'appliedIndex')],
     ...sandboxRows(view),
-    // Up to 0.2.0, only the leader knows autopilot's plan.
-    ...(autopilot === null && typeof leader === 'string'
-      ? [['autopilot', `runs on the leader, ${leader}; query it with --url`] as const]
-      : autopilotPairs(autopilot)),
+    ...autopilotPairs(view['autopilot']),
     ...linkRows(view),
     ...callerRows(view),
     ...troubles(view),
   ])
   printRows(terminal, listOf(view, 'members'), marked('member', memberColumns))
   printRows(terminal, listOf(view, 'servers'), marked('server', serverColumns))
-  if (!('verdict' in view)) return
   const verdict = objectOf(view['verdict'])
   printRows(terminal, [verdict], marked('verdict', [column('state'), column('summary')]))
   printRows(terminal, listOf(verdict, 'problems'), marked('problem', problemColumns))
@@ -111,7 +103,6 @@ function marked(kind: string, columns: readonly Column<Row>[]): readonly Column<
   return [{ title: '', text: () => kind }, ...columns]
 }
 
-/** A node of an older release reports nothing. */
 function sandboxRows(view: Row): Pair[] {
   const sandbox = objectOf(view['sandbox'])
   if (!('supported' in sandbox)) return []
@@ -122,16 +113,13 @@ function sandboxRows(view: Row): Pair[] {
   ]
 }
 
-/** A node of an older release reports none. */
 function linkRows(view: Row): Pair[] {
-  const links = Array.isArray(view['links']) ? listOf(view, 'links') : []
-  return links.map((link) => ['link', fieldText(link, 'message')])
+  return listOf(view, 'links').map((link) => ['link', fieldText(link, 'message')])
 }
 
-/** The busiest callers. A node of an older release reports none. */
+/** The busiest callers. */
 function callerRows(view: Row): Pair[] {
-  const callers = Array.isArray(view['callers']) ? listOf(view, 'callers') : []
-  return callers
+  return listOf(view, 'callers')
     .filter((row) => Number(row['requestsPerSecond']) >= 1)
     .slice(0, callersShownMax)
     .map((row) => {
@@ -155,7 +143,7 @@ function troubles(view: Row): Pair[] {
   if (diskFull === true)
     rows.push(['disk', 'full: this node rejects writes as leader and may fall behind as follower; free disk space'])
   if (Array.isArray(view['warnings'])) rows.push(...view['warnings'].map((text) => ['warning', String(text)] as const))
-  for (const alert of Array.isArray(view['alerts']) ? listOf(view, 'alerts') : [])
+  for (const alert of listOf(view, 'alerts'))
     rows.push(['alert', `${fieldText(alert, 'rule')} ${fieldText(alert, 'subject')}: ${fieldText(alert, 'message')}`])
   return rows
 }

@@ -14,8 +14,7 @@ export type Concern = {
 }
 
 type Sources = {
-  /** Behind a load balancer, a node of an older release may have answered, without a verdict. */
-  readonly status: Pick<Status, 'warnings'> & Partial<Pick<Status, 'verdict' | 'alerts'>>
+  readonly status: Pick<Status, 'warnings' | 'verdict' | 'alerts'>
   readonly servers: readonly Server[]
   readonly approvals: Output<'approval.list'>
   readonly failures: Output<'run.list'>
@@ -23,12 +22,12 @@ type Sources = {
 
 /** One list, in which nothing appears twice. */
 export function allConcerns({ status, servers, approvals, failures }: Sources): Concern[] {
-  const { verdict, alerts = [], warnings } = status
-  const problems = (verdict?.problems ?? []).map(problemConcern)
+  const { verdict, alerts, warnings } = status
+  const problems = verdict.problems.map(problemConcern)
   const waiting = approvalConcerns(approvals)
   const failed = failureConcerns(failures)
   const isListed = ({ rule, subject, message }: Alert): boolean =>
-    (verdict !== undefined && verdictRules.has(rule)) ||
+    verdictRules.has(rule) ||
     warnings.includes(message) ||
     (rule === 'approval_pending' && waiting.length > 0) ||
     (rule === 'run_failed' && failed.some((each) => each.subject === subject))

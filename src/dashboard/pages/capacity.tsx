@@ -168,11 +168,9 @@ function Headroom(): VNode {
                 </a>
               ),
               Hosts: ({ replicas }) => <span class="nowrap">{plural(replicas, 'placed replica')}</span>,
-              // A node of an older release does not report the majority.
               'Without it': ({ fits, isDown, keepsMajority }) => {
                 if (isDown) return <Badge tone="idle" state="already down" />
-                if ((keepsMajority as boolean | undefined) === false)
-                  return <Badge tone="bad" state="The cluster would lose its majority." />
+                if (!keepsMajority) return <Badge tone="bad" state="The cluster would lose its majority." />
                 return <Badge tone={fits ? 'good' : 'warn'} state={fits ? 'all replicas fit' : 'some do not fit'} />
               },
               'Could not be replaced': ({ unplaced }) =>

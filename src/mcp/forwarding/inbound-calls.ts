@@ -228,7 +228,7 @@ export class InboundCalls {
       : `the frame limit between nodes is ${sender.frameBytesMax}`
     log.warn('call-answer-too-large', { peer, call: id, what, bytes: length })
     const message = `${what} completed, but its response has ${length} bytes and ${limit}`
-    // With any other value of `limit`, a node of release 0.4.0 would count this as a failure of the server.
+    // With this value of `limit`, the caller's node does not count it as a failure of the server.
     const error = new OperatingError('outcome-unknown', message, { details: { limit: 'messageBytesMax' } })
     sender.send(peer, { kind: 'call-end', id, outcome: { kind: 'unknown', error } })
   }

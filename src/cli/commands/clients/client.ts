@@ -334,8 +334,7 @@ async function checkEndpoint(
   options: Options,
 ): Promise<void> {
   const rights = await client.call(authWhoami, {}, { waitMs: checkWithinMs }).catch(() => null)
-  // An older node reports no groups.
-  if (rights?.groups === undefined) return
+  if (rights === null) return
   const { groups } = rights
   const group = options.group ?? /\/mcp\/group\/([^/?]+)/.exec(urlsOf(terminal, options.url)[0] ?? '')?.[1]
   if (endpointsInstead(rights, group).length > 0)

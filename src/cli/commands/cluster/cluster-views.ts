@@ -52,7 +52,6 @@ async function status({ terminal, client, options }: Invocation<StatusOptions>):
   show(terminal, view, options)
   if (options.check === true && view['leader'] === null) return exitCodes.unavailable
   if (options.healthy !== true && options.tolerates === undefined) return exitCodes.done
-  if (!('verdict' in view)) say(terminal, 'this node is of a release that gives no verdict; upgrade it, or use --check')
   const { state, failureTolerance } = objectOf(view['verdict'])
   return state === 'healthy' && Number(failureTolerance ?? 0) >= failures ? exitCodes.done : exitCodes.unavailable
 }

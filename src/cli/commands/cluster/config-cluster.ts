@@ -80,10 +80,7 @@ async function adviceOnFile(client: ApiClient, node: string): Promise<string> {
   return keys.length === 0 ? '' : `the file of ${node} still wins, so remove ${keys.join(', ')} from it and reload; `
 }
 
-/**
- * The settings that only this node's file has. None for an older node, a caller who may not read them, or a node that
- * has no quorum.
- */
+/** The settings that only this node's file has. None if the caller may not read them, or the node has no quorum. */
 async function onlyIn(client: ApiClient, id: string): Promise<readonly string[]> {
   try {
     const { departures } = await client.call(settingsShow, { consistency: 'stale' })

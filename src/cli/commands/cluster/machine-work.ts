@@ -12,7 +12,7 @@ const waitMsMax = 5000
 /** For each status, the newest runs that are searched. */
 const runsMax = 1000
 
-/** Says nothing if the node is older, the caller may not ask, or the cluster has no quorum. */
+/** Says nothing if the caller may not ask, or the cluster has no quorum. */
 export async function warnOfMachineWork(terminal: Terminal, client: ApiClient, node: string): Promise<void> {
   const key = machineKeyName(node)
   const lead = `the admin key of ${node} ends with that node`

@@ -13,7 +13,6 @@ import {
   raftStatus,
 } from '../../../features/cluster/membership/operations.ts'
 import { clusterStatus } from '../../../features/observability/status/operations.ts'
-import type { View } from '../../../operations/operation.ts'
 import type { MemberView } from '../../../features/cluster/membership/schemas.ts'
 import { fieldText, objectOf } from '../../client.ts'
 import { onward, type NodeOptions } from '../../command.ts'
@@ -22,7 +21,7 @@ import type { Invocation, Verb } from '../../node-command.ts'
 import { oneLine, say, type Terminal } from '../../printers/terminal.ts'
 import { announceDrainPlan, printDrainPlan } from '../../printers/drain-plan.ts'
 import { warnOfDeparture } from './config-cluster.ts'
-import { warnOfFailedMoves, warnOfOnlyReplicas } from './drain-warnings.ts'
+import { warnOfFailedMoves } from './drain-warnings.ts'
 
 type LeaveOptions = NodeOptions & { readonly dryRun?: boolean; readonly force?: boolean }
 type DrainOptions = LeaveOptions & { readonly cancel?: boolean; readonly wait?: boolean }
@@ -57,7 +56,8 @@ async function drain({ terminal, client, options, report }: Invocation<DrainOpti
     const how = isAwaited ? await servesAgain(terminal, client, id) : `the drain of ${id} is cancelled`
     return report(body, `${how}; next: ${onward(terminal, options, 'node list')}`)
   }
-  const body = await withPlan(terminal, client, id, client.call(nodeDrain, { id, force: options.force }))
+  const body = await client.call(nodeDrain, { id, force: options.force })
+  announceDrainPlan(terminal, body)
   const again = onward(terminal, options, `node drain ${id} --cancel`)
   if (!isAwaited) return report(body, `${id} is draining; to cancel: ${again}`)
   say(terminal, `${id} is draining; waiting for its servers to move and its calls to finish`)
@@ -77,21 +77,6 @@ async function drain({ terminal, client, options, report }: Invocation<DrainOpti
   const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
   return report(body, text)
 }
-
-/** Shows the plan that the request returns. A node up to 0.3.0 returns none. */
-async function withPlan(
-  terminal: Terminal,
-  client: ApiClient,
-  id: string,
-  sent: Promise<PlannedDrain>,
-): Promise<PlannedDrain> {
-  const body = await sent
-  if (Array.isArray(body.moves)) announceDrainPlan(terminal, body)
-  else await warnOfOnlyReplicas(terminal, client, id)
-  return body
-}
-
-type PlannedDrain = View<typeof nodeDrain.output>
 
 /** Returns the message to print. A node that is down serves again when it is started. */
 async function servesAgain(terminal: Terminal, client: ApiClient, id: string): Promise<string> {
@@ -125,7 +110,8 @@ async function leave(
   await warnOfDeparture(terminal, client, { id })
   if (options.dryRun === true)
     return report(await client.call(nodeLeave, { id, dryRun: true }), (plan) => printDrainPlan(terminal, plan.id, plan))
-  const body = await withPlan(terminal, client, id, client.call(nodeLeave, { id, force: options.force }))
+  const body = await client.call(nodeLeave, { id, force: options.force })
+  announceDrainPlan(terminal, body)
   say(terminal, `${id} is draining and will leave when its calls finish`)
   const others = before.filter((each) => each.id !== id && each.status === 'alive')
   const witness = asked === id ? witnessOf(client, others) : client

@@ -70,13 +70,13 @@ export async function joinCluster(terminal: Terminal, givenDir: string): Promise
   }
 }
 
-/** Releases before 0.9.0 record no processes, so their nodes cannot be told from another cluster's. */
+/** Whatever listens on a node's port without a recorded process is not that node. */
 async function refuseUnrecordedProcess(nodes: readonly DevNode[], startCommand: string): Promise<void> {
   for (const { dataDir, listen, httpUrl } of nodes) {
     if (recordedProcess(dataDir) !== undefined || !(await isTaken(listen.http))) continue
     throw new OperatingError(
       'connection-failed',
-      `${httpUrl} is in use by another program, or by "quorate dev" from before 0.9.0; stop it and start the cluster with "${startCommand}", or name another cluster's directory with --data-dir`,
+      `${httpUrl} is in use by another program; stop it and start the cluster with "${startCommand}", or name another cluster's directory with --data-dir`,
     )
   }
 }

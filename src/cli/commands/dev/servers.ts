@@ -2,7 +2,7 @@
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { Config } from '../../../config/schema.ts'
 import { allServersOf, upstreamServersOf } from '../../../config/servers.ts'
-import { serverList, serverLogs, serves, type ServerView } from '../../../features/servers/management/operations.ts'
+import { serverList, serverLogs, type ServerView } from '../../../features/servers/management/operations.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import type { StartedNode } from './startup.ts'
@@ -50,7 +50,7 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
           )
         }
         pending.delete(server.name)
-        if (serves(server)) ready += 1
+        if (server.isServing) ready += 1
         await reportFailure(cluster, { ...server, replicas: settled })
       }
     } catch (error) {

@@ -63,7 +63,7 @@ const columns: readonly Column<CallView>[] = [
 const receivedBy: Column<CallView> = { title: 'RECEIVED BY', text: ({ node }) => node }
 
 const gapTexts = {
-  unreachable: 'did not answer or runs an older release, so its calls are not shown',
+  unreachable: 'did not answer, so its calls are not shown',
   disabled: 'records no calls; set calls.enabled: true',
   overflow: 'ends calls faster than they are read, so some are not shown; add a filter',
 }
@@ -78,13 +78,11 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
     limit,
   )
   const { calls, names, unreachable, disabled, cancelled, next } = listing
-  // Several pages may report one gap, and an older node reports none.
-  const reported = (listing as Partial<typeof listing>).gaps
-  const gaps = reported && [...new Map(reported.map((gap) => [JSON.stringify(gap), gap])).values()]
-  if (gaps === undefined) warn(terminal, `${client.url} runs an older release, which lists only the calls in memory`)
+  // Several pages may report one gap.
+  const gaps = [...new Map(listing.gaps.map((gap) => [JSON.stringify(gap), gap])).values()]
   for (const node of unreachable) warn(terminal, `node ${node} ${gapTexts.unreachable}`)
   for (const node of disabled) warn(terminal, `node ${node} ${gapTexts.disabled}`)
-  const periods = gaps?.filter(({ reason }) => reason !== 'unreachable' && reason !== 'disabled') ?? []
+  const periods = gaps.filter(({ reason }) => reason !== 'unreachable' && reason !== 'disabled')
   for (const text of describeGaps(periods, timeText)) warn(terminal, `the list may be incomplete ${text}`)
   report({ calls, names, unreachable, disabled, gaps, cancelled, next }, () => {
     if (calls.length === 0) say(terminal, 'no recent calls match')

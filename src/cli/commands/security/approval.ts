@@ -158,9 +158,8 @@ async function reject({ client, options, report }: Invocation<DecideOptions>, id
   report(approval, `${approval.status} ${id}`)
 }
 
-/** An older node does not send the field. */
 function callerText({ isCallerWaiting }: Approval): string | null {
-  if (typeof isCallerWaiting !== 'boolean') return null
+  if (isCallerWaiting === null) return null
   return isCallerWaiting ? 'waits for the outcome' : 'nobody waits; an approved call runs all the same'
 }
 

@@ -66,9 +66,7 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
 async function verify({ terminal, client, options, report }: Invocation<VerifyOptions>): Promise<ExitCode> {
   say(terminal, 'verifying the audit logs')
   const result = await client.call(auditVerify, { node: options.node }, { waitMs: 0 })
-  // An older node does not send the field.
-  const { lostLogs = [] } = result as Partial<typeof result>
-  const lost = lostLogs.map(({ node, message }) => ({ node, status: 'lost', records: 0, message }))
+  const lost = result.lostLogs.map(({ node, message }) => ({ node, status: 'lost', records: 0, message }))
   report(result, () =>
     printRows(
       terminal,

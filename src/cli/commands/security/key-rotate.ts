@@ -79,9 +79,7 @@ async function rotateSaved(
   return done.rotated
 }
 
-function print({ terminal, options, report }: Invocation<RotateOptions>, rotated: Rotated, where: string): void {
-  if (options.endGrants && rotated.ended === undefined)
-    warn(terminal, 'the node has not reported what has ended; repeat this command, with an upgraded node')
+function print({ terminal, report }: Invocation<RotateOptions>, rotated: Rotated, where: string): void {
   report(rotated, () => {
     const { name, key, overlapEndsAt, unconfirmed = [] } = rotated
     terminal.stdout.write(`${key}\n`)

@@ -109,8 +109,7 @@ async function holdingsToAskAbout(
 
 async function create({ terminal, client, options, report }: Invocation<CreateOptions>, name: string): Promise<void> {
   const expiresInMs = durationOption('--expires', options.expires)
-  // An older node refuses the field.
-  const fresh = (await wantsFresh(terminal, client, name, options)) || undefined
+  const fresh = await wantsFresh(terminal, client, name, options)
   report(await client.call(keyCreate, { name, roles: options.role, expiresInMs, fresh }), (created) => {
     terminal.stdout.write(`${created.key}\n`)
     say(terminal, `created key ${name} (expires: ${expiryText(created)}); store it now, because it is not shown again`)
@@ -180,9 +179,7 @@ export function warnOfUnconfirmed(terminal: Terminal, nodes: readonly string[], 
 
 async function whoami({ terminal, client, report }: Invocation): Promise<void> {
   report(await client.call(authWhoami, {}), (self) => {
-    const { principal, rateLimit } = self
-    // An older node sends neither.
-    const { groups, claims } = { groups: [], claims: {}, ...(self as Partial<typeof self>) }
+    const { principal, rateLimit, groups, claims } = self
     const held = { groups: groups.join(', '), claims: Object.keys(claims).length > 0 ? JSON.stringify(claims) : '' }
     const lists = ['roles', 'tools', 'resources', 'prompts', 'operations'] as const
     printPairs(terminal, [

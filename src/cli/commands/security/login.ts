@@ -58,12 +58,8 @@ async function signIn({ terminal, options }: Invocation<LoginOptions>): Promise<
 }
 
 async function login(terminal: Terminal, client: ApiClient, to: Destination, options: LoginOptions): Promise<void> {
-  const offer = await client.call(loginShow, {}).catch((error: unknown) => {
-    // An older node has no such route, and asks for a credential first.
-    if (error instanceof OperatingError && ['not-found', 'unauthenticated'].includes(error.code)) return null
-    throw error
-  })
-  if (!offer?.issuer || options.keyFile !== undefined) return loginWithKey(terminal, { ...to, at: client.url }, options)
+  const offer = await client.call(loginShow, {})
+  if (!offer.issuer || options.keyFile !== undefined) return loginWithKey(terminal, { ...to, at: client.url }, options)
   const receiver = await openReceiver(terminal, {
     ...options,
     redirectUri: options.redirectUri ?? offer.redirectUri ?? undefined,

@@ -71,8 +71,7 @@ async function test({ terminal, client, options, report }: Invocation<TestOption
       { title: 'EFFECT', text: (row) => row.effect },
       { title: 'REASON', text: (row) => row.reason ?? `false: ${row.when}`, max: 400 },
     ])
-    // An older node sends none.
-    for (const warning of body.warnings ?? []) say(terminal, `warning: ${warning}`)
+    for (const warning of body.warnings) say(terminal, `warning: ${warning}`)
   })
 }
 

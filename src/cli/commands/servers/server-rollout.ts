@@ -42,8 +42,6 @@ async function history({ terminal, client, report, name }: ServerInvocation): Pr
     printHistory(terminal, body)
     for (const change of body.toolChanges ?? []) sayToolChange(terminal, name, change, body.names)
     if (body.toolsNote !== undefined) say(terminal, body.toolsNote)
-    else if (body.toolChanges === undefined)
-      say(terminal, `${client.url} runs an older release, which keeps no history of tools`)
   })
 }
 

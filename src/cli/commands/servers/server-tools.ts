@@ -25,7 +25,7 @@ export async function sayToolsOfVersion(
       throw error
     })
     if (history === null) break
-    // Without an earlier list there is nothing to compare. An older node sends neither field.
+    // Without an earlier list there is nothing to compare.
     const { toolsVersion = null, toolChanges = [], names } = history
     if (toolsVersion === null) return
     if (toolsVersion >= version) {

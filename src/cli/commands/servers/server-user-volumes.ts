@@ -77,7 +77,7 @@ export async function deleteUserVolumes(
   report(result, `deleted ${counted(result.deleted, 'volume')} of server ${name}`)
 }
 
-/** A node of an earlier release keeps no removed servers, and lacks the route. */
+/** False if the caller may not list the removed servers. */
 async function wasRemoved(client: Invocation['client'], name: string): Promise<boolean> {
   const listed = await allPages('servers', (page) => client.call(removedServerList, page)).catch(() => null)
   return listed?.servers.some((server) => server.name === name) === true

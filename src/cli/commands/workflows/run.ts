@@ -18,7 +18,6 @@ import { watchRun } from './run-watch.ts'
 import { jsonArgument } from './workflow-inputs.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { timeRange, withTimeRange, type RangeOptions } from '../../time-range.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
 import { approve, resolve, type DecideOptions, type Target } from './run-decisions.ts'
 
 type ListOptions = NodeOptions &
@@ -123,16 +122,8 @@ async function list({ terminal, client, options, report }: Invocation<ListOption
   const limit = wholeNumberOption('--limit', options.limit, 1)
   const { since, until } = timeRange(terminal, options)
   const range = { since: since?.sent, until: until?.sent }
-  const explainOlderNode = (error: unknown): never => {
-    if (!(error instanceof OperatingError) || !/^unknown query parameter "(?:since|until)"/.test(error.message))
-      throw error
-    const message = `${client.url} runs an older release, which cannot list runs by time; use an upgraded node, or omit --since and --until`
-    throw new OperatingError('bad-request', message)
-  }
   report(
-    await client
-      .call(operations.runList, { workflow, status, attention, key, ...range, after, limit })
-      .catch(explainOlderNode),
+    await client.call(operations.runList, { workflow, status, attention, key, ...range, after, limit }),
     ({ runs, next }) => {
       if (runs.length === 0) say(terminal, 'no runs')
       else printRuns(terminal, runs)

@@ -22,12 +22,11 @@ export function NodeBoxes({ status, servers }: { status: Status; servers?: reado
 
 function NodeBox({
   member,
-  links = [],
+  links,
   servers,
 }: {
   member: Member
-  /** Behind a load balancer, a node of an older release may have answered. */
-  links?: Status['links']
+  links: Status['links']
   servers?: readonly Server[]
 }): VNode {
   const { id, raft, status } = member

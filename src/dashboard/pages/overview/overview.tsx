@@ -63,9 +63,7 @@ export function OverviewPage(): VNode {
   )
 }
 
-/** Behind a load balancer, a node of an older release may have answered. */
-function Verdict({ status: { verdict } }: { status: Partial<Status> }): VNode | null {
-  if (verdict === undefined) return null
+function Verdict({ status: { verdict } }: { status: Status }): VNode {
   return (
     <section aria-label="Health">
       <Notice tone={verdictTones[verdict.state]}>
@@ -75,8 +73,7 @@ function Verdict({ status: { verdict } }: { status: Partial<Status> }): VNode | 
   )
 }
 
-/** A node of an older release reports none. */
-function Callers({ status: { node, callers = [] } }: { status: Partial<Status> }): VNode | null {
+function Callers({ status: { node, callers } }: { status: Status }): VNode | null {
   if (callers.length === 0) return null
   return (
     <Card title="Busiest callers" actions={<small>At {node}, in the last seconds</small>}>
@@ -96,7 +93,7 @@ function Callers({ status: { node, callers = [] } }: { status: Partial<Status> }
 
 function ClusterStats({ status, servers }: { status: Status; servers?: readonly Server[] }): VNode {
   const { alive, drained, voters } = quorumOf(status)
-  const tolerance = (status as Partial<Status>).verdict?.failureTolerance
+  const tolerance = status.verdict.failureTolerance
   const enabled = servers?.filter(({ disabled }) => !disabled) ?? []
   const serving = enabled.filter((server) => isServing(server) && server.health !== 'unhealthy')
   return (

@@ -93,8 +93,7 @@ function NodeLabel({ member, isShort }: { member: Member; isShort: boolean }): V
   )
 }
 
-/** Behind a load balancer, a node of an older release may have answered. */
-function edgesOf({ topology = [], links = [] }: Partial<Status>): Edge[] {
+function edgesOf({ topology, links }: Status): Edge[] {
   return topology.map(({ from, to, roundTripMs, callsPerSecond }) => {
     const faults = links.filter((fault) => fault.from === from && fault.to === to)
     const relays = [...new Set(faults.map(({ relay }) => relay))]
