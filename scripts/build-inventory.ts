@@ -19,6 +19,14 @@ type Package = {
 /** For packages that exist only inside another package's bundle. */
 const licencesOfUninstalled: Readonly<Record<string, string>> = { '@cfworker/json-schema': 'MIT' }
 
+/** The file does not state its version of GCC. */
+const libatomic = {
+  type: 'library',
+  name: 'libatomic',
+  purl: 'pkg:generic/libatomic',
+  licenses: [{ expression: 'GPL-3.0-or-later WITH GCC-exception-3.1' }],
+}
+
 export function writeInventory(root: string, dist: string, metafiles: readonly Metafile[]): void {
   const inputs = new Set(metafiles.flatMap((metafile) => Object.keys(metafile.inputs)))
   const files = [...inputs].filter((file) => packageOf(file) !== null).map((file) => path.join(root, file))
@@ -54,6 +62,7 @@ export function writeArchiveInventory(packageFolder: string, root: string, files
   const node = { name: 'node', version, license: 'MIT', text: '' }
   const components = [
     { ...componentOf(node), type: 'platform', purl: `pkg:generic/node@${version}` },
+    ...(files.some((file) => file.endsWith('/libatomic.so.1')) ? [libatomic] : []),
     ...bill.components,
     ...folders.map((folder) => componentOf(readPackage(path.join(root, folder)))),
   ]

@@ -11,7 +11,7 @@ done
 mkdir -p "$PUBLISHED_DIR"
 bash "$here/fetch.sh"
 if [ -z "${PUBLISHED_ONLY:-}" ] && [ ! -d "$PUBLISHED_DIR/launchers/done" ]; then
-  # npm 12 needs a newer Node.js than Quorate does, and one test needs a newer Python behind the system's.
+  # The launchers get a Node.js of their own, and one test needs a newer Python behind the system's.
   micromamba create -y -q -p "$PUBLISHED_DIR/launchers/conda" -c conda-forge nodejs=24 python=3.13 uv
   for major in 10 11 12; do npm install --prefix "$PUBLISHED_DIR/launchers/npm$major" --silent "npm@$major"; done
   mkdir "$PUBLISHED_DIR/launchers/done"

@@ -33,7 +33,7 @@ q_root=\${q_self%/*/*}
 [ -x "$q_root/${archivePaths.node}" ] && [ -f "$q_root/${archivePaths.entry}" ] && [ -f "$q_root/${archivePaths.manifest}" ] ||
   fail "cannot run the files in $q_root; unpack the whole archive on a disk that allows programs, and link to its ${archivePaths.launcher} instead of copying it"
 q_said=$(${loader} --list "$q_root/${archivePaths.node}" 2>&1 >/dev/null) ||
-  fail "the Node.js of this archive cannot run here ($q_said); if it lacks libatomic, install the package libatomic1 or libatomic"
+  fail "the Node.js of this archive cannot run here ($q_said); install the package with that library, or use a newer distribution"
 
 # Servers find node and npx here, unless the machine has its own.
 PATH=\${PATH:+$PATH:}$q_root/${path.dirname(archivePaths.node)}

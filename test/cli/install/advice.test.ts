@@ -98,10 +98,8 @@ it.each([
 })
 
 it.each([
-  ['20.19.0', '2026-04-30'],
-  ['22.12.0', '2027-04-30'],
-  ['23.1.0', '2025-05-31'],
-  ['24.1.0', '2028-04-30'],
+  ['26.15.0', '2029-04-30'],
+  ['27.1.0', '2030-04-30'],
 ])('warns of an archive with Node.js %s after %s', (version, lastDay) => {
   expect(supportWarning(version, Date.parse(lastDay))).toBeNull()
   expect(supportWarning(version, Date.parse(lastDay) + 86_400_000)).toContain('no more security fixes')

@@ -6,6 +6,7 @@
 #   wheels/ uv, and a published Python server
 set -euo pipefail
 dockerfile=$PWD/examples/deploy/docker/Dockerfile
+runtime=$PWD/scripts/lib/archive/runtime.ts
 mkdir -p "$1"
 cd "$1"
 
@@ -30,8 +31,10 @@ make_tools() {
     kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd
 }
 
+# The Node.js that runs the suite, with its npm and its libatomic, as an archive has them.
 make_node() {
-  micromamba create -y -q -p "$PWD/node" --relocate-prefix /usr/local -c conda-forge nodejs=26
+  node -e "require('$runtime').copyRuntime('$PWD/node')"
+  rm node/lib/node_modules/npm/npmrc
 }
 
 # Debian 13 with Node.js, whose package managers use the mirror.
@@ -68,7 +71,7 @@ make_base() {
 }
 
 make_host() {
-  debian host --include=systemd,systemd-sysv,dbus,procps,iproute2,iptables,curl,ca-certificates,sudo,libatomic1 \
+  debian host --include=systemd,systemd-sysv,dbus,procps,iproute2,iptables,curl,ca-certificates,sudo \
     --include=docker.io,docker-cli,docker-compose,docker-buildx
   # These would change settings of the kernel, which the hosts share with the machine.
   systemctl --root=host mask systemd-sysctl systemd-binfmt systemd-modules-load
@@ -80,8 +83,8 @@ make_wheels() {
     --platform={manylinux2014,manylinux_2_28}"_$(uname -m)" "uv==$uv_version" mcp-server-time flit_core
 }
 
-step node
-step base "$(declare -f debian)"
-step host "$(declare -f debian)"
+step node "$(node --version)"
+step base "$(declare -f debian; cat node.done)"
+step host "$(declare -f debian; cat node.done)"
 step wheels "$uv_version"
 step tools

@@ -68,7 +68,10 @@ describe.skipIf(runtimeProblem() !== null)('an unpacked archive', () => {
       (name) => name !== 'manifest.json' && !statSync(path.join(root, name)).isDirectory(),
     )
     expect(Object.keys(files).sort()).toEqual(present.sort())
-    expect(files['node/bin/node']).toMatchObject({ sha256: sha256Hex(readFileSync(process.execPath)), mode: 0o755 })
+    expect(files['node/bin/node']).toMatchObject({
+      sha256: sha256Hex(readFileSync(path.join(root, 'node/bin/node'))),
+      mode: 0o755,
+    })
     expect(present.filter((name) => name.endsWith('.cache'))).toEqual([])
   })
 
@@ -77,6 +80,13 @@ describe.skipIf(runtimeProblem() !== null)('an unpacked archive', () => {
     const { components } = JSON.parse(readFileSync(path.join(root, 'sbom.cdx.json'), 'utf8'))
     expect(components).toContainEqual(expect.objectContaining({ name: 'node', version: process.versions.node }))
     expect(components.map(({ name }) => name)).toEqual(expect.arrayContaining(['npm', 'classic-level', 'commander']))
+  })
+
+  it('has a Node.js that loads the libatomic beside it, also with an empty environment', () => {
+    const script = `fs.readFileSync('/proc/self/maps', 'utf8').match(/\\/.*libatomic.*/)[0]`
+    const loaded = execFileSync(path.join(root, 'node/bin/node'), ['-p', script], { env: {}, encoding: 'utf8' }).trim()
+    expect(loaded).toBe(path.join(root, 'node/lib/libatomic.so.1'))
+    expect(readFileSync(`${loaded}.LICENSE`, 'utf8')).toContain('GCC RUNTIME LIBRARY EXCEPTION')
   })
 
   it("reads npm's global settings from a place without a version", async () => {

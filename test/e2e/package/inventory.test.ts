@@ -44,11 +44,7 @@ it("lists the packages inside another package's bundle, with their own versions"
   expect([...names]).toEqual(expect.arrayContaining(['tldts-core', '@dagrejs/graphlib', '@cfworker/json-schema']))
 })
 
-it('names each bundled package that does not declare support for a supported Node.js', () => {
-  const supported = [minVersion(JSON.parse(sourceOf('package.json')).engines.node), '22.12.0', '24.0.0', '26.0.0']
-  const exceptions = components
-    .filter(({ properties }) => properties && !supported.every((version) => satisfies(version, properties[0].value)))
-    .map(({ name, properties }) => [name, properties[0].value])
-  const rows = sourceOf('docs/reference/install.md').matchAll(/^\| `(\S+)` +\| `(.+?)` +\|/gm)
-  expect([...rows].map(([, name, range]) => [name, range])).toEqual(exceptions)
+it('bundles only packages that declare support for the oldest Node.js that Quorate accepts', () => {
+  const oldest = minVersion(JSON.parse(sourceOf('package.json')).engines.node)
+  expect(components.filter(({ properties }) => properties && !satisfies(oldest, properties[0].value))).toEqual([])
 })

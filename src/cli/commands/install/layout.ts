@@ -5,7 +5,7 @@
  *
  *     bin/quorate       the launcher, a shell script; it appends node/bin to PATH
  *     libexec/quorate   a link to the CLI's main.js, whose name makes hints say "quorate"
- *     node/             Node.js and npm
+ *     node/             Node.js, npm, and the libatomic that Node.js needs
  *     package/          the npm package, with its dependencies
  *     manifest.json     the version, the architecture, and a checksum of every other file
  *
