@@ -22,20 +22,17 @@ type Setup = {
   readonly link: ClusterLink
   /** False if an admin has given the answering node another certificate. */
   readonly usesClusterCa: boolean
-  /** False for a node of release 0.10.0. */
-  readonly canPrepare: boolean
 }
 
 /**
  * Throws unless the cluster stores a CA of its own. Call it before the secret is rotated, so that a refusal changes
- * nothing. `canReplaceCa` is undefined for a node of release 0.10.0.
+ * nothing.
  */
 export async function setupWithOwnCa(client: ApiClient, canReplaceCa: boolean | undefined): Promise<Setup> {
   const { ca, link: text } = await client.call(clientSetup, {})
   const link = parseLink(text)
   const usesClusterCa = ca !== null && new X509Certificate(ca).subject.startsWith(`CN=${clusterAuthorityPrefix}`)
-  if (link !== null && (canReplaceCa ?? usesClusterCa))
-    return { link, usesClusterCa, canPrepare: canReplaceCa === true }
+  if (link !== null && canReplaceCa === true) return { link, usesClusterCa }
   throw new OperatingError(
     'not-configured',
     '--new-ca is for a cluster from "quorate create"; for one from "quorate init", run: quorate init DIR --renew --new-ca',
@@ -44,11 +41,9 @@ export async function setupWithOwnCa(client: ApiClient, canReplaceCa: boolean | 
 
 export async function replaceCa(terminal: Terminal, client: ApiClient, setup: Setup): Promise<void> {
   const { self, env } = terminal
-  const { link, usesClusterCa, canPrepare } = setup
-  const { ca } =
-    usesClusterCa && canPrepare ? await trustAndReplace(terminal, client) : await client.call(secretReplaceCa, {})
+  const { link, usesClusterCa } = setup
+  const { ca } = usesClusterCa ? await trustAndReplace(terminal, client) : await client.call(secretReplaceCa, {})
   if (!usesClusterCa) return sayOfOtherNodes(terminal, client.url, { link, ca })
-  if (!canPrepare) await alsoTrust(terminal, client.url, ca)
   const endMs = performance.now() + switchMs
   while (!(await answers(terminal, { urls: [client.url], ca })) && performance.now() < endMs)
     await pause(200, { signal: terminal.interrupted })
