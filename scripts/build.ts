@@ -53,7 +53,11 @@ const common = {
   logLevel: 'warning',
 } satisfies BuildOptions
 const vendored = [
-  loadOnFirstUse('undici', '../vendor/undici.cjs'),
+  // Every command sends a request, and loading all of undici would cost it half as much CPU again.
+  loadOnFirstUse('undici', '../vendor/undici.cjs', {
+    Client: 'undici/lib/dispatcher/client.js',
+    buildConnector: 'undici/lib/core/connect.js',
+  }),
   callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
   callOnFirstUse(/printers[/\\]table\.ts$/, 'tableText', '../vendor/table.cjs'),
 ]

@@ -6,7 +6,8 @@ export const scriptFormat = {
   format: 'cjs',
   // A script cannot import, so `import()` becomes `require`.
   supported: { 'dynamic-import': false },
-  define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__url' },
+  // `esbuildDetection` leaves out undici's experimental second parser, as it does in the build of Node.js.
+  define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__url', esbuildDetection: 'true' },
 } satisfies CommonOptions
 
 const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(__filename).href;`

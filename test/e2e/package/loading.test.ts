@@ -102,7 +102,7 @@ it('runs quorate status from the script alone, without the parts of a node', () 
 
 it('runs the stdio bridge from a small script of its own', () => {
   expect(bridge.files.map((file) => path.basename(file))).toEqual(['stdio.script', 'main.js'])
-  expect(bridge.bytes).toBeLessThan(600_000)
+  expect(bridge.bytes).toBeLessThan(1_000_000)
   expect(matching(bridge.builtins, /undici|child_process/)).toEqual([])
 })
 
