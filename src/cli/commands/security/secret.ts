@@ -90,7 +90,7 @@ async function rotateThrough(
     objectToOldSecret(`the cluster has used the secret in ${file} before, so former members may have it`)
   // The cluster finishes a rotation by itself, but only this command replaces the CA. So a file records that it has not.
   const unfinished = `${file}.unfinished`
-  const isResumed = setup?.canPrepare === true && existsSync(unfinished)
+  const isResumed = setup !== null && existsSync(unfinished)
   // Without that file, a repeat is refused, and its error has the way out.
   if (setup !== null && Buffer.byteLength(secret) >= secretBytesMin && idOf(secret) !== before.secretId)
     await writeFile(unfinished, unfinishedText, { flag: 'wx', flush: true }).catch(() => undefined)
