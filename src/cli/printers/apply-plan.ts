@@ -1,10 +1,9 @@
 /** Prints what `apply` would change. */
-import { createColors } from 'picocolors'
 import type { ManagedObject } from '../../model/cluster/managed.ts'
 import type { Plan } from '../apply/plan.ts'
 import type { Change, KeyChange } from '../apply/change.ts'
 import { counted } from '../../std/text/plural.ts'
-import { hasColour, oneLine, say, writeStyled, type Terminal } from './terminal.ts'
+import { oneLine, painterFor, say, writeStyled, type Terminal } from './terminal.ts'
 
 const signs = { add: ['+', 'green'], change: ['~', 'yellow'], reorder: ['~', 'yellow'], remove: ['-', 'red'] } as const
 const strategies = {
@@ -18,10 +17,10 @@ export function printApplyPlan(
   { changes, schedules, kept, adopted, unmanaged, owner, prune, takeOver }: Plan,
 ): void {
   const { stdout } = terminal
-  const colours = createColors(hasColour(terminal, stdout))
+  const paint = painterFor(terminal, stdout)
   for (const change of changes) {
     const [sign, colour] = signs[change.action]
-    writeStyled(stdout, `${colours[colour](oneLine(`${sign} ${change.action} ${objectText(change)}`))}\n`)
+    writeStyled(stdout, `${paint(colour, oneLine(`${sign} ${change.action} ${objectText(change)}`))}\n`)
     for (const line of detailsOf(change)) stdout.write(`    ${oneLine(line)}\n`)
   }
   for (const { workflow, runsAs } of changes.length === 0 ? [] : schedules)

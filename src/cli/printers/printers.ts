@@ -1,9 +1,8 @@
 /** Prints rows: a table on a terminal, tab-separated lines in a pipe, or JSON on request. */
-import { createColors } from 'picocolors'
 import { escapeControls } from '../../std/text/escape-controls.ts'
 import { stringifyExact } from '../../std/json/exact-json.ts'
 import { tableText } from './table.ts'
-import { hasColour, oneLine, writeStyled, type Terminal } from './terminal.ts'
+import { oneLine, painterFor, writeStyled, type Terminal } from './terminal.ts'
 
 export type Column<Row> = {
   readonly title: string
@@ -29,8 +28,8 @@ export function printRows<Row>(terminal: Terminal, rows: readonly Row[], columns
     for (const line of cells) stdout.write(`${line.join('\t')}\n`)
     return
   }
-  const colours = createColors(hasColour(terminal, stdout))
-  const head = columns.map((column) => colours.bold(oneLine(column.title)))
+  const paint = painterFor(terminal, stdout)
+  const head = columns.map((column) => paint('bold', oneLine(column.title)))
   const lines = cells.map((line) => line.map((cell, index) => cut(cell, columns[index]?.max ?? 60)))
   writeStyled(stdout, `${tableText(head, lines)}\n`)
 }

@@ -2,13 +2,12 @@
  * Prints `quorate status`. A person gets the verdict first, and none of Raft's details. A script gets lines whose first
  * field names their kind.
  */
-import { createColors } from 'picocolors'
 import { verdictRules } from '../../model/cluster/verdict-rules.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { autopilotPairs, memberStateText } from './member-printers.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'
 import { serverColumns, withShownState } from './server-printers.ts'
-import { hasColour, oneLine, say, writeStyled, type Terminal } from './terminal.ts'
+import { oneLine, painterFor, say, writeStyled, type Terminal } from './terminal.ts'
 
 type Row = Readonly<Record<string, unknown>>
 type Pair = readonly [string, string]
@@ -40,13 +39,13 @@ function printForPerson(terminal: Terminal, view: Row): void {
 
 function printVerdict(terminal: Terminal, verdict: Row): void {
   const { stdout } = terminal
-  const { bold, green, yellow, red } = createColors(hasColour(terminal, stdout))
-  const paint = verdict['state'] === 'healthy' ? green : verdict['state'] === 'degraded' ? yellow : red
-  const summary = oneLine(fieldText(verdict, 'summary')).replace(/^\w+/, (state) => paint(state))
+  const paint = painterFor(terminal, stdout)
+  const colour = verdict['state'] === 'healthy' ? 'green' : verdict['state'] === 'degraded' ? 'yellow' : 'red'
+  const summary = oneLine(fieldText(verdict, 'summary')).replace(/^\w+/, (state) => paint(colour, state))
   const problems = listOf(verdict, 'problems').map(
     (problem) => `- ${oneLine(fieldText(problem, 'message'))}\n  ${oneLine(fieldText(problem, 'advice'))}\n`,
   )
-  writeStyled(stdout, `${bold(summary)}\n\n${problems.join('')}${problems.length > 0 ? '\n' : ''}`)
+  writeStyled(stdout, `${paint('bold', summary)}\n\n${problems.join('')}${problems.length > 0 ? '\n' : ''}`)
 }
 
 /** New kinds of lines follow the released ones, which keep their places. */

@@ -1,3 +1,4 @@
+import { styleText, type InspectColor } from 'node:util'
 import { escapeControls } from '../../std/text/escape-controls.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { userShell } from '../../std/os/platform.ts'
@@ -104,6 +105,12 @@ export function shellWord(text: string): string {
 export function hasColour(terminal: Terminal, output: Output): boolean {
   const { NO_COLOR: declined, TERM: kind } = terminal.env
   return output.isTTY === true && (declined === undefined || declined === '') && kind !== 'dumb'
+}
+
+/** Returns a function that styles text, or leaves it plain if the output has no colour. */
+export function painterFor(terminal: Terminal, output: Output): (style: InspectColor, text: string) => string {
+  const isColoured = hasColour(terminal, output)
+  return (style, text) => (isColoured ? styleText(style, text, { validateStream: false }) : text)
 }
 
 /** Removes control characters from untrusted text, so that it can neither control a terminal nor break a row. */

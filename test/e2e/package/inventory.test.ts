@@ -19,7 +19,6 @@ const unused = {
   'level-transcoder': 'buffer',
   pino: 'pino-abstract-transport process-warning real-require',
   strtok3: '@tokenizer/token',
-  tar: '@isaacs/fs-minipass chownr yallist',
   'thread-stream': 'real-require',
   'token-types': '@tokenizer/token',
 }

@@ -1,7 +1,6 @@
 /**
  * Follows a run until it ends. Progress goes to stderr and the outputs to stdout. Polling survives the loss of a node.
  */
-import { createColors } from 'picocolors'
 import type { ApiClient } from '../../../api/client/client.ts'
 import { runShow } from '../../../features/workflows/api/operations.ts'
 import type { RunView, StepView } from '../../../features/workflows/api/schemas.ts'
@@ -12,7 +11,7 @@ import { exitCodeOf, exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { printJson } from '../../printers/printers.ts'
 import { nextCommands } from '../../printers/run-hints.ts'
 import { elapsedText, errorText, stepDetail } from '../../printers/run-printers.ts'
-import { hasColour, oneLine, say, warn, writeStyled, type Terminal } from '../../printers/terminal.ts'
+import { oneLine, painterFor, say, warn, writeStyled, type Terminal } from '../../printers/terminal.ts'
 
 const pollMs = 200
 const outageMaxMs = 60_000
@@ -114,9 +113,9 @@ class Display {
   }
 
   #paint({ status }: StepView, line: string): string {
-    const colours = createColors(hasColour(this.#terminal, this.#terminal.stderr))
-    if (status === 'succeeded') return colours.green(line)
-    return status.endsWith('failed') ? colours.red(line) : colours.yellow(line)
+    const paint = painterFor(this.#terminal, this.#terminal.stderr)
+    if (status === 'succeeded') return paint('green', line)
+    return status.endsWith('failed') ? paint('red', line) : paint('yellow', line)
   }
 }
 
