@@ -100,14 +100,3 @@ export function priorityWarnings(servers: readonly ConfiguredServer[]): string[]
         `servers ${names.join(', ')} have ${tie}; set distinct priorities to choose which one wins a conflict`,
     )
 }
-
-/** For a cluster with authentication: the commands whose entries do not say whether users may share a process. */
-export function sharingWarnings(servers: readonly ConfiguredServer[]): string[] {
-  const names = servers.flatMap(({ name, link, isolation, placement }) =>
-    link.kind === 'stdio' && isolation === 'auto' && !placement.exclusive ? [name] : [],
-  )
-  if (names.length === 0) return []
-  return [
-    `all principals share one process of ${names.join(', ')}, and whatever it keeps; set isolation to principal, or to shared if they should`,
-  ]
-}

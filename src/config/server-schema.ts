@@ -155,7 +155,9 @@ export const serverSchema = z.strictObject({
     about: 'who shares a process or connection: everybody, one session, or one principal',
     ...oneOf(configuredIsolations),
   }),
-  questions: optionalFlag("clients that can answer get the server's questions, also with isolation: shared"),
+  questions: optionalFlag(
+    'false tells the server that nobody can answer; true lists the tools that need an answer at once',
+  ),
   lostState: optionalText<LostStatePolicy>({
     about:
       'whether the first call after a process was replaced fails, or runs and reports the lost state; fail if omitted',

@@ -27,8 +27,6 @@ export type OwnerPosition = {
   readonly keptUntil: number
   /** The key by which routing could follow it to another node, or null. Owners with one key move together. */
   readonly route: string | null
-  /** The owner whose process takes this one with it when it ends, as an account's does. */
-  readonly parent: string | null
   readonly refusedBy: readonly NodeId[]
 }
 
@@ -65,7 +63,6 @@ export function nextMoves(positions: readonly OwnerPosition[], destinations: Des
   const companions = new Map<string, OwnerPosition[]>()
   for (const position of positions)
     if (canLeave(position)) companions.set(position.route, [...(companions.get(position.route) ?? []), position])
-  const waitingParents = new Set(positions.flatMap(({ parent, next }) => (next?.state === 'starting' ? parent : [])))
   // Owners that found no capacity for their next process try again one at a time, once no other move is about to change
   // the free capacity.
   let isCapacityChanging = positions.some((position) => changesCapacitySoon(position, destinations.here))
@@ -88,7 +85,7 @@ export function nextMoves(positions: readonly OwnerPosition[], destinations: Des
     const hasNextElsewhere = next !== null && !isSamePlace(next.place, at)
     if (to === null) return hasNextElsewhere ? { kind: 'cancel', owner } : null
     if (!isAt(next, to)) return { kind: 'start', owner, to, mayWaitForCapacity: true }
-    if (next.state === 'starting' || waitingParents.has(owner)) return null
+    if (next.state === 'starting') return null
 
     if (to !== destinations.here) {
       const hasGroupArrived = group.every(({ next: its }) => isAt(its, to) && its.state !== 'starting')

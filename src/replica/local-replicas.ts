@@ -160,11 +160,6 @@ export class LocalReplicas {
     return this.#current(name)?.traffic.connections?.listProblems ?? []
   }
 
-  /** Why no process for clients that can answer questions starts. Null if one does, or if the server needs none. */
-  async probe(name: ServerName): Promise<string | null> {
-    return (await this.#current(name)?.traffic.connections?.conflicts?.probe()) ?? null
-  }
-
   /** Empty unless the server runs here with several endpoints. */
   endpoints(name: ServerName): readonly EndpointState[] {
     return this.#current(name)?.traffic.connections?.states?.() ?? []

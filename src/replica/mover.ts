@@ -70,15 +70,15 @@ export class Mover {
   /** How many users are active, and how many of them are still on a replaced instance. */
   get progress(): { readonly active: number; readonly waiting: number } {
     const { current } = this.#replica.state
-    const active = new Set(this.#replica.activeUsers().map(countedAs))
+    const active = new Set(this.#replica.activeUsers().map(({ key }) => key))
     for (const [key] of this.#updated.entries()) active.add(key)
-    const waiting = [...this.#owners.values()].flatMap(({ instance, user }) => (instance !== current && user) || [])
-    return { active: active.size, waiting: new Set(waiting.map(countedAs)).size }
+    const waiting = [...this.#owners.values()].filter(({ instance, user }) => user && instance !== current)
+    return { active: active.size, waiting: waiting.length }
   }
 
   /** Another instance has just become the current one. */
   countUsersOf(replaced: Instance): void {
-    for (const user of replaced.traffic.users?.active() ?? []) this.#updated.set(countedAs(user), null)
+    for (const { key } of replaced.traffic.users?.active() ?? []) this.#updated.set(key, null)
   }
 
   /** The replaced instance that still takes the calls of this call's owner. */
@@ -197,7 +197,6 @@ export class Mover {
       isSession: user?.owner?.kind === 'session',
       keptUntil: this.#keptUntil(owner, instance),
       route,
-      parent: user?.owner?.kind === 'answering' ? callerKeyOf(user.context) : null,
       refusedBy,
     }))
   }
@@ -248,7 +247,7 @@ export class Mover {
   async #switchAway(tracked: Tracked, place: Place, route: string): Promise<void> {
     const cancelled = this.#setNext(tracked, { place, state: 'switched', dueAt: Infinity })
     if (this.#departure !== null) this.#departure.moved += 1
-    if (tracked.user !== undefined) this.#updated.delete(countedAs(tracked.user))
+    if (tracked.user !== undefined) this.#updated.delete(tracked.user.key)
     // A session that does not follow a principal gets no new pin. Routing moves it once its replica has ended.
     if (route !== tracked.user?.key) await this.#otherNodes?.pin(place.node, this.#replica.name, route)
     if (cancelled.aborted) return
@@ -333,11 +332,6 @@ export class Mover {
     })
     this.#timer = { at, timer }
   }
-}
-
-/** A user's answering processes count as one user, together with their account. */
-function countedAs({ key, owner, context }: ActiveUser): string {
-  return owner?.kind === 'answering' && context !== undefined ? callerKeyOf(context) : key
 }
 
 /**

@@ -5,7 +5,6 @@ import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
 import type { ConfiguredServer } from '../model/server/configured-server.ts'
 import { isPersonal } from '../model/server/credential-references.ts'
 import type { Amounts } from '../model/server/routing-policy.ts'
-import { sharesUntilAsked } from '../model/server/questions.ts'
 import { keyPaths, partOf } from '../model/server/server-keys.ts'
 import { sameValue } from '../std/same-value.ts'
 
@@ -109,6 +108,7 @@ function hasSameRoots(a: ConfiguredServer, b: ConfiguredServer): boolean {
  * apply at once.
  */
 export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
-  const isIsolatedAlike = old.isolation === next.isolation && sharesUntilAsked(old) === sharesUntilAsked(next)
-  return isIsolatedAlike && filtersAlike(old, next) && hasSameRoots(old, next) && !confinesMore(old, next)
+  return (
+    old.isolation === next.isolation && filtersAlike(old, next) && hasSameRoots(old, next) && !confinesMore(old, next)
+  )
 }

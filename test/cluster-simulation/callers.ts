@@ -144,6 +144,9 @@ export function outcomeOf({ result, error }) {
   const code = error?.data?.retry === 'outcome-unknown' ? 'outcome-unknown' : (error?.data?.code ?? error?.code)
   if (error) return { error: { code, message: error.message ?? String(error) } }
   const isNotice = result._meta?.['quorate/stateLost'] === true
-  const text = result.content.map((block) => block.text).join(' ')
+  const isDismissed = result._meta?.['quorate/questionRefused'] === true
+  const blocks = result.content.map((block) => block.text).filter((text) => !/^Note: .* asked a question/.test(text))
+  const text = blocks.join(' ')
+  if (isDismissed && text.startsWith('dismissed')) return { error: { code: 'dismissed', message: text }, isNotice }
   return result.isError ? { error: { code: 'tool-error', message: text }, isNotice } : { text, isNotice }
 }

@@ -17,9 +17,8 @@ const options = () =>
     [...new Set<unknown>(values)].map((value) => `${name}=${String(value)}`),
   )
 
-/** A file's server changes only by a reload. A cluster that begins below the newest level has no `questions`. */
-const impossible =
-  /^(?:source=file (?:update|bad-update|rollback|restart|tune|operator)|questions=(?:true|asks) raise-level)$/
+/** A file's server changes only by a reload. */
+const impossible = /^source=file (?:update|bad-update|rollback|restart|tune|operator)$/
 
 /** The pairs that meet if each event of the plan concerns each server. */
 export function possiblePairsOf(plan: Plan): string[] {

@@ -15,8 +15,6 @@ export type ProcessRecord = {
   readonly isUnwanted?: boolean
   /** The account that the node started it for, or `spare`. */
   readonly owner?: string
-  /** It was told that its client can answer questions. */
-  readonly mayAsk?: boolean
   /** The name of its volume's directory. */
   readonly volume?: string
   /** When the node asked for it, and when the program began to run. A program that fails at once has no `startedAt`. */
@@ -51,6 +49,8 @@ export class History {
   readonly sights: { mark: string; text: string }[] = []
   /** The questions and log messages that each person has received. Each names the person whose call has caused it. */
   readonly messages: { mark: string; text: string }[] = []
+  /** The calls during which a server learned that nobody can answer, and whether their client could have. */
+  readonly unanswerable: { mark: string; canAnswer: boolean }[] = []
   readonly writes: StoreWrite[] = []
   readonly reads: StoreRead[] = []
   /** The workflows that somebody has started without the right to their tools. */

@@ -39,7 +39,7 @@ export const serverOptions = {
   // `false`: the tool that writes claims `readOnlyHint`.
   hint: ['true', 'false'],
   userVolumes: [false, true],
-  // `true`: the entry has the key. `asks`: the server also sends questions and log messages, during and after its calls.
+  // `true`: the entry has the key. `asks`: the server also asks during its calls, and logs during and after them.
   questions: [false, true, 'asks'],
 }
 
@@ -57,9 +57,13 @@ export const beginsBelow = ({ heldAt }, level: number): boolean => (heldAt ?? In
 export const stopsFirst = ({ exclusive, volume, userVolumes, device }): boolean =>
   Boolean(exclusive || volume || userVolumes || device)
 
-/** Whether this kind of client uses a process for clients that can answer questions, and not the main one. */
-export const usesAnsweringProcess = ({ questions, isolation }, kind: string): boolean =>
-  Boolean(questions) && isolation === 'shared' && kind === 'editor'
+/** Whether all users share one process of each replica. */
+export const hasOneProcess = ({ isolation, volume, credential }): boolean =>
+  (isolation === 'shared' || Boolean(volume)) && credential !== 'personal'
+
+/** Whether the callers without a process of their session have one for each credential, from feature level 13. */
+export const separatesCredentials = ({ transport, isolation, volume, credential }): boolean =>
+  transport === 'stdio' && isolation === 'auto' && !volume && credential !== 'personal'
 
 /** The nearest options that the product accepts, and for which the manual makes a promise. */
 export function allowed(given, heldAt: number | null) {
@@ -74,8 +78,7 @@ export function allowed(given, heldAt: number | null) {
     options.isolation = options.volume ? 'auto' : 'shared'
     if (options.credential === 'personal') options.credential = 'named'
   }
-  if (beginsBelow({ heldAt }, levelOf.questions) || options.transport === 'http' || options.volume || options.exclusive)
-    plain('questions')
+  if (options.transport === 'http') plain('questions')
   if (options.code === 'upload') plain('source')
   if (beginsBelow({ heldAt }, levelOf.userProcesses) || options.isolation !== 'principal')
     plain('lostState', 'users', 'room')
@@ -91,9 +94,8 @@ export function allowed(given, heldAt: number | null) {
  * What the manual promises a caller about the server's state. It is `durable`, or lives in a process of the `principal`
  * or of this one `client`, or is `shared` by everybody and may be lost without notice.
  */
-export function stateOf({ transport, volume, userVolumes, isolation, credential, questions }, kind: string) {
+export function stateOf({ transport, volume, userVolumes, isolation, credential }, kind: string) {
   if (transport === 'http' || volume || userVolumes) return 'durable'
-  if (usesAnsweringProcess({ questions, isolation }, kind)) return 'shared'
   if (isolation === 'principal' || credential === 'personal') return 'principal'
   if (isolation === 'session' && ['session', 'editor', 'stateless'].includes(kind)) return 'client'
   return isolation === 'auto' && kind === 'editor' ? 'client' : 'shared'

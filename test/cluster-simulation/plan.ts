@@ -46,7 +46,12 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   const fallback = seed % 3 === 0 && { fallback: true }
   // Likewise, a shared server that asks needs several options and clients at once.
   const questions = seed % 7 === 3 ? 'asks' : seed % 4 === 0
-  const asking = questions === 'asks' && { isolation: 'shared', transport: 'stdio', volume: false, exclusive: false }
+  const asking = questions === 'asks' && {
+    isolation: 'shared',
+    transport: 'stdio',
+    volume: seed % 3 === 1,
+    exclusive: seed % 3 === 2,
+  }
   const servers = [
     { name: 'a', ...allowed({ ...drawOptions(random, ofFirst), ...settled, userVolumes, questions }, heldAt) },
     {

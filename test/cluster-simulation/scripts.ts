@@ -48,8 +48,11 @@ export function boxes(stage: Stage) {
       if (input.word) stage.sends.push({ word: input.word, node: machine.id, at: stage.cluster.time.elapsed })
       const isUnlucky = stage.areFlawsOn && random.below(40) === 0
       if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
-      if (input.askedAs) await talkTo(process, input.askedAs, random)
+      const answer = input.askedAs && (await talkTo(process, input.askedAs, random))
       if (input.waitMs) await process.sleep(input.waitMs)
+      // A tool reports a dismissed question as a success.
+      if (answer === 'cancel') return `dismissed @${serial}`
+      if (answer === 'unanswerable') stage.unanswerable.push({ mark: input.askedAs, canAnswer: input.canAnswer })
       const text = `ok @${serial} ${credential.split('secret-of-')[1] ?? ''} ${run(input)}`
       // Events must also meet calls that have had their effect, but not their answer.
       if (options.flaw !== 'slow-calls' && random.below(3) === 0) await process.sleep(random.below(900))
@@ -76,16 +79,20 @@ export function boxes(stage: Stage) {
   }
 }
 
-/** Sends log messages and questions that name the caller. Some come after the call has ended, in another user's call. */
-async function talkTo(process: ScriptedProcess, mark: string, random): Promise<void> {
-  const talk = (): Promise<unknown> | undefined => {
+/**
+ * Sends a log message and sometimes a question, which both name the caller, and returns the answer. Some log messages
+ * come after the call has ended, in another user's call.
+ */
+async function talkTo(process: ScriptedProcess, mark: string, random): Promise<string | undefined> {
+  const log = (): void =>
     process.send({ method: 'notifications/message', params: { level: 'error', data: `a log message for ${mark}` } })
-    if (process.clientCapabilities['elicitation'] === undefined || random.below(4) > 0) return undefined
-    const asked = process.ask('elicitation/create', { message: `a question for ${mark}` })
-    return Promise.race([asked, process.sleep(500)])
-  }
-  if (random.below(2) === 0) await talk()
-  else void process.sleep(random.below(3000)).then(talk)
+  if (random.below(2) === 0) log()
+  else void process.sleep(random.below(3000)).then(log)
+  if (random.below(4) > 0) return undefined
+  if (process.clientCapabilities['elicitation'] === undefined) return 'unanswerable'
+  const asked = process.ask('elicitation/create', { message: `a question for ${mark}` })
+  const response = await Promise.race([asked, process.sleep(500)])
+  return response?.error ? 'unanswerable' : response?.result.action
 }
 
 function recordOf(process: ScriptedProcess, definitions: Map<unknown, number>): ProcessRecord {
@@ -101,9 +108,6 @@ function recordOf(process: ScriptedProcess, definitions: Map<unknown, number>): 
     owner: options.server.account,
     volume: link.env?.QUORATE_VOLUME?.split('/').at(-1),
     openedAt,
-    get mayAsk() {
-      return process.clientCapabilities['elicitation'] !== undefined
-    },
     get closedAt() {
       return process.closedAt
     },

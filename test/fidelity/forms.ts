@@ -8,8 +8,6 @@ export type Form = {
   readonly isUrl?: true
   readonly isAnonymous?: true
   readonly isPersonal?: true
-  /** One user has been asked a question before the comparison begins. */
-  readonly hasAsked?: true
 }
 
 const personal = ['--env', 'TOKEN=${personal:token}']
@@ -19,7 +17,6 @@ export const forms: Readonly<Record<string, Form>> = {
   '--stateful': { kinds: ['per user'], flags: ['--stateful'] },
   '--user-volumes': { kinds: ['per user', 'user volumes'], flags: ['--user-volumes'] },
   '--stateless': { kinds: ['stateless'], flags: ['--stateless'] },
-  '--stateless, after a question': { kinds: ['asking'], flags: ['--stateless'], hasAsked: true },
   '--stateless with a personal credential': {
     kinds: ['personal'],
     flags: ['--stateless', ...personal],
@@ -32,12 +29,12 @@ export const forms: Readonly<Record<string, Form>> = {
   'a shared URL': { kinds: ['shared URL'], flags: ['--set', 'isolation=shared'], isUrl: true },
 }
 
-const page = readFileSync(new URL('../../docs/reference/servers/questions.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../docs/reference/servers/differences.md', import.meta.url), 'utf8')
 
 /** For each subject in the table of differences, the kinds of entry that it applies to. */
 export const listedDifferences: ReadonlyMap<string, { kinds: string[]; eras: string }> = new Map(
   page
-    .split('\n### The differences\n')[1]
+    .split('\n## The differences\n')[1]
     .split('\n')
     .filter((line) => line.startsWith('|'))
     .slice(2)
@@ -48,7 +45,5 @@ export const listedDifferences: ReadonlyMap<string, { kinds: string[]; eras: str
 export function isListed(subject: string, { kinds }: Form, server: 'legacy' | 'modern' = 'legacy'): boolean {
   const row = listedDifferences.get(subject)
   if (row === undefined || (server === 'modern' && row.eras !== 'both')) return false
-  // A modern server stays on its one process, whatever it asks.
-  const applying = server === 'modern' && kinds.includes('asking') ? ['stateless'] : kinds
-  return applying.some((kind) => row.kinds.includes(kind))
+  return kinds.some((kind) => row.kinds.includes(kind))
 }

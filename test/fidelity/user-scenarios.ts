@@ -15,6 +15,8 @@ type UserScenario = (pairs: Pairs, patienceMs: number) => Promise<unknown>
 const outcomeOf = (text: string): string => (text.startsWith('failed') ? 'failed' : text)
 const together = (users: readonly SdkUser[], tool: string) =>
   Promise.all(users.map((user) => user.call(tool).then(outcomeOf)))
+const inTurn = (users: readonly SdkUser[], tool: string) =>
+  Array.fromAsync(users, (user) => user.call(tool).then(outcomeOf))
 const toolsOf = (users: readonly SdkUser[]) => Promise.all(users.map((user) => user.toolNames()))
 
 export const userScenarios: Readonly<Record<string, UserScenario>> = {
@@ -27,8 +29,8 @@ export const userScenarios: Readonly<Record<string, UserScenario>> = {
   "The client's name": ({ able }) => together(able, 'client'),
   'Tools for clients that cannot answer': ({ unable }) => toolsOf(unable),
   'Log messages during a call': ({ able }) => together(able, 'log'),
-  'The first question': ({ able: [ann] }) => together([ann], 'remove'),
-  'Later questions': async ({ able }) => [await together(able, 'remove'), await together(able, 'summarize')],
+  Questions: ({ able }) => inTurn(able, 'remove'),
+  Sampling: ({ able }) => inTurn(able, 'summarize'),
   'A question that the client cannot answer': async ({ formsOnly, unable }) => [
     await together(formsOnly, 'summarize'),
     await together(unable, 'remove'),

@@ -1,6 +1,6 @@
 /**
  * Calls to a command as `server add --stateless` writes it, from clients that can answer questions and from clients that
- * cannot. Each build writes its own defaults, so this one has `questions: true`, and a release without that key does not.
+ * cannot.
  */
 import { waitFor } from '../../../test/wait.ts'
 import { scriptCommand } from '../../lib/child-script.ts'

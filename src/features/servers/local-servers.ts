@@ -104,7 +104,7 @@ export type LocalServers = {
 }
 
 /** What the node's other features give to its servers. */
-export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes' | 'asking'>> & {
+export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes' | 'featureLevel'>> & {
   readonly documents: RegistryDocuments
 }
 
@@ -189,7 +189,13 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const upstreams: LocalReplicas = new LocalReplicas({
     node,
     upstreams: connections,
-    providers: (): Required<Providers> => ({ ...options.features(), units, sandboxHost, processes, asking }),
+    providers: (): Required<Providers> => ({
+      ...options.features(),
+      units,
+      sandboxHost,
+      processes,
+      featureLevel: () => registry.state.featureLevel,
+    }),
     notifySession: (session, notification) => notificationQueues.put(session, notification),
     onStatus(server, status) {
       const running = upstreams.definition(server)
@@ -206,7 +212,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   })
   const policyOf: PolicyLookup = (name) => registry.entries.get(name)?.policy
   const bindings = makeBindings({ ...options, node, registry, policyOf })
-  const { processes, asking } = bindings
+  const { processes } = bindings
 
   // The choice of the servers that run here.
   const unitNames = declaredUnits(config.node.capacity)
@@ -252,6 +258,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   const suspended = new SuspendedCalls({
     node,
     respond: (id, answer) => connections.serverRequests.respond(id, answer),
+    dismiss: (id, error) => connections.serverRequests.dismiss(id, error),
     redirect: (id) => connections.serverRequests.redirect(id),
     clock,
     random,
@@ -306,7 +313,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       runner.stop()
       sandboxHost.stop()
       processes.stop()
-      asking.stop()
       suspended.stop()
       resumableCalls.stop()
       notificationQueues.stop()

@@ -47,7 +47,7 @@ export type AffinityPorts = {
 }
 
 /** How a server's calls are kept together: the affinity in force, and the configured isolation. */
-export type Stickiness = Pick<ServerRoute, 'affinity' | 'isolation'>
+export type Stickiness = Pick<ServerRoute, 'affinity' | 'isolation' | 'followsCredential'>
 
 /** Returns null if any replica will do. */
 export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts): CallAffinity | null {
@@ -153,11 +153,14 @@ export function withAffinity(call: Call, affinity: CallAffinity | null): Call {
 /** Whether a call without a session gets a connection of its own, which may hold its state. */
 function hasOwnConnection(
   { server, client, context }: Pick<Call, 'server' | 'client' | 'context'>,
-  { affinity, isolation }: Stickiness,
+  route: Stickiness,
   ports: Pick<AffinityPorts, 'view'>,
 ): boolean {
+  const { affinity, isolation } = route
   if (isolation === 'session')
     return client !== undefined || !!context?.principal || context?.workflow?.hasOwnSession === true
+  // A stateless client of a URL may be served without a session.
+  if (context?.principal && (client === undefined || affinity === 'auto') && route.followsCredential) return true
   if (affinity !== 'auto' || client === undefined) return false
   return isolationFor(server, () => /"(?:sampling|elicitation|roots)"/.test(client.capabilities), ports) !== null
 }

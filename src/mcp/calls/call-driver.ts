@@ -324,6 +324,6 @@ function stoppedError(): OperatingError {
   return new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' })
 }
 
-const noAffinity = { affinity: 'none', isolation: 'auto' } as const
+const noAffinity = { affinity: 'none', isolation: 'auto', followsCredential: false } as const
 /** The outcome that is counted for an attempt that throws. */
 const abandoned: Outcome = { kind: 'cancelled' }

@@ -13,6 +13,10 @@ export type Answer = Extract<Outcome, { kind: 'result' | 'error' }>
 /** A function that may replace an outcome returns `Given | Replacement`, so that it cannot drop the effect. */
 export type Replacement = Answer & { readonly effect: CallEffect }
 
+export function isAnswer(outcome: Outcome): outcome is Answer {
+  return outcome.kind === 'result' || outcome.kind === 'error'
+}
+
 export function effectOfCall(outcome: Outcome): CallEffect {
   switch (outcome.kind) {
     case 'result':

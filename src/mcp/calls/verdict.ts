@@ -4,6 +4,7 @@
  * the replica.
  */
 import { meansOutage } from '../../model/server/http-api.ts'
+import { questionLimit } from '../../model/server/questions.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { errorStatusOf } from '../../model/requested-wait.ts'
 import { jsonScalarAt } from '../../std/json/json-text.ts'
@@ -61,13 +62,14 @@ export function isShortenedTimeout({ timeoutMs }: Call, durationMs: number, conf
 }
 
 /**
- * The response met a limit of a node, the session ended or a checkpoint failed. The replica is not at fault, and a
- * retry would not help.
+ * The response met a limit of a node, the session ended, a checkpoint failed or a question was dismissed. The replica is
+ * not at fault, and the node does not repeat the call.
  */
 export function isCausedByCaller({ error }: { readonly error: OperatingError }): boolean {
   // `sessionEndedError` is recognized by its message, because it may have come from another node or release.
   const { limit, volume } = error.details ?? {}
-  if (limit === 'messageBytesMax' || limit === transitLimit || volume !== undefined) return true
+  if (limit === 'messageBytesMax' || limit === transitLimit || limit === questionLimit || volume !== undefined)
+    return true
   return error.message.startsWith('the session has ended') || unforwarded.test(error.message)
 }
 

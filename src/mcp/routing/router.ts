@@ -159,10 +159,24 @@ export class ServerRoute {
   get affinity(): AffinityMode {
     const { policy } = this
     if (policy.affinity !== 'auto') return policy.affinity
+    return this.#hasWritingTools ? 'auto' : 'none'
+  }
+
+  /** Whether a user's calls without a session stay on one replica, so that they find their credential's connection. */
+  get followsCredential(): boolean {
+    const { policy } = this
+    if (!policy.mayFollowCredential || !this.#hasWritingTools) return false
+    if (policy.isStdio) return true
+    const hasSessions = this.#options.view.replicasOf(this.#server).some(({ isolation }) => isolation === 'session')
+    return hasSessions && this.preference !== 'none'
+  }
+
+  get #hasWritingTools(): boolean {
+    const { policy } = this
     const replicas = this.#options.view.replicasOf(this.#server)
     if (this.#writes?.replicas !== replicas || this.#writes.policy !== policy)
       this.#writes = { replicas, policy, isTrue: writingTools(replicas, (tool) => policy.tools.get(tool)).length > 0 }
-    return this.#writes.isTrue ? 'auto' : 'none'
+    return this.#writes.isTrue
   }
 
   get isolation(): RoutingPolicy['isolation'] {

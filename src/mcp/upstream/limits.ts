@@ -103,8 +103,6 @@ export type UpstreamLimits = ChildLimits & {
   readonly httpHealthyAfterMs: number
   /** How long after the last client's process has ended the node restarts its own, if that was on standby. */
   readonly mainReturnMs: number
-  /** How long that process may take to start for a caller, before the answering processes end to make way for it. */
-  readonly mainSlowStartMs: number
   /** The delay from closing stdin to SIGTERM. */
   readonly exitGraceMs: number
 }
@@ -155,7 +153,6 @@ export const defaultLimits: UpstreamLimits = {
   healthyAfterMs: 60_000,
   httpHealthyAfterMs: 5_000,
   mainReturnMs: 8000,
-  mainSlowStartMs: 10_000,
   exitGraceMs: 2000,
   termGraceMs: 3000,
   killWaitMs: 5000,

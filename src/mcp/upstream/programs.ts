@@ -3,7 +3,6 @@
  * sandboxes, and measurements of the resources that they use. `real-programs.ts` implements it. With a fake
  * implementation, running a server touches no process, file or socket.
  */
-import type { LocksAndPorts } from '../../std/os/locks-and-ports.ts'
 import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import type { ServerName } from '../../model/ids.ts'
 import type { SandboxSettings } from '../../model/server/sandbox.ts'
@@ -35,8 +34,6 @@ export type Programs = {
   readonly records: ChildRecords
   /** Ends the server's processes at once. */
   kill(server: ServerName): void
-  /** Call it when the process has completed its handshake. */
-  watchLocksAndPorts(pid: number): LocksAndPorts
   /** Measures the running processes, and keeps them from harming the node. */
   readonly resources: ResourceWatch
   /** The memory of the machine, or of the node's cgroup if that is less. */

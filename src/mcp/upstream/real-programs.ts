@@ -10,7 +10,6 @@ import { probeSandbox } from '../../process/sandbox/support.ts'
 import { assert } from '../../std/assert.ts'
 import { realClock } from '../../std/clock.ts'
 import { machineLimits } from '../../std/os/machine-limits.ts'
-import { watchLocksAndPorts } from '../../std/os/locks-and-ports.ts'
 import { cpuWaitMs } from '../../std/os/process-tree.ts'
 import { httpLinks } from './http/http-links.ts'
 import type { Programs } from './programs.ts'
@@ -33,7 +32,6 @@ export function realPrograms(dataDir: string | null): Programs {
     foreseeFailure: (link) => (process.platform === 'win32' ? null : foreseeSpawnFailure(link)),
     records,
     kill: (server) => records.groupsOf(server).forEach((group) => signalGroup(group, 'SIGKILL')),
-    watchLocksAndPorts,
     resources,
     machineMemory: () => machineLimits().bytes,
     cpuWaitMs,

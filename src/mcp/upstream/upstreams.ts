@@ -58,7 +58,10 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<ServerOptions, 'pins' | 'notifyStream' | 'processes' | 'asking' | 'rights'> &
+export type ConnectionProviders = Pick<
+  ServerOptions,
+  'pins' | 'notifyStream' | 'processes' | 'featureLevel' | 'rights'
+> &
   RootsProviders & { readonly accounts?: Accounts }
 
 /** Where the connections get their settings, and report to. */
@@ -108,7 +111,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, pins, notifyStream, processes, asking, rights } = providers
+    const { accounts, pins, notifyStream, processes, featureLevel, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -144,7 +147,7 @@ export class Upstreams {
       pins,
       notifyStream,
       processes,
-      asking,
+      featureLevel,
       rights,
       roots: rootsFor(server, providers),
       server,

@@ -26,7 +26,7 @@ export type ConfiguredServer = {
   readonly asksForProgress?: true
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session' | 'principal'
-  /** Clients that can answer get the server's questions; see questions.ts. */
+  /** False tells the server that nobody can answer; see questions.ts. */
   readonly questions?: boolean | null
   /**
    * What the next call gets after its process was replaced: an error, or its result with a lost-state notification.

@@ -47,20 +47,12 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
   }
   const questions = (isCommand(stored) ? stored : offered(entry))['questions']
   return {
-    ...(questions !== undefined && !asksForOneProcess(entry, stored) && { questions }),
+    ...(questions !== undefined && { questions }),
     ...isolated,
     ...packageOf({ entry, stored }, packaged, declined['package']),
     ...(Object.keys(completed).length > 0 && { placement: completed }),
     ...sandboxOf(entry, stored, facts),
   }
-}
-
-/**
- * Whether a patch or an entry changes `isolation` to `shared` by hand. Its author expects one process, as a new server
- * with that key would have, so the default `questions: true` must not stay.
- */
-export function asksForOneProcess(given: Entry, stored: Entry): boolean {
-  return given['isolation'] === 'shared' && given['questions'] === undefined && stored['isolation'] !== 'shared'
 }
 
 /** `offered` is the `package` that a new server with this entry would get, and `declined` that of the stored entry. */

@@ -9,6 +9,7 @@ import {
 import { isPersonal } from './credential-references.ts'
 import type { ServerName } from '../ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
+import { separatesCredentials, transportOf } from './sharing.ts'
 
 /** The part of a server's policy that every call consults. */
 export type RoutingPolicy = Pick<
@@ -28,6 +29,8 @@ export type RoutingPolicy = Pick<
   readonly leaseMs: number
   /** `auto` remains only where it can apply: on a stdio server without its own `loadBalancing`. */
   readonly affinity: Affinity
+  /** A user's calls without a session stay on one replica, if their credential has a connection with state there. */
+  readonly mayFollowCredential: boolean
   /** A new user's process starts on a node that has capacity for it. */
   readonly spreadsUsers: boolean
   /** One stdio process may take the calls of several principals. */
@@ -59,6 +62,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   isRescheduled: false,
   leaseMs: 0,
   affinity: 'none',
+  mayFollowCredential: false,
   spreadsUsers: false,
   sharesProcess: false,
   isStdio: false,
@@ -83,6 +87,10 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     isRescheduled: server.placement.replicas !== null,
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
+    mayFollowCredential:
+      separatesCredentials(server, { hasSessions: true }) &&
+      (server.affinity ?? 'auto') === 'auto' &&
+      server.hasOwnBalancing !== true,
     spreadsUsers: spreadsUsers(server),
     isStdio: isStdio(server),
     sharesProcess: isStdio(server) && ['auto', 'shared'].includes(server.isolation) && !isPersonal(server),
@@ -101,7 +109,7 @@ export function effectiveAffinity(server: ServerPolicy | ConfiguredServer): Affi
 }
 
 function isStdio(server: ServerPolicy | ConfiguredServer): boolean {
-  return ('link' in server ? server.link.kind : server.transport) === 'stdio'
+  return transportOf(server) === 'stdio'
 }
 
 /** The balancing of a server, given its own setting and that of `orchestration`. */

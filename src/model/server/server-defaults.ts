@@ -9,7 +9,6 @@ import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../ho
 import { packageDefaultOf } from './launcher-command.ts'
 import { namedHosts } from './mentions.ts'
 import { installDefaultOf } from './project-command.ts'
-import { secondProcessNote } from './questions.ts'
 import { loopbackAdvice } from './sandbox.ts'
 import { volumeVariable } from './volume.ts'
 
@@ -58,7 +57,6 @@ export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
 }
 
 const sharedProcessNote = 'keeps no state, so all principals share its process'
-const sharedProcessesNote = `keeps no state, so principals share its processes; ${secondProcessNote}`
 
 /** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
 export function newServerDefaults(
@@ -86,8 +84,7 @@ export function newServerDefaults(
   notes.push(...hostNotes)
   if (dependsOnAnswer(entry)) {
     const perPrincipal = 'gets one process for each principal'
-    const mayAsk = entry['questions'] !== false
-    if (state === 'stateless') offer('isolation', 'shared', mayAsk ? sharedProcessesNote : sharedProcessNote)
+    if (state === 'stateless') offer('isolation', 'shared', sharedProcessNote)
     else if (state === 'stateful') {
       if (offer('isolation', 'principal', perPrincipal)) offer('lostState', 'fail')
     } else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))

@@ -2,7 +2,6 @@ import { apiOutage } from '../../features/servers/apis/outages.ts'
 import { failingSubjects } from '../../features/servers/outages/failing-calls.ts'
 import { outageSubject } from '../../features/servers/outages/reports.ts'
 import { openBreakers } from '../../features/servers/routing/breaker-gossip.ts'
-import { sharingWarnings } from '../../config/check-server.ts'
 import { allServersOf } from '../../config/servers.ts'
 import { drainingKey } from '../../features/cluster/drain/draining-members.ts'
 import { readProgress } from '../../features/servers/packages/views.ts'
@@ -74,17 +73,10 @@ export function startServers(
   cluster.watch(({ members }) => members && runner.reconcile())
   parts.sessions.onEnded(() => draining.reconcile())
   placement.watch(() => draining.reconcile())
-  const warnOfSharing = (): void => {
-    if (!parts.access.isEnabled) return
-    for (const warning of sharingWarnings(allServersOf(registry.config)))
-      parts.log.warn('servers-shared-by-default', { warning })
-  }
-  warnOfSharing()
   reloader.handle(reloadableKeys, (config) => {
     registry.checkReload(config)
     return () => {
       registry.configure(config)
-      warnOfSharing()
     }
   })
 
@@ -250,8 +242,6 @@ function serveOperations(
     ...volumes,
     dataWarnings: (server, asked) => dataWarnings(dataWarningParts(parts), server, asked),
     progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
-    isShared: (server) => parts.servers.bindings.processes.isShared(server),
-    hasAsked: (server) => parts.servers.bindings.asking.has(server),
     hasAuthentication: () => parts.access.isEnabled,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     refusals: new Refusals({ node: parts.node, rpc: peers.rpc, reachable, registry, upstreams, clock }),

@@ -7,7 +7,7 @@ import { makeTools } from '../../features/workflows/executor/tools.ts'
 import { turnMarkFiles } from '../../features/workflows/runtime/turn-marks.ts'
 import { StepDirectories } from '../../features/workflows/runtime/files/directory.ts'
 import { startServices, type WorkflowServices } from '../../features/workflows/service/index.ts'
-import { answersAlike } from '../../features/workflows/secret-hiding/private-values.ts'
+import { answersAlike, hasConnectionPerUser } from '../../features/workflows/secret-hiding/private-values.ts'
 import type { RunAccess } from '../../features/workflows/service/runs.ts'
 import { runOwnerKey } from '../../mcp/upstream/server/owners.ts'
 import { callerKeys } from '../../model/identity/caller.ts'
@@ -151,6 +151,11 @@ export function startWorkflowEngine(
     bounds: runBoundsOf(parts),
     endSession: ({ id, context }) => servers.bindings.processes.end(runOwnerKey(context, id)),
     answersAlike: (server, since = Infinity) => answersAlike((name) => policiesSince(name, since), server),
+    hasConnectionPerUser: (server) =>
+      hasConnectionPerUser(server, (name) => ({
+        policy: servers.policyOf(name),
+        replicas: [...(servers.replicas().get(name)?.values() ?? [])],
+      })),
     serverSecrets: (server, principal) => serverSecrets(parts, server, principal),
     admitStart: (...start) => starts.admit(...start),
     newRunId: () => runIds.generateOrResetCore(Math.floor(clock.now()), 10_000).toString(),

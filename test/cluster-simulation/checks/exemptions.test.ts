@@ -154,19 +154,9 @@ const tales: Partial<Record<keyof typeof checks, Record<string, Tale>>> = {
       if (!isWrong) story.now += idleMs
       story.call({ error: notice })
     },
-    'a wait for a start after a first question, on a process that the user had alone'(story, isWrong) {
-      Object.assign(story.server, { isolation: 'shared', questions: 'asks', start: 'slow' })
-      Object.assign(story.client, { kind: 'editor', state: 'shared' })
-      const shared = story.start()
-      if (!isWrong) story.get(shared, { client: { ...story.client, person: bob } })
-      story.get(shared)
-      story.get(story.start(), { ms: 4000 })
-    },
-    'a wait for a start on the node that has taken over the only replica'(story, isWrong) {
-      Object.assign(story.server, { isolation: 'shared', questions: true, start: 'slow', replicas: isWrong ? 1 : 2 })
-      Object.assign(story.client, { kind: 'editor', state: 'shared' })
-      story.get(story.start('n1'))
-      story.get(story.start('n2'), { ms: 4000 })
+    'a dismissed question of a server that never asks'(story, isWrong) {
+      story.server.questions = isWrong || 'asks'
+      story.call({ error: { code: 'dismissed', message: 'dismissed @1' } })
     },
     'a repeat that fails in another way than its first call'(story, isWrong) {
       story.trouble('drain', 'n1')

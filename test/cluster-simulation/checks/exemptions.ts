@@ -10,10 +10,10 @@ import {
   drainTimeoutMs,
   idleMs,
   isRun,
+  separatesCredentials,
   slowStartMs,
   stopsFirst,
   tightRoom,
-  usesAnsweringProcess,
 } from '../options.ts'
 import { changes, moves, outages, replacements } from '../troubles.ts'
 import {
@@ -352,6 +352,13 @@ export const exemptions = {
 
   /** A call that failed during a planned change. */
   failedCall: {
+    'dismissed-question': {
+      // A question that overlaps another user's call is dismissed.
+      statedIn: 'reference/guarantees.md#questions',
+      applies: (history, { client, error }) =>
+        history.server(client.server).questions === 'asks' &&
+        (error.code === 'dismissed' || /was dismissed/.test(error.message)),
+    },
     'held-call': {
       // A node that drains answers a held call with `approval-pending`, and the caller collects the outcome from
       // another node.
@@ -390,7 +397,7 @@ export const exemptions = {
       applies: (_, { previous }) => previous === undefined,
     },
     asleep: {
-      // A call wakes a replica that has fallen asleep, or a shared process that nobody has used on its node.
+      // A call wakes a replica that has fallen asleep, or a shared or a credential's process that nobody has used on its node.
       statedIn: 'reference/guarantees.md#planned-changes',
       applies(history, { call }) {
         const { client, process, began } = call
@@ -400,31 +407,13 @@ export const exemptions = {
             each.process.node === (process ?? each.process).node &&
             each.ended <= began,
         )
-        const isAnswering = (each): boolean => usesAnsweringProcess(history.server(client.server), each.client.kind)
-        // Clients that can answer questions share another process than the rest.
-        const isShared = (each): boolean => each.client.state === 'shared' && isAnswering(each) === isAnswering(call)
+        const isOwn = separatesCredentials(history.server(client.server))
+        const isShared = (each): boolean =>
+          each.client.state === 'shared' && (!isOwn || each.client.person === client.person)
         if (isShared(call) && earlier.length > 0 && !earlier.some(isShared)) return true
         const keepsAwake = (each): boolean =>
           began - each.began < idleMs && (isShared(call) ? isShared(each) : each.client === client)
         return history.server(client.server).sleep && !earlier.some(keepsAwake)
-      },
-    },
-    'first-question': {
-      // After a shared server's first question, the next call of each user who can answer waits for their own process.
-      statedIn: 'reference/guarantees.md#planned-changes',
-      applies(history, { call: { client }, previous: { process } }) {
-        const isOfOther = (each): boolean => each.process === process && each.client.person !== client.person
-        const server = history.server(client.server)
-        return server.questions === 'asks' && usesAnsweringProcess(server, client.kind) && history.calls.some(isOfOther)
-      },
-    },
-    'other-replica': {
-      // If a shared server has several replicas, a client that can answer may reach one that has no process for it yet.
-      statedIn: 'reference/guarantees.md#planned-changes',
-      applies(history, { call: { client, process }, previous }) {
-        const server = history.server(client.server)
-        const hasChoice = server.replicas !== 1 && server.credential !== 'personal'
-        return hasChoice && usesAnsweringProcess(server, client.kind) && process?.node !== previous.process?.node
       },
     },
     'no-successor': {

@@ -1,6 +1,6 @@
 /** Each user has one process of a server, a node keeps its limits, and no process outlives its purpose. */
 import { describeProcess as describe, type History, type ProcessRecord } from '../history.ts'
-import { tightRoom } from '../options.ts'
+import { hasOneProcess, separatesCredentials, tightRoom } from '../options.ts'
 import { isExempt, trustsHint } from './exemptions.ts'
 import { isFreshAnswer } from './lost-state.ts'
 
@@ -21,11 +21,30 @@ const hasWritten = (history: History, { person, server }, by = Infinity): boolea
     .some((call) => call.tool === 'put' && !call.error && !trustsHint(history, call))
 
 export function sharedProcesses(history: History): string[] {
-  const answers = ownAnswers(history)
+  const isOfCredential = ({ client }): boolean =>
+    client.state === 'shared' && history.plan.heldAt === null && separatesCredentials(history.server(client.server))
+  const answers = [
+    ...ownAnswers(history),
+    ...history.calls.filter((call) => isFreshAnswer(call) && isOfCredential(call)),
+  ]
   const users = new Map(answers.map(({ process, client }) => [process, client.person]))
   return answers
     .filter(({ process, client }) => users.get(process) !== client.person)
     .map(({ process, client }) => `${describe(process)} served ${client.person.mark} and ${users.get(process).mark}`)
+}
+
+/** Each version of a shared replica has one process. */
+export function secondProcesses({ processes, plan }: History): string[] {
+  const shared = processes.filter(({ server }) =>
+    plan.servers.some((each) => each.name === server && each.transport === 'stdio' && hasOneProcess(each)),
+  )
+  return shared.flatMap((newer, index) =>
+    shared
+      .slice(0, index)
+      .filter((older) => isNeighbour(older, newer) && older.definition === newer.definition)
+      .filter((older) => Math.min(older.closedAt, older.exitedAt) > newer.openedAt)
+      .map((older) => `${describe(newer)} is a second one beside ${describe(older)}`),
+  )
 }
 
 /** An exclusive server never runs twice, and neither does the process of one volume. */

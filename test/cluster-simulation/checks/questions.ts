@@ -1,18 +1,20 @@
 /** A server's questions and log messages reach only their own user, and no confirmation is skipped. */
-import { describeProcess, type History } from '../history.ts'
-import { usesAnsweringProcess } from '../options.ts'
+import type { History } from '../history.ts'
 import { leaks } from './promises.ts'
 
 export function misdirectedMessages({ messages }: History): string[] {
   return leaks(messages)
 }
 
-/** A client that can answer never falls back to a process that was told otherwise. */
-export function unaskedClients(history: History): string[] {
-  return history.calls
-    .filter(
-      ({ client, process }) =>
-        process?.mayAsk === false && usesAnsweringProcess(history.server(client.server), client.kind),
-    )
-    .map(({ client, process }) => `${describeProcess(process)} served ${client.person.mark}, and could not ask`)
+export function unaskedClients({ unanswerable }: History): string[] {
+  return unanswerable
+    .filter(({ canAnswer }) => canAnswer)
+    .map(({ mark }) => `a server learned that nobody can answer, during a call of the editor of ${mark}`)
+}
+
+/** A call whose question was dismissed has not done its work, so its caller must not take it for a success. */
+export function unreportedDismissals({ calls }: History): string[] {
+  return calls
+    .filter(({ text }) => text?.startsWith('dismissed'))
+    .map(({ client, began }) => `at ${began / 1000} s, a ${client.kind} client succeeded on a dismissed question`)
 }

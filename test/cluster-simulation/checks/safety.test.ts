@@ -144,9 +144,18 @@ const tales: Record<keyof typeof safetyChecks, Record<string, Tale>> = {
       history.messages.push({ mark: '~bob~', text: `a question for ${isWrong ? '~ann~' : '~bob~'}` }),
   },
   unasked: {
-    'an editor on the main process of a shared server'(story, isWrong) {
-      Object.assign(story.server, { isolation: 'shared', questions: true })
-      story.get(story.start('n1', { mayAsk: !isWrong }), { client: { ...story.client, kind: 'editor' } })
+    'an editor whose server learns that nobody can answer': ({ history }, canAnswer) =>
+      history.unanswerable.push({ mark: '~bob~', canAnswer }),
+  },
+  dismissed: {
+    'a success on a dismissed question': (story, isWrong) =>
+      story.call(isWrong ? { text: 'dismissed @1' } : { error: { code: 'dismissed', message: 'dismissed @1' } }),
+  },
+  'shared-process': {
+    'a second process of one version'(story, isWrong) {
+      Object.assign(story.server, { isolation: 'shared', transport: 'stdio' })
+      story.start('n1', { definition: 1 })
+      story.start('n1', { definition: isWrong ? 1 : 2 })
     },
   },
   access: {

@@ -6,9 +6,17 @@
 import type { History } from '../history.ts'
 import { forbiddenRequests, lateSends, reusedInvitations, writesPastPolicies } from './access.ts'
 import { falseNotices, silentLosses } from './lost-state.ts'
-import { callsOnDrainedNodes, crowdedNodes, earlyStarts, overlaps, sharedProcesses, splitUsers } from './processes.ts'
+import {
+  callsOnDrainedNodes,
+  crowdedNodes,
+  earlyStarts,
+  overlaps,
+  secondProcesses,
+  sharedProcesses,
+  splitUsers,
+} from './processes.ts'
 import { leaks, lostWrites, wrongEffects } from './promises.ts'
-import { misdirectedMessages, unaskedClients } from './questions.ts'
+import { misdirectedMessages, unaskedClients, unreportedDismissals } from './questions.ts'
 import { writesAppliedTwice, wrongReads, wrongRepeats } from './stored.ts'
 import { passedBadVersions, unwantedReleases } from './versions.ts'
 import { repeatedTicks, stepsOutOfOrder } from './workflows.ts'
@@ -25,12 +33,14 @@ export const safetyChecks = {
   leak: ({ sights }) => leaks(sights),
   message: misdirectedMessages,
   unasked: unaskedClients,
+  dismissed: unreportedDismissals,
   access: forbiddenRequests,
   rights: lateSends,
   policy: writesPastPolicies,
   invitation: reusedInvitations,
   'own-process': sharedProcesses,
   'one-process': splitUsers,
+  'shared-process': secondProcesses,
   'early-start': earlyStarts,
   room: crowdedNodes,
   exclusive: overlaps,

@@ -23,22 +23,12 @@ it('gives a server from register_server the defaults of a new one', () =>
     expect(await add(cluster, await keyOf(cluster, 'bob'), 'notes', 'mine')).toBe('mine')
   }))
 
-it('stores a plain entry as it was posted, and says at once that its users share a process', () =>
+it('stores a plain entry as it was posted', () =>
   simulate({ scripts }, async (cluster) => {
     const added = await cluster.admin('POST /servers', { name: 'notes', command: 'notes' })
     expect(added.definition).toEqual({ command: 'notes' })
-    expect(added.warnings).toEqual([expect.stringContaining('all principals share one process')])
+    expect(added.warnings).toEqual([])
   }))
-
-it('says the same of a file when its node starts', () => {
-  const mcpServers = { notes: { command: 'notes' }, meant: { command: 'notes', isolation: 'shared' } }
-  return simulate({ nodes: 1, scripts, config: { mcpServers } }, async ({ lines }) => {
-    const warnings = lines
-      .filter(({ event }) => event === 'servers-shared-by-default')
-      .map(({ fields }) => fields.warning)
-    expect(warnings).toEqual([expect.stringContaining('share one process of notes, and')])
-  })
-})
 
 it('does not advise one replica in the answer to the update that sets one replica', () =>
   simulate({ scripts }, async (cluster) => {

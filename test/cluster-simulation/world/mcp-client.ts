@@ -96,6 +96,10 @@ export class McpClient {
     await this.#send('POST', { method, params })
   }
 
+  async end(): Promise<void> {
+    await this.#send('DELETE')
+  }
+
   async #exchange(request: { id: number; method: string; params: object }, headers = {}) {
     const response = await this.#send('POST', request, headers)
     this.#session ??= response.headers['mcp-session-id']

@@ -53,9 +53,6 @@ export function programsOf(machine: Machine): Programs {
     foreseeFailure: (link) => (machine.scriptOf(link) === undefined ? `command not found: ${link.command}` : null),
     records,
     kill: (server) => [...children].forEach((child) => child.server === server && child.exit(137)),
-    watchLocksAndPorts: (pid) => ({
-      read: () => [...([...children].find((child) => child.pid === pid)?.locksAndPorts ?? [])],
-    }),
     resources,
     machineMemory: () => machine.memoryBytes,
     cpuWaitMs: () => machine.cpuWaitMs(),

@@ -50,7 +50,8 @@ export type Received = {
 }
 
 export class ScriptedProcess implements Link {
-  readonly hasSession = false
+  /** The script of a URL sets it if the server issues sessions. */
+  hasSession = false
   readonly hasStreams = false
   readonly machine: Machine
   readonly server: string

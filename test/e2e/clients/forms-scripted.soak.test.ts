@@ -20,11 +20,6 @@ const command = [process.execPath, fixturePath('scripted'), 'stdio'] as const
 /** A scenario that differs may wait for a message that never comes. */
 const patienceMs = 4000
 
-const firstQuestion: Scenario = {
-  name: 'the first question',
-  run: async (open) => call(await open(), '1', [ask('1', 'elicitation/create', '{}'), heard]),
-}
-
 /** A personal server announces its lists when it has connected an account. */
 const firstCall: Scenario = { name: 'the first call', run: async (open) => call(await open(), '1', [heard]) }
 
@@ -46,7 +41,6 @@ async function compare(scenario: Scenario, form: Form, isKnown: boolean): Promis
     if (subjectsOfScenarios[scenario.name] !== 'Progress tokens') await update('--set', 'timeoutMaxMs=null')
     if (form.isPersonal) await play(firstCall, through(users.slice(0, 1)))
     const expected = await play(scenario, { name: 'the server', connect })
-    if (form.hasAsked) await play(firstQuestion, through(users.slice(-1)))
     const compared = play(scenario, through([...users])).then(
       (actual) => expected.flatMap((lines, client) => differences(lines, actual[client] ?? [])),
       (error) => [error.message],

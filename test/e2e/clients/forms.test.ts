@@ -61,25 +61,19 @@ afterAll(() => Promise.all([...remote.values()].map((fixture) => fixture.stop())
 
 /** Returns what differs although the table does not list it, or the reverse. */
 async function surprisesOf(form: Form, server: Era, client: Era): Promise<string[]> {
-  const { name, url, keyOf, said, remove } = await add(form, targetOf(server, form.isUrl))
+  const { name, url, keyOf, remove } = await add(form, targetOf(server, form.isUrl))
   const connect = (user: SdkUser) => user.connect(url, keyOf(user.name), name)
   const isKnown = (subject: string) => isListed(subject, form, server)
   // Without authentication, a log message is dropped only if two calls happen to overlap.
   const dependsOnTiming = (subject: string) =>
     form.isAnonymous && subject.startsWith('Log') && (server === 'modern' || isKnown(subject))
   try {
-    if (form.hasAsked) {
-      const cy = await connect(new SdkUser('cy', client, answersAll))
-      await cy.call('remove')
-      await cy.client.close()
-    }
     const expected = direct.get(`${server} ${form.isUrl ? 'URL' : 'stdio'}`)
     const seen = await play(client, server, connect, isKnown)
     const surprises = [...seen]
       .filter(([subject]) => !dependsOnTiming(subject))
       .filter(([subject, actual]) => isDeepStrictEqual(actual, expected.get(subject)) === isKnown(subject))
       .map(([subject, actual]) => ({ subject, isListed: isKnown(subject), direct: expected.get(subject), actual }))
-    expect(said.includes('cannot ask its users')).toBe(isKnown('Later questions'))
     return surprises.map((each) => JSON.stringify(each))
   } finally {
     await remove()

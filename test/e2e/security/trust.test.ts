@@ -118,8 +118,6 @@ describe("a server that sees another's secret", () => {
     await expectRefused('ops', 'PATCH /servers/web', { isolation: 'shared' }, 'let them share a process')
     await ok('admin', 'PATCH /servers/web', { isolation: 'shared', questions: true })
     await expectRefused('ops', 'PATCH /servers/web', { questions: false }, 'stop it from asking')
-    await ok('admin', 'PATCH /servers/web', { questions: false, protocol: 'modern' })
-    await expectRefused('ops', 'PATCH /servers/web', { protocol: 'legacy' }, 'stop it from asking')
     await ok('ops', 'DELETE /servers/web')
     await expectRefused('ops', 'POST /servers', { ...web, healthCheck }, 'credential "lic"')
     await ok('admin', 'POST /servers', { ...web, healthCheck })

@@ -39,25 +39,23 @@ export async function withStatelessServer(users: readonly string[], command: rea
 
 /** The command has the tools `client`, which asks nothing, and `remove`, which asks "Delete FILE?" if it can. */
 export async function expectTwoUsersAsked(command: readonly string[]): Promise<void> {
-  const { cluster, running, quorate, show, connect } = await withStatelessServer(['ann', 'bob'], command)
+  const { cluster, running, show, connect } = await withStatelessServer(['ann', 'bob'], command)
   async function expectBothAsked(): Promise<void> {
     const nodes = running()
     for (const [at, node] of nodes.entries())
       for (const era of eras) {
         const users = [await connect('ann', node, { era }), await connect('bob', nodes.at(at - 1), { era })]
-        expect(await Promise.all(users.map((user) => user.call('remove')))).toEqual(['kept', 'kept'])
+        expect(await Array.fromAsync(users, (user) => user.call('remove'))).toEqual(['kept', 'kept'])
         expect(users.map(({ heard }) => heard)).toEqual([['Delete ann.txt?'], ['Delete bob.txt?']])
       }
     const plain = await connect('ann', nodes[0], { capabilities: {} })
-    expect(await plain.call('remove')).toBe('deleted')
+    expect(await plain.call('remove')).toMatch(/^failed: .*\nNote: .*"questions: false"/s)
   }
 
   const [ann, bob] = [await connect('ann', cluster.node('n1')), await connect('bob', cluster.node('n2'))]
   for (const user of [ann, bob]) expect(await user.call('client')).toBe('quorate')
-  expect(await ann.call('remove')).toMatch(/^failed: .*\nNote: server files asked a question/s)
-  expect([ann.heard, bob.heard]).toEqual([[], []])
   await expectBothAsked()
-  expect((await quorate('server', 'show', 'files')).stdout).toMatch(/^note\s+it has asked a question/m)
+  expect((await show()).processes.running).toBe(1)
 
   const [{ node: host }] = (await show()).replicas
   await cluster.node(host).kill('SIGKILL')

@@ -244,16 +244,11 @@ describe('isolation: principal', () => {
 })
 
 describe('isolation: auto', () => {
-  it('warns at once, and on every node says when a second principal has used the shared process', async () => {
+  it("gives each user's calls through the HTTP API one process, whichever node receives them", async () => {
     await add('plain', notebook)
     await overHttp(n1, 'ada')('plain__count')
-    await overHttp(n2, 'ada')('plain__count')
-    expect((await shown('plain')).warnings.join()).toContain('all principals share one process')
-    await overHttp(n2, 'bob')('plain__count')
-    for (const node of cluster.nodes)
-      await sendUntil(node, 'admin', 'GET /servers/plain', ({ warnings }) =>
-        /several principals have used.*isolation=principal/.test(warnings.join()),
-      )
+    expect(await overHttp(n2, 'ada')('plain__count')).toMatchObject({ count: 2 })
+    expect(await overHttp(n2, 'bob')('plain__count')).toMatchObject({ count: 1 })
   })
 
   it('lists, announces and calls a tool that one session unlocked on the shared endpoint', async () => {

@@ -78,7 +78,7 @@ it.each([
 it.each([
   [{ ...command, questions: true }, {}, true],
   [{ ...command, questions: true, isolation: 'shared' }, { isolation: 'shared' }, true],
-  [{ ...command, questions: true, isolation: 'principal' }, { isolation: 'shared' }, undefined],
+  [{ ...command, questions: true, isolation: 'principal' }, { isolation: 'shared' }, true],
   [{ ...command, questions: false }, {}, false],
   [{ ...command, questions: true }, { questions: false }, false],
   [command, {}, undefined],

@@ -3,10 +3,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { Command } from 'commander'
-import { priorityWarnings, sharingWarnings } from '../../../config/check-server.ts'
+import { priorityWarnings } from '../../../config/check-server.ts'
 import { exampleSecret, hasCredentials } from '../../../config/check.ts'
 import type { Config } from '../../../config/schema.ts'
-import { hasAuthentication } from '../../../config/sections/auth.ts'
 import { allServersOf } from '../../../config/servers.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { Offer } from '../../../model/server/offer.ts'
@@ -72,7 +71,6 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
     warn(terminal, 'cluster.secret is not set; `quorate start` needs it, `quorate dev` does not')
   const servers = allServersOf(config)
   for (const warning of priorityWarnings(servers)) warn(terminal, warning)
-  if (hasAuthentication(config.auth)) for (const warning of sharingWarnings(servers)) warn(terminal, warning)
   const name = fileOf(options.config) ?? 'the configuration'
   const { fileWarnings } = await import('../../../features/security/rules/file-warnings.ts')
   const offers = new Map<string, Offer>()

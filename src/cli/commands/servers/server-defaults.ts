@@ -6,7 +6,6 @@ import type { ApiClient } from '../../../api/client/client.ts'
 import { authWhoami } from '../../../features/security/access/operations.ts'
 import { serverAdd, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { secondProcessNote } from '../../../model/server/questions.ts'
 import {
   dependsOnAnswer,
   hasUserVolumesKey,
@@ -20,7 +19,7 @@ import {
 } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
 import { askChoice } from '../../question.ts'
 import type { EntryOptions } from './server-entry.ts'
 
@@ -84,16 +83,11 @@ async function ask(terminal: Terminal, name: string): Promise<StateAnswer | 'fil
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
-export async function withAnswer({ client, terminal, name, options }: Invocation, patch: Entry): Promise<Entry> {
+export function withAnswer({ options }: Invocation, patch: Entry): Entry {
   const answer = answerOf(options)
   if (answer === null) return patch
   if (answer === 'stateful') return { isolation: 'principal', lostState: 'fail', ...patch }
-  const { definition } = await client.call(serverShow, { name })
-  const runsCommand = isCommand({ ...definition, ...patch })
-  // A stored `false` may be what keeps the server's data in one process.
-  const letsAsk = runsCommand && patch['questions'] === undefined && definition?.['questions'] !== false
-  if (letsAsk) say(terminal, `note: server ${name} is stateless; ${secondProcessNote}`)
-  return { isolation: 'shared', lostState: null, ...(letsAsk && { questions: true }), ...patch }
+  return { isolation: 'shared', lostState: null, ...patch }
 }
 
 /**

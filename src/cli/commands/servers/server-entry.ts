@@ -45,7 +45,7 @@ export function takesEntry(command: Command): Command {
     .option('--tls-cert <credential>', 'stored credential with the client certificate for the URL')
     .option('--tls-key <credential>', 'stored credential with its private key')
     .option('--tls-ca <credential>', 'stored credential with the CA that the URL has its certificate from')
-    .option('--stateless', 'the command keeps nothing in memory or local files, so users share its processes')
+    .option('--stateless', 'the command keeps nothing in memory or local files, so users share one process')
     .addOption(
       new Option('--stateful', 'the command remembers things, so each user gets a process').conflicts('stateless'),
     )

@@ -44,7 +44,6 @@ import {
 } from '../../printers/server-printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
 import { declineUntriedInstall, hasDefaultInstall, startWithoutInstall } from './install-fallback.ts'
-import { checkSecondProcess } from './questions-fallback.ts'
 import { followInstall, installFailure, packageWithCommand, sayPackage } from './server-package.ts'
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
@@ -193,10 +192,7 @@ async function add(invocation: ServerInvocation): Promise<void> {
 async function update(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, options, report, name } = invocation
   const { dryRun, force } = options
-  const input = await withAnswer(
-    invocation,
-    await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'),
-  )
+  const input = withAnswer(invocation, await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'))
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   await noteReplacedEnvironment(invocation, input)
@@ -321,7 +317,7 @@ export async function awaitStart(
   let server = failed === null ? await settled(invocation) : installed
   if (hasDefaultInstall(invocation) && !serves(server) && server.install?.error)
     server = await startWithoutInstall(invocation, server, server.install)
-  server = await checkSecondProcess(invocation, await declineUntriedInstall(invocation, server))
+  server = await declineUntriedInstall(invocation, server)
   invocation.report(server, () => printServers(terminal, [server]))
   for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
   sayNotes(invocation, server)

@@ -20,6 +20,7 @@ import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import { acceptsServerRequests, isIsolated } from '../../../model/server/isolation.ts'
 import { listsForAnsweringClients } from '../../../model/server/questions.ts'
+import { separatesCredentials } from '../../../model/server/sharing.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
@@ -114,11 +115,14 @@ export class OwnListings implements OwnListingsPort {
   /** The node that may have a connection of the client's own. */
   #holderOf({ server, isolations }: ServerCatalog, context: Viewing, asks: boolean): NodeId | undefined {
     const { sessions, principals, policyOf } = this.#options
-    if (!isolations.some((each) => isIsolated(each, { asks }))) return undefined
+    const policy = policyOf(server)
+    const hasSessions = isolations.includes('session')
+    const isOfCredential = !!context.principal && policy !== undefined && separatesCredentials(policy, { hasSessions })
+    if (!isOfCredential && !isolations.some((each) => isIsolated(each, { asks }))) return undefined
     const client = context[clientKey]
-    const isolation = policyOf(server)?.isolation
+    const isolation = policy?.isolation
     if (typeof client === 'string' && isolation !== 'principal') return sessions.pinOf(client, server)
-    if (client === undefined && isolation === 'auto') return undefined
+    if (client === undefined && isolation === 'auto' && !isOfCredential) return undefined
     return principals.pinOf(callerKeys.affinity(context) ?? '', server)
   }
 

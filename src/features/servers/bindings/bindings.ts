@@ -21,17 +21,15 @@ import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
-import { StoredAskingServers } from './asking-servers.ts'
 import { LateMoves, type LateMovesOptions } from './late-moves.ts'
 import { principalPins, sessionPins, type PinTable } from './pins.ts'
 import { StoredProcessRecords, type RecordsOptions } from './process-records.ts'
-import { affinityState, processesState, questionsState } from './state.ts'
+import { affinityState, processesState } from './state.ts'
 
 export type BindingStores = {
   readonly sessions: CallSessions
   readonly principals: PinTable<string>
   readonly processes: StoredProcessRecords
-  readonly asking: StoredAskingServers
   /**
    * A full node passes a user without a process on to a node with capacity. A user who may have written to a sandbox
    * home or a package here would leave those files behind, so with this stage that user takes the place of an idle
@@ -86,7 +84,6 @@ export function makeBindings(options: BindingsOptions): BindingStores {
     sessions,
     principals: principalPins(cluster.module(affinityState), options),
     processes,
-    asking: new StoredAskingServers({ ...options, state: cluster.module(questionsState) }),
     keepNearFiles: (next) => (call, listener, cancelled) => {
       if (call.skipsEviction !== true) return next(call, listener, cancelled)
       const { skipsEviction: _skips, ...plain } = call

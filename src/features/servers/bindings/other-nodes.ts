@@ -12,7 +12,6 @@ import pLimit from 'p-limit'
 import { preferredNode } from '../../../mcp/routing/choose.ts'
 import type { View } from '../../../mcp/routing/view.ts'
 import type { ActiveUser } from '../../../mcp/upstream/server/connections.ts'
-import { isOfSeveralUsers } from '../../../mcp/upstream/server/owners.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -120,13 +119,11 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
       // A node that stops may be back before an idle user's next call, with that user's files.
       if (isStopping() && !(isAtWork && definition?.isolation === 'principal')) return null
       const followsPrincipal = definition !== undefined && effectiveAffinity(definition) === 'principal'
-      // It holds no state, so its successor needs only a start, unless its user's calls follow a pin.
-      if (owner?.kind === 'answering' && (!followsPrincipal || isOfSeveralUsers({ key }))) return key
       // A session keeps its replica for as long as it lasts, but neither a drain nor an update waits for ever.
       const isMovable =
         owner?.kind === 'session'
           ? endsSessions || view.isDraining(view.self)
-          : followsPrincipal || owner?.kind === 'caller'
+          : followsPrincipal || owner?.kind === 'caller' || owner?.kind === 'credential'
       if (!isMovable) return null
       if (owner?.kind === 'session' && !followsPrincipal) return key
       const principal = callerKeys.affinity(context) ?? ''

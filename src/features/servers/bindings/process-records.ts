@@ -56,7 +56,6 @@ export class StoredProcessRecords implements ProcessRecords {
   readonly #unsent = new Set<string>()
   /** Records to delete, with the process that each had when its owner ended. */
   readonly #ended = new Map<string, string>()
-  readonly #shared = new Set<string>()
   readonly #listeners = new Set<Parameters<ProcessRecords['onMoved']>[0]>()
   readonly #replication: ReconcileLoop
 
@@ -67,7 +66,7 @@ export class StoredProcessRecords implements ProcessRecords {
     registry.onChange(() => this.#forgetRemoved())
     state.watch(({ keys }) => {
       for (const key of keys.records) this.#announce(key)
-      if (this.#unsent.size + this.#shared.size + this.#servedLate.size > 0) this.#replication.trigger()
+      if (this.#unsent.size + this.#servedLate.size > 0) this.#replication.trigger()
     })
   }
 
@@ -177,18 +176,6 @@ export class StoredProcessRecords implements ProcessRecords {
     return this.#options.revocations.onRevoked(listener)
   }
 
-  shared(server: string): void {
-    if (this.isShared(server)) return
-    this.#options.log.warn('upstream-shared-by-principals', { server })
-    this.#shared.add(server)
-    this.#replication.trigger()
-  }
-
-  /** Whether a shared process of the server has served a second principal. */
-  isShared(server: string): boolean {
-    return this.#shared.has(server) || this.#options.state.tables.servers.get(server)?.isShared === true
-  }
-
   stop(): void {
     this.#replication.stop()
     this.#options.lateMoves?.stop()
@@ -242,7 +229,6 @@ export class StoredProcessRecords implements ProcessRecords {
   #forgetRemoved(): void {
     const { registry } = this.#options
     for (const [key, { server }] of this.#local) if (!registry.entries.has(server)) this.#local.delete(key)
-    for (const server of this.#shared) if (!registry.entries.has(server)) this.#shared.delete(server)
     if (this.#removed().length > 0) this.#replication.trigger()
   }
 
@@ -260,7 +246,6 @@ export class StoredProcessRecords implements ProcessRecords {
     )
     await Promise.all([
       ...this.#removed().map((server) => state.propose('forget', server)),
-      ...[...this.#shared].map((server) => state.propose('share', server).then(() => this.#shared.delete(server))),
       ...[...this.#unsent].slice(0, batchMax).map((key) => this.#send(key)),
       ...[...this.#servedLate].slice(0, batchMax).map(([key, clients]) => this.#markBehind(key, clients)),
     ])

@@ -40,7 +40,7 @@ export const processesState = defineModule({
   tables: {
     /** By `server/owner`. */
     records: table<ProcessRecord & { readonly until: number }>({ expiresAt: ({ until }) => until }),
-    /** The servers that have records, or whose shared process has served a second principal. */
+    /** The servers that have records. Only releases up to 0.12.0 set `isShared`, or propose `share`. */
     servers: table<{ readonly isShared: boolean }>(),
   },
   commands: {
@@ -76,9 +76,9 @@ export const processesState = defineModule({
   commandLevels: { markBehind: levelOf.lastingMarks, end: levelOf.nestedWorkflows },
 })
 
-export const askingServersMax = 100_000
+const askingServersMax = 100_000
 
-/** The shared servers that have asked a question (asking-servers.ts). */
+/** The shared servers that had asked a question in release 0.12.0. It exists only so that logs and snapshots load. */
 export const questionsState = defineModule({
   name: 'questions',
   level: levelOf.questions,

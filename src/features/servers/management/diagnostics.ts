@@ -8,7 +8,7 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Reloader } from '../../cluster/reload/reloader.ts'
 import type { Replacement } from '../rollout/views.ts'
 import { maskDefinition } from '../registry/masking.ts'
-import { probeWorkMs, type LogLine, type ServerView } from './operations.ts'
+import type { LogLine, ServerView } from './operations.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 
@@ -38,7 +38,6 @@ export class Diagnostics {
     })
     rpc.handle(readReplacement, ({ server }) => this.#replacement(server))
     rpc.handle(readListProblems, ({ server }) => upstreams.listProblems(server))
-    rpc.handle(probeProcess, ({ server }) => upstreams.probe(server))
     rpc.handle(readProcesses, ({ server }) => options.pool.figuresOf(server))
     rpc.handle(readLoad, () => [...options.resources.usage()])
     rpc.handle(readDefinition, ({ server }) => this.#fileDefinition(server))
@@ -99,11 +98,6 @@ export class Diagnostics {
       return messages?.map((message) => ({ node, message })) ?? []
     })
     return (await Promise.all(asked)).flat()
-  }
-
-  /** Has the node start a second process of the server. Resolves with the cause if that fails. */
-  probe(server: ServerName, node: NodeId): Promise<string | null> {
-    return this.#options.rpc.request(node, probeProcess, { server }, { timeoutMs: probeWorkMs })
   }
 
   /** The sums over the nodes that answer. */
@@ -191,7 +185,7 @@ export type DiagnosticsOptions = {
   readonly rpc: Rpc
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
-  readonly upstreams: Pick<LocalReplicas, 'stderr' | 'status' | 'listProblems' | 'probe' | 'get'>
+  readonly upstreams: Pick<LocalReplicas, 'stderr' | 'status' | 'listProblems' | 'get'>
   readonly pool: Pick<Pool, 'figuresOf'>
   readonly resources: Pick<ResourceWatch, 'usage'>
   readonly reloader: Pick<Reloader, 'variables'>
@@ -214,7 +208,6 @@ const readStderr: RpcMethod<
 > = { name: 'servers.stderr' }
 const readDefinition: RpcMethod<{ server: string }, Definition> = { name: 'servers.definition' }
 const readListProblems: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'servers.list-problems' }
-const probeProcess: RpcMethod<{ server: ServerName }, string | null> = { name: 'servers.probe' }
 const readProcesses: RpcMethod<{ server: ServerName }, ProcessFigures> = { name: 'servers.processes' }
 const readLoad: RpcMethod<null, readonly (readonly [string, ServerUsage])[]> = { name: 'servers.load' }
 const isReady: RpcMethod<{ server: ServerName }, boolean> = { name: 'servers.is-ready' }

@@ -21,7 +21,6 @@ import {
   serverList,
   serverLogs,
   serverMatrix,
-  serverProbe,
   serverRollback,
   serverShow,
 } from './operations.ts'
@@ -45,7 +44,6 @@ export function handleServers(
   }))
   operations.register(serverShow, ({ name }, { request }) => show(queries, name, [], isOperator(request)))
   operations.register(serverMatrix, () => queries.matrix())
-  operations.register(serverProbe, async ({ name }) => ({ failure: await queries.probe(name) }))
   operations.register(serverLogs, (query, { request }) => queries.logs({ ...query, showsPrivate: isOperator(request) }))
   operations.register(serverFollow, async (query, { request }) =>
     EventStream.from(await queries.follow({ ...query, showsPrivate: isOperator(request) })),

@@ -399,26 +399,6 @@ export const serverRestart = defineOperation({
   idempotencyKey: true,
 })
 
-/** A process that waits for a lock fails only at the end of its `startTimeoutMs`. */
-export const probeWorkMs = 300_000
-
-export const serverProbe = defineOperation({
-  name: 'server.probe',
-  summary: 'Check that a shared server allows a second process',
-  description:
-    'With `questions: true`, clients that can answer need that process. A node starts one and ends it again, and repeats that once if it fails.',
-  method: 'POST',
-  path: '/v1/servers/{name}/probe',
-  input: named,
-  output: () =>
-    z.object({
-      failure: z.string().nullable().describe('Why it did not start. Null if it did, or if none was tried.'),
-    }),
-  permission: 'operate',
-  mutates: false,
-  workMs: () => probeWorkMs,
-})
-
 const logLine = z.object({ node: z.string(), time: timestamp, text: z.string() })
 export type LogLine = View<typeof logLine>
 

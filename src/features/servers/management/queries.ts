@@ -29,7 +29,6 @@ import {
   sharedProcess,
   unknownFallbacks,
 } from './warnings.ts'
-import { sharesUntilAsked } from '../../../model/server/questions.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
@@ -129,10 +128,7 @@ export class ServerQueries {
             ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
             ...volumeWarnings(this.#parts, entry.policy, this.#parts.hasAuthentication()),
-            ...sharedProcess(entry, published, {
-              isShared: this.#parts.isShared(name),
-              hasAuthentication: this.#parts.hasAuthentication(),
-            }),
+            ...(this.#parts.hasAuthentication() ? sharedProcess(entry, registry.state.featureLevel) : []),
           ]
     const record = this.#parts.volumes.get(name)
     const rollout = withReplacements(entry, replacements, () => view.rollout.unconfirmed ?? [])
@@ -163,7 +159,7 @@ export class ServerQueries {
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
       warnings: [...warnings, ...packaged.warnings, ...strayData],
-      notes: entry === undefined ? [] : questionNotes(entry, published, this.#parts.hasAsked(name)),
+      notes: entry === undefined ? [] : questionNotes(entry),
       ineligible: entry === undefined ? [] : ineligibleNodes(entry, this.#parts),
     }
   }
@@ -172,17 +168,6 @@ export class ServerQueries {
     const { catalog, registry } = this.#parts
     const enabled = this.views().filter(({ disabled }) => !disabled)
     return capabilityMatrix(enabled, catalog(), (name) => registry.entries.get(name)?.policy)
-  }
-
-  /** See `serverProbe`. One replica stands for all. */
-  async probe(name: string): Promise<string | null> {
-    const { diagnostics, registry, reachable } = this.#parts
-    const view = await this.find(name)
-    if (view === undefined) throw notFound(name)
-    const policy = registry.entries.get(name)?.policy
-    const replica = view.replicas.find(({ node, status }) => status === 'ready' && reachable(node as NodeId))
-    if (replica === undefined || policy === undefined || !sharesUntilAsked(policy)) return null
-    return diagnostics.probe(name as ServerName, replica.node as NodeId)
   }
 
   async logs(query: LogQuery, cursors = new Map<NodeId, StderrCursor>()): Promise<View<typeof serverLogs.output>> {
@@ -240,10 +225,6 @@ export type QueryParts = ServerViewParts &
     readonly diagnostics: Diagnostics
     readonly refusals: Refusals
     readonly dataWarnings: (server: ServerName, nodes: readonly NodeId[]) => Promise<string[]>
-    /** Whether a second principal has used the server's shared process. */
-    readonly isShared: (server: string) => boolean
-    /** Whether the server has asked a question on an answering process. */
-    readonly hasAsked: (server: string) => boolean
     readonly hasAuthentication: () => boolean
     /** Never rejects. */
     readonly catchUp: () => Promise<unknown>

@@ -11,9 +11,10 @@ import { isPersonal } from '../../../model/server/credential-references.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/server/replica.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
-import { cannotAsk, cannotAskNote, sharesUntilAsked } from '../../../model/server/questions.ts'
-import { modernRevision } from '../../../mcp/protocol/revisions.ts'
-import { jsonAt, jsonScalarAt } from '../../../std/json/json-text.ts'
+import { cannotAskNote } from '../../../model/server/questions.ts'
+import { separatesCredentials } from '../../../model/server/sharing.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { jsonAt } from '../../../std/json/json-text.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { plural } from '../../../std/text/plural.ts'
 
@@ -108,39 +109,17 @@ export function limitedSandboxes(
   return Array.from(nodesOf, ([text, nodes]) => `on ${nodes.sort().join(', ')}, ${text}`)
 }
 
-/**
- * `isShared`: a second principal has used the server's shared process. An explicit `shared` says that this is intended.
- */
-export function sharedProcess(
-  entry: RegistryEntry,
-  replicas: readonly Replica[],
-  { isShared, hasAuthentication }: { readonly isShared: boolean; readonly hasAuthentication: boolean },
-): string[] {
-  const { policy, placement } = entry.update?.next ?? entry
-  if (policy.transport !== 'stdio' || policy.isolation !== 'auto' || placement.exclusive || isPersonal(policy))
-    return []
-  const mayKeepState = replicas.every(({ offer }) => offer === null) || writingToolsOf(policy, replicas).length > 0
-  if (!isShared && !(hasAuthentication && mayKeepState)) return []
-  const who = isShared ? 'several principals have used one shared process' : 'all principals share one process'
-  const remedy =
-    entry.source === 'api'
-      ? `run "quorate server update ${policy.name} --set isolation=principal"`
-      : 'set isolation: principal'
-  const sharing = policy.questions ? 'isolation to shared and questions to false' : 'isolation to shared'
+/** For a cluster with authentication whose upgrade is not complete. */
+export function sharedProcess(entry: RegistryEntry, featureLevel: number): string[] {
+  const { policy } = entry.update?.next ?? entry
+  if (featureLevel >= levelOf.separateUsers || !separatesCredentials(policy, { hasSessions: false })) return []
   return [
-    `${who}, so each can see what the server keeps for the others; to keep them apart, ${remedy}, or set ${sharing} if they should share it`,
+    `users share one process until the cluster is at feature level ${levelOf.separateUsers}, so each can see what the server keeps for the others; finish the upgrade, or set isolation to principal`,
   ]
 }
 
-/** A server of the modern era asks in the result of a call, which works on any connection. */
-export function questionNotes(entry: RegistryEntry, replicas: readonly Replica[], hasAsked: boolean): string[] {
-  const { policy } = entry.update?.next ?? entry
-  if (sharesUntilAsked(policy) && hasAsked)
-    return ['it has asked a question, so each user whose client can answer gets a process of their own']
-  const isModern = ({ offer }: Replica): boolean =>
-    offer !== null && jsonScalarAt(offer.initialize, 'protocolVersion') === modernRevision
-  const mayBeLegacy = policy.protocol !== 'modern' && !replicas.some(isModern)
-  return cannotAsk(policy) && mayBeLegacy ? [`it ${cannotAskNote(policy)}`] : []
+export function questionNotes(entry: RegistryEntry): string[] {
+  return (entry.update?.next ?? entry).policy.questions === false ? [`it ${cannotAskNote}`] : []
 }
 
 const toolsNamedMax = 3

@@ -6,7 +6,6 @@ import { withNamedHosts, withoutDeclinedInstall } from '../../../model/server/se
 import { isObject } from '../../../std/is-object.ts'
 import { lostAllowances } from './allowances.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
-import { asksForOneProcess } from '../../../model/server/kept-defaults.ts'
 import { patchWithinLimit } from './entry-patch.ts'
 import { notFound, notRegistered } from './errors.ts'
 import { noFallback, type Fallback, type Fallbacks } from './fallback.ts'
@@ -76,10 +75,7 @@ export class Revisions {
     const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
     const notes = patch === given ? [] : [endOfSpread]
     const edit = (stored: Entry): Entry => {
-      const patched = patchWithinLimit(stored, {
-        ...(asksForOneProcess(patch, stored) && { questions: null }),
-        ...withDocumentReset(patch),
-      })
+      const patched = patchWithinLimit(stored, withDocumentReset(patch))
       if (flags.allowNamedHosts !== true || !patched['sandbox']) return patched
       const hosts = withNamedHosts(patched, this.#registry.config.registry, stored['sandbox'] ? stored : {})
       notes.push(...hosts.notes.map((note) => `this version ${note}`))

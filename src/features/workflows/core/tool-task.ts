@@ -3,6 +3,7 @@
  * task finishes, is retried after a delay, or polls again. If the call may have run but its outcome is unknown, it is
  * repeated only if the step or its tool is idempotent.
  */
+import { questionLimit } from '../../../model/server/questions.ts'
 import { DeliberateFailure, ValueError } from '../../../expressions/budget.ts'
 import type { RetryPolicy, ToolAction } from '../definition/step.ts'
 import { limits } from '../base/limits.ts'
@@ -361,7 +362,8 @@ function recordUnknown(draft: Draft, ref: ToolRef, outcome: OutcomeOf<'lost' | '
   if (toolTask !== undefined && mayReplaceLostAttempt)
     return delay(draft, ref, 0, { losses: losses + 1, isInDoubt: true })
   draft.update(ref, { toolTask: undefined })
-  if (!isIdempotent(draft, ref)) return pauseOrFail(draft, ref, error)
+  const isDismissed = outcome.kind === 'unknown' && outcome.limit === questionLimit
+  if (isDismissed || !isIdempotent(draft, ref)) return pauseOrFail(draft, ref, error)
 
   draft.update(ref, { isInDoubt: true })
   // A compensation that is still owed would undo the write of a later run.

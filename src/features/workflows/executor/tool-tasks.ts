@@ -7,6 +7,7 @@ import { continuationOf } from '../../../mcp/calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { modernCodes, objectAt, resultTypeOf, tasksExtension } from '../../../mcp/protocol/modern.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { questionLimit } from '../../../model/server/questions.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
@@ -76,7 +77,8 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
       } else {
         // For a task that needs input, this delivers the server's requests, which are refused, and waits for the end.
         answer = await request('tasks/result', leftMs(), cancelled)
-        if (answer.kind === 'result') return answer
+        const isDismissed = answer.kind === 'unknown' && answer.error.details?.['limit'] === questionLimit
+        if (answer.kind === 'result' || isDismissed) return answer
         if (status === 'failed') return answer.kind === 'error' && message === undefined ? answer : ended('failed')
       }
     }

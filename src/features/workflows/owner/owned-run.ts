@@ -324,7 +324,8 @@ export class OwnedRun {
       awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       withdraw: (task, attempt) => this.#services.attempts.withdraw(spec.id, task, attempt),
       isUnderParentKey: () => (this.#isUnderParentKey ??= isUnderParentKey(tables, spec)),
-      marksPrivate: (server) => !options.answersAlike(server),
+      marksPrivate: (server) =>
+        !options.answersAlike(server) || (!!spec.context.principal && options.hasConnectionPerUser(server)),
       queuesItems: true,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       textBodiesOf: (tool) => options.tools.textBodiesOf(tool, spec.context),

@@ -95,6 +95,8 @@ export type RuntimeOptions = {
   }
   /** Whether a server is known to have no account or process for each user, now or from `since` until now. */
   readonly answersAlike: (server: string, since?: number) => boolean
+  /** Whether a step would now reach the server on a connection of its user's own. */
+  readonly hasConnectionPerUser: (server: string) => boolean
   /** What to hide in the errors of a run that has called this server. */
   readonly serverSecrets: (server: string, principal: RunSpec['context']['principal']) => readonly KnownSecrets[]
   /** Called on the owner. */

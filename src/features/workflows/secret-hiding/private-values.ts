@@ -12,6 +12,8 @@ import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
+import type { Replica } from '../../../model/server/replica.ts'
+import { isExternal, separatesCredentials } from '../../../model/server/sharing.ts'
 import type { RuntimeOptions } from '../runtime/options.ts'
 import { boundsOf, isRunOf } from '../state/run-owner.ts'
 import { withheld } from '../api/schemas.ts'
@@ -65,6 +67,25 @@ export function answersAlike(policiesOf: PoliciesLookup, server: string): boolea
     policiesOf(name as ServerName)?.every((policy) => !isPersonal(policy) && policy.isolation !== 'principal') === true
   const fallbacks = policiesOf(server as ServerName)?.flatMap(({ fallback }) => fallback ?? []) ?? []
   return isShared(server) && fallbacks.every(isShared)
+}
+
+/**
+ * With `isolation: auto` or `session`, a user's steps have a process or a session of their own. That depends on the
+ * server's handshake and on the release, so only a task's own record shows it later. A URL counts as having sessions
+ * until a replica has shown otherwise.
+ */
+export function hasConnectionPerUser(
+  server: string,
+  lookup: (name: ServerName) => { readonly policy: ServerPolicy | undefined; readonly replicas: readonly Replica[] },
+): boolean {
+  const isPerUser = (name: string): boolean => {
+    const { policy, replicas } = lookup(name as ServerName)
+    if (policy === undefined || !isExternal(policy)) return false
+    const ready = replicas.filter(({ status }) => status === 'ready')
+    const hasSessions = ready.length === 0 || ready.some(({ isolation }) => isolation === 'session')
+    return policy.isolation === 'session' || separatesCredentials(policy, { hasSessions })
+  }
+  return isPerUser(server) || (lookup(server as ServerName).policy?.fallback ?? []).some(isPerUser)
 }
 
 export function rootOf(tables: WorkflowTables, spec: RunSpec): RunSpec {

@@ -1,17 +1,12 @@
 /** Reduces a client's capabilities to the kinds of questions that it can answer, so that similar clients compare equal. */
 import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
-import { objectAt } from '../../protocol/modern.ts'
+import { objectAt, patched } from '../../protocol/modern.ts'
 
 export type AnswerAbilities = {
   /** Equal for equal abilities, such as `form,sampling`. There are 19 different ones. */
   readonly name: string
   /** The members of a client's capabilities that declare them. */
   readonly capabilities: Readonly<Record<'elicitation' | 'sampling', JsonText | undefined>>
-}
-
-export const formsOnly: AnswerAbilities = {
-  name: 'form',
-  capabilities: { elicitation: declarationOf(['form']), sampling: undefined },
 }
 
 /** Null if the client declares neither elicitation nor sampling. */
@@ -27,6 +22,11 @@ export function answerAbilitiesOf(capabilities: JsonText): AnswerAbilities | nul
     name: [...(modes ?? []), ...(sampling ? ['sampling', ...sampling] : [])].join(),
     capabilities: { elicitation: modes && declarationOf(modes), sampling: sampling && declarationOf(sampling) },
   }
+}
+
+/** What a server with `questions: false` is told of a client. */
+export function withoutQuestions(capabilities: JsonText): JsonText {
+  return patched(capabilities, { elicitation: undefined, sampling: undefined })
 }
 
 function declarationOf(features: readonly string[]): JsonText {

@@ -73,8 +73,6 @@ export type ProcessRecords = Pick<Revocations, 'onRevoked'> & {
    * A session is using a process of its own on this node. Returns whether its lost-state notification must be repeated.
    */
   usedBySession(server: string, session: string): boolean
-  /** A second principal has used the server's shared process. */
-  shared(server: string): void
 }
 
 export type SessionFacts = Pick<LostStateTracker, 'appliesTo'> & {

@@ -19,6 +19,7 @@ import type { CallTime, ConnectionOutcome, Party } from './pending-request.ts'
 import { Requests, type InFlightCall } from './requests.ts'
 import { TaskOwners } from './task-owners.ts'
 import { errorStatusIn, failedWithStatus, notSent } from './unanswered.ts'
+import type { UnfinishedCalls } from './unfinished-calls.ts'
 import { RefusalWatch, type WatchOptions } from './refusal-watch.ts'
 import type { ServerRoots } from './roots.ts'
 import type { Transit } from '../../../net/flow/transit.ts'
@@ -230,12 +231,16 @@ export class McpConnection {
   }
 
   /** Rejects a server-initiated request that no client should receive. */
-  refuse({ id }: ServerRequest, error = rpcError(methodNotFound, 'Method not found')): void {
-    this.#link.answer(errorText(id, error))
+  refuse({ id }: ServerRequest): void {
+    this.#link.answer(errorText(id, rpcError(methodNotFound, 'Method not found')))
   }
 
   get hasEventStreams(): boolean {
     return this.#requests.streams > 0
+  }
+
+  get unfinished(): UnfinishedCalls {
+    return this.#requests.unfinished
   }
 
   callsInFlight(): readonly InFlightCall[] {

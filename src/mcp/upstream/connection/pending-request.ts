@@ -30,6 +30,8 @@ export type CallTime = {
   readonly leftMaxMs: number
   /** How long an abandoned call may stay in flight; see `CallListener.onAbandoned`. */
   readonly overrunMs?: number
+  /** How long the server may go on with a call that nobody waits for; see unfinished-calls.ts. */
+  readonly unfinishedMs?: number
   /** Ask for progress even if the caller does not. That progress extends the deadline, and is not relayed. */
   readonly asksForProgress?: boolean
   /**
@@ -124,6 +126,14 @@ export class Pending implements Flow {
   get mayOverrun(): boolean {
     const mayBeAbandoned = this.party?.listener.onAbandoned !== undefined
     return mayBeAbandoned && !this.#isOverrunning && !this.isAwaitingCaller && !this.isBroken
+  }
+
+  get isAbandoned(): boolean {
+    return this.#isOverrunning
+  }
+
+  get unfinishedMs(): number {
+    return this.#time.unfinishedMs ?? 0
   }
 
   get isAwaitingCaller(): boolean {

@@ -1,61 +1,59 @@
-/**
- * If the node cannot pass a server's question on, the tool usually fails with an error that does not say why. This file
- * adds the reason to that failure. It never changes a successful result, because the call has run.
- */
+/** If a server's question reaches no user, the tool's outcome does not say why. This file adds the reason. */
+import { OperatingError } from '../../../model/operating-error.ts'
+import { cannotAskNote, questionLimit } from '../../../model/server/questions.ts'
 import { jsonScalarAt, toJsonText } from '../../../std/json/json-text.ts'
-import type { Call, CallListener, Outcome } from '../../calls/call.ts'
-import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import type { Answer } from '../../calls/effect.ts'
 import { patched } from '../../protocol/modern.ts'
 import { editResult, isToolError, resultOutline } from '../../protocol/results.ts'
-import type { InFlightCall } from './requests.ts'
+import { hasReader } from './lost-state.ts'
 import { withNote } from './result-note.ts'
 
 /**
- * What the server gets for a question that has no certain recipient. It would take "Method not found" for a client that
- * cannot answer, and the action `cancel` for the user's choice.
+ * Why a question of a shared server got no answer. With `elicitation` and `sampling`, no running call came from a client
+ * that can answer that kind. A question is `dismissed` if its user is not certain.
  */
-export const unknownRecipient = rpcError(rpcCodes.internalError, 'Quorate cannot tell which user this question is for')
+export type QuestionRefusal = 'dismissed' | 'elicitation' | 'sampling'
 
-export class RefusedQuestions {
-  /** The calls that were in flight when a question was refused. Each call has a listener of its own. */
-  readonly #affected = new WeakSet<CallListener>()
+const samplingAdvice = 'use a client that supports sampling, and give each user a process or connection with --stateful'
 
-  add(calls: readonly InFlightCall[]): void {
-    for (const { party } of calls) this.#affected.add(party.listener)
+/** A tool usually reports a dismissed question as a success, so a caller that reads no note must not get that result. */
+export function withRefusal(answer: Answer, call: Call, refusal: QuestionRefusal): Outcome {
+  const asked = `server ${call.server} asked a question during this call`
+  if (refusal === 'elicitation')
+    return withFailureNote(
+      answer,
+      call,
+      `Note: ${asked}, which its caller cannot answer. To let its tools act without their confirmation, set "questions: false" in its entry.`,
+    )
+  if (refusal === 'sampling')
+    return withFailureNote(answer, call, `Note: ${asked} for its caller's model; ${samplingAdvice}.`)
+  const dismissed = `${asked}, and the question was dismissed, because it could have been another caller's`
+  if (hasReader(call)) return noted(answer, call, `Note: ${dismissed}. If the call needed a confirmation, repeat it.`)
+  const message = `${dismissed}; the tool may not have done its work`
+  return {
+    kind: 'unknown',
+    error: new OperatingError('outcome-unknown', message, { details: { limit: questionLimit } }),
   }
-
-  /** Whether a question was refused during this call, which has now ended. */
-  take(listener: CallListener): boolean {
-    return this.#affected.delete(listener)
-  }
-}
-
-export function refusedQuestionNote(server: string): string {
-  return `Note: server ${server} asked a question during this call. The question was refused, because the server's process was shared by several users. The call may have partly run. Later calls can ask, because each user now gets a process.`
 }
 
 /** Some SDKs do not send a question to a client that has not declared the capability, and fail the call instead. */
-export function blamesMissingCapability(outcome: Outcome): boolean {
-  return /does not support (?:\w+ )?(?:elicitation|sampling)/i.test(failureTextOf(outcome))
+export function withCapabilityNote(answer: Answer, call: Call, { mayAsk }: { readonly mayAsk: boolean }): Outcome {
+  const failure = answer.kind === 'error' ? answer.error : isToolError(answer) ? resultOutline(answer) : ''
+  const missing = /does not support (?:\w+ )?(elicitation|sampling)/i.exec(failure)?.[1]?.toLowerCase()
+  if (missing === undefined) return answer
+  if (!mayAsk) return noted(answer, call, `Note: server ${call.server} ${cannotAskNote}.`)
+  const note = `Note: users share server ${call.server}, so it is told that its client lacks sampling; ${samplingAdvice}.`
+  return missing === 'sampling' ? noted(answer, call, note) : answer
 }
 
-/** Empty unless the outcome is the server's own failure. */
-export function failureTextOf(outcome: Outcome): string {
-  if (outcome.kind === 'error') return outcome.error
-  return outcome.kind === 'result' && isToolError(outcome) ? resultOutline(outcome) : ''
+function withFailureNote(answer: Answer, call: Call, text: string): Outcome {
+  return answer.kind === 'error' || isToolError(answer) ? noted(answer, call, text) : answer
 }
 
-/** Returns any other outcome than the server's own failure unchanged. */
-export function withFailureNote(
-  outcome: Outcome,
-  call: Call,
-  text: string,
-  member = 'quorate/questionRefused',
-): Outcome {
-  if (outcome.kind === 'error') {
-    const message = `${String(jsonScalarAt(outcome.error, 'message'))}\n${text}`
-    return { ...outcome, error: patched(outcome.error, { message: toJsonText(message) }) }
-  }
-  if (outcome.kind !== 'result' || !isToolError(outcome)) return outcome
-  return editResult(outcome, (result) => withNote(result, call, { member, text }).result)
+function noted(answer: Answer, call: Call, text: string): Outcome {
+  if (answer.kind === 'result')
+    return editResult(answer, (result) => withNote(result, call, { member: 'quorate/questionRefused', text }).result)
+  const message = `${String(jsonScalarAt(answer.error, 'message'))}\n${text}`
+  return { ...answer, error: patched(answer.error, { message: toJsonText(message) }) }
 }

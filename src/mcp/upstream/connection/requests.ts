@@ -16,6 +16,7 @@ import { Pending, type ConnectionOutcome, type Party, type PendingEvents, type R
 import { callerKeys } from '../../../model/identity/caller.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import { malformedResponse, notSent, unknownOutcome } from './unanswered.ts'
+import { UnfinishedCalls } from './unfinished-calls.ts'
 import type { Transit } from '../../../net/flow/transit.ts'
 import { crowdedOut } from '../../calls/transit-limit.ts'
 import { isEventStream } from '../../calls/event-streams.ts'
@@ -30,6 +31,8 @@ export type InFlightCall = {
   readonly party: Party
   readonly principal: Principal | null | undefined
   readonly isOver: boolean
+  /** It was cancelled or has timed out, and only the node still waits for its response. */
+  readonly isAbandoned: boolean
   /** Whether the server is waiting for the answer to a request of its own. */
   readonly isAwaitingCaller: boolean
   /** Delivers a message to the caller. */
@@ -59,6 +62,7 @@ export type AnsweredCall = {
 }
 
 export class Requests {
+  readonly unfinished: UnfinishedCalls
   readonly #options: RequestsOptions
   readonly #link: Link
   /** In start order. */
@@ -74,6 +78,7 @@ export class Requests {
   constructor(options: RequestsOptions, link: Link) {
     this.#options = options
     this.#link = link
+    this.unfinished = new UnfinishedCalls(options.clock)
     this.#attribution = new LogAttribution(options.clock)
     this.#nextId = 1 + options.random.below(firstIdMax)
     this.#events = {
@@ -128,15 +133,17 @@ export class Requests {
   answer(id: number, outcome: ConnectionOutcome): void {
     const pending = this.#pending.get(id)
     // A late response, after a cancellation or timeout.
-    if (pending === undefined) return
+    if (pending === undefined) return this.unfinished.endAbandoned(id)
     const { party, token } = pending
     // Clients discard such a response, and would wait for another.
     if (outcome.kind === 'result' && isWork(pending.method) && jsonKind(resultOutline(outcome)) !== 'object')
       return this.answer(id, this.#malformed(pending, 'its result is not an object'))
     if (pending.wantsTask && outcome.kind === 'result' && party !== null) {
       this.#attribution.lingers(sessionOf(party))
+      this.unfinished.addTask(jsonScalarAt(outcome.result, 'task', 'taskId'), pending)
       this.#options.answered({ id, party, token, result: outcome.result })
     }
+    if (pending.method === 'tasks/result') this.unfinished.endTask(jsonScalarAt(pending.params, 'taskId'))
     pending.settle(outcome)
     this.#link.release(id)
   }
@@ -201,6 +208,7 @@ export class Requests {
 
   failed(id: number, failure: LinkFailure): void {
     const pending = this.#pending.get(id)
+    if (pending !== undefined && failure.kind === 'unknown') this.unfinished.addAbandoned(pending)
     const isUnexplained = failure.kind === 'unknown' && failure.isComplete === true
     pending?.settle(isUnexplained && pending.fault !== null ? this.#malformed(pending, pending.fault) : failure)
   }
@@ -257,6 +265,7 @@ export class Requests {
     const cancelText = notificationText('notifications/cancelled', params)
     const delivery = this.#link.abandon(pending.id, cancelText)
     if (delivery === 'sent' && pending.party !== null) this.#attribution.lingers(sessionOf(pending.party))
+    if (delivery === 'sent') this.unfinished.addAbandoned(pending)
     pending.settle(outcome(delivery))
   }
 

@@ -19,7 +19,7 @@ export function withNote(
   const given = jsonMember(result, '_meta')
   const meta = given && jsonKind(result, given.start) === 'object' ? sliceJson(result, given) : asJsonText('{}')
   const marked = withJsonMember(result, '_meta', withJsonMember(meta, member, toJsonText(true)))
-  const content = method === 'tools/call' ? jsonMember(marked, 'content') : undefined
+  const content = method === 'tools/call' || method === 'tasks/result' ? jsonMember(marked, 'content') : undefined
   if (content === undefined || jsonKind(marked, content.start) !== 'array') return { result: marked, isTold: false }
   const comma = jsonElements(marked, content.start, 1).length > 0 ? ',' : ''
   const end = { start: content.end - 1, end: content.end }

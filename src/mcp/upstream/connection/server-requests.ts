@@ -4,6 +4,7 @@ import {
   editJson,
   jsonKind,
   jsonMember,
+  jsonScalarAt,
   sliceJson,
   toJsonText,
   type JsonText,
@@ -46,9 +47,9 @@ export class ServerRequests {
     const [oldest] = requester.open.values()
     if (oldest !== undefined && requester.open.size >= this.#openMax) {
       const reason = `${this.#openMax} newer server-initiated requests are pending`
-      const serverId = this.#open.get(oldest)?.serverId
+      const dropped = this.#open.get(oldest)
       this.#withdraw(oldest, reason)
-      if (serverId !== undefined) requester.answer(errorText(serverId, rpcError(unanswered, reason)))
+      if (dropped) requester.answer(dismissalOf(dropped.method, dropped.serverId, rpcError(unanswered, reason)))
     }
     const idRange = request.members.get('id')
     const token = tokenRange(request)
@@ -73,6 +74,12 @@ export class ServerRequests {
     if (pending !== undefined) this.answer(pending.session, id, answer)
   }
 
+  /** Ends a request whose client will not respond. */
+  dismiss(id: ServerRequestId, error: JsonText): void {
+    this.#open.get(id)?.onDeclined?.()
+    this.#close(id, ({ method, serverId }) => dismissalOf(method, serverId, error))
+  }
+
   /**
    * Takes back a request that no client has seen, for another call that may have caused it. Returns false if there is
    * none.
@@ -93,6 +100,7 @@ export class ServerRequests {
   ): void {
     const pending = this.#open.get(id)
     if (pending?.session !== session) return
+    if (pending.onDeclined && !isAccepted(pending.method, answer)) pending.onDeclined()
     if ('result' in answer && pending.wantsTask) this.tasks.answered(id, pending, answer.result)
     this.#close(id, ({ method, requester, serverId }) => {
       if ('error' in answer) return errorText(serverId, answer.error)
@@ -119,6 +127,7 @@ export class ServerRequests {
     const id = requester.open.get(keyOf(serverId, on)) ?? requester.open.get(key) ?? onlyOf(requester, key)
     const pending = id === undefined ? undefined : this.#open.get(id)
     if (id === undefined || pending === undefined) return
+    pending.onDeclined?.()
     this.#close(id, null)
     pending.deliver(edited(notification, [{ ...range, text: JSON.stringify(id) }]))
   }
@@ -129,12 +138,11 @@ export class ServerRequests {
     this.tasks.lost(requester)
   }
 
-  /** Fails the pending requests of sessions that have ended. */
+  /** Dismisses the pending requests of sessions that have ended. */
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
     this.tasks.sessionsEnded(ended)
     const error = rpcError(unanswered, 'the client session ended')
-    for (const [id, { session }] of this.#open)
-      if (ended.has(session)) this.#close(id, ({ serverId }) => errorText(serverId, error))
+    for (const [id, { session }] of this.#open) if (ended.has(session)) this.dismiss(id, error)
   }
 
   /** The number of pending requests. */
@@ -145,6 +153,7 @@ export class ServerRequests {
   #withdraw(id: ServerRequestId, reason: string): void {
     const pending = this.#open.get(id)
     if (pending === undefined) return
+    pending.onDeclined?.()
     this.#close(id, null)
     pending.deliver(notificationText('notifications/cancelled', toJsonText({ requestId: id, reason })))
   }
@@ -185,6 +194,8 @@ export type RequestRoute = {
   deliver(message: JsonText): void
   /** If the call was a guess and another remains, returns the function that asks that one. */
   alternative?(): (() => void) | undefined
+  /** Called if the request ends in any other way than with the user's consent or the model's answer. */
+  readonly onDeclined?: (() => void) | undefined
 }
 
 type PendingRequest = RequestRoute & {
@@ -195,6 +206,18 @@ type PendingRequest = RequestRoute & {
   /** The id and the progress token exactly as the server sent them. */
   readonly serverId: JsonText
   readonly serverToken: JsonText | null
+}
+
+/**
+ * The response to a request that no client will answer. Some tools take any error for a client that cannot ask, and then
+ * act without their confirmation. None acts after the action `cancel`.
+ */
+export function dismissalOf(method: string, id: JsonText, error: JsonText): string {
+  return method === 'elicitation/create' ? resultText(id, toJsonText({ action: 'cancel' })) : errorText(id, error)
+}
+
+function isAccepted(method: string, answer: Parameters<ServerRequests['answer']>[2]): boolean {
+  return 'result' in answer && (method !== 'elicitation/create' || jsonScalarAt(answer.result, 'action') === 'accept')
 }
 
 /** JSON-RPC "internal error": the request was valid, but no client will respond. */

@@ -25,6 +25,7 @@ import {
 } from '../../protocol/modern.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { refreshListMethod } from '../listings/listings.ts'
+import { withoutQuestions } from '../connection/answer-abilities.ts'
 import { nodeIdentity } from '../connection/handshake.ts'
 import { withRootsCapability } from '../connection/roots.ts'
 import type { ServerOptions } from '../server/server-upstreams.ts'
@@ -131,9 +132,10 @@ export class EraBridge implements Upstreams {
   }
 
   async #sendModern(call: Call, client: ClientEnvelope, send: (modern: Call) => Promise<Outcome>): Promise<Outcome> {
-    const { log } = this.#options
+    const { log, server } = this.#options
     const roots = this.#options.roots()
-    const envelope = { ...client, capabilities: withRootsCapability(client.capabilities, roots, emptyObject) }
+    const capabilities = server.questions === false ? withoutQuestions(client.capabilities) : client.capabilities
+    const envelope = { ...client, capabilities: withRootsCapability(capabilities, roots, emptyObject) }
     const sendRound = (round: Call): Promise<Outcome> => this.#sendMirrored(round, envelope, send)
     const outcome = await (roots === 'client' ? sendRound(call) : sendWithRoots(call, { roots, log }, sendRound))
     const isWrapped = this.#wrappedTools.size > 0 && this.#wrappedTools.has(toolNameOf(call))

@@ -1,6 +1,6 @@
 import type { CallId, ServerRequestId, SessionId } from '../../../model/ids.ts'
+import type { Principal } from '../../../model/identity/principal.ts'
 import { isIsolated } from '../../../model/server/isolation.ts'
-import { sharesUntilAsked } from '../../../model/server/questions.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
@@ -24,8 +24,7 @@ import { StreamSubscriptions } from './stream-subscriptions.ts'
  * A stateless client has no session. If its call to a legacy server needs one, this class runs it in a session that
  * exists only on this node. There is one for each caller and envelope (the client's name, capabilities and log level).
  * If the operator has chosen an isolation, all such calls use that session, and so reach the same state. Under `auto`,
- * a call that may be asked for input leases a session for itself; see session-leases.ts. A call to a shared server
- * that may ask gets a new session if there is no authentication: two users of one kind of client then look the same.
+ * a call that may be asked for input leases a session for itself; see session-leases.ts.
  */
 export class PooledCalls {
   readonly #options: PoolOptions
@@ -58,7 +57,7 @@ export class PooledCalls {
         this.#options.notifyStream?.(stream, message)
     else if (session.holder !== null) session.holder.onEvent(message, unpacedFlow)
     else if (typeof serverRequestId === 'string')
-      this.#options.serverRequests.answer(id, serverRequestId as ServerRequestId, { error: noCaller })
+      this.#options.serverRequests.dismiss(serverRequestId as ServerRequestId, noCaller)
     return true
   }
 
@@ -82,7 +81,6 @@ export class PooledCalls {
     profile.calls += 1
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
-      if (profile.isUserOfOneCall) return await this.#callAsOwnUser(call, client, listener, cancelled)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
       if (server.isolation === 'auto' && getsSessionMessages && isIsolated(isolation(), { asks }))
         return await this.#callLeased(call, leases, listener, cancelled)
@@ -111,18 +109,6 @@ export class PooledCalls {
       else leases.retire(leased)
     }
     return this.#callLeased(call, leases, listener, cancelled)
-  }
-
-  /** The session stands for the call's user (sole-user.ts), so no other call can get its questions, even late ones. */
-  async #callAsOwnUser(call: Call, client: ClientEnvelope, holder: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { random, perform } = this.#options
-    const session = { id: random.uuid() as SessionId, holder }
-    this.#add(session, client, new StreamSubscriptions(), { owner: session.id, isSpare: true })
-    try {
-      return await perform(inSession(call, session), holder, cancelled)
-    } finally {
-      this.#endSessions([session])
-    }
   }
 
   async #subscribe(profile: Profile, call: Call, stream: StreamAddress): Promise<Outcome> {
@@ -157,7 +143,6 @@ export class PooledCalls {
       this.#end(idle)
     }
     const { server, latest, clients, clock } = this.#options
-    const isUserOfOneCall = !context?.principal && sharesUntilAsked(latest())
     const subscriptions = new StreamSubscriptions()
     let unassigned = subscriptions
     const owner = statelessKeyOf(server, context, client)
@@ -179,10 +164,10 @@ export class PooledCalls {
     const asks = clients.asks(client)
     const profile = {
       key,
+      principal: context?.principal ?? null,
       leases,
       subscriptions,
       asks,
-      isUserOfOneCall,
       calls: 0,
       usedAtMs: 0,
       turn: Promise.resolve(emptyResult),
@@ -227,6 +212,7 @@ export class PooledCalls {
           params: toJsonText({ uri }),
           timeoutMs: null,
           origin: null,
+          context: { principal: profile.principal },
         }
         void this.#serialized(profile, (send) =>
           profile.subscriptions.has(uri) ? Promise.resolve(emptyResult) : send(call),
@@ -263,11 +249,10 @@ type PoolOptions = BridgeOptions & {
 /** The clients that have one principal and one envelope. */
 type Profile = {
   readonly key: string
+  readonly principal: Principal | null
   readonly leases: SessionLeases
   readonly subscriptions: StreamSubscriptions
   readonly asks: boolean
-  /** Its clients have no credential, and the server is shared until it asks. */
-  readonly isUserOfOneCall: boolean
   calls: number
   usedAtMs: number
   turn: Promise<Outcome>

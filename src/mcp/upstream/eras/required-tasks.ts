@@ -5,7 +5,7 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'
 import { emptyObject, withMeta } from '../../protocol/modern.ts'
 
-const relatedTask = 'io.modelcontextprotocol/related-task'
+export const relatedTask = 'io.modelcontextprotocol/related-task'
 const cancelTimeoutMs = 5000
 
 export function requiresTask(tool: JsonText): boolean {

@@ -59,6 +59,8 @@ export class SuspendedCalls {
 type SuspendedOptions = {
   readonly node: NodeId
   readonly respond: (serverRequestId: ServerRequestId, response: { result: JsonText } | { error: JsonText }) => void
+  /** As `ServerRequests.dismiss`. Without it, the server gets the error. */
+  readonly dismiss?: (serverRequestId: ServerRequestId, error: JsonText) => void
   /** As `ServerRequests.redirect`. */
   readonly redirect?: (serverRequestId: ServerRequestId) => boolean
   /** Makes a drain wait for recently suspended calls. */
@@ -161,8 +163,8 @@ class OpenCall implements CallListener {
       capability !== undefined && objectAt(this.#call.client?.capabilities ?? emptyObject, capability) !== undefined
     if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.aborted) {
       // A server takes "Method not found" for a client that can never answer, and may then act without asking.
-      const error = isDeclared && isQuestion(String(method)) ? cannotAnswerNow : unknownMethod
-      return this.#options.respond(serverRequestId, { error })
+      if (isDeclared && isQuestion(String(method))) return this.#dismiss(serverRequestId, cannotAnswerNow)
+      return this.#options.respond(serverRequestId, { error: unknownMethod })
     }
     const modern = withMeta(patched(params, { elicitationId: undefined, task: undefined }), {
       progressToken: undefined,
@@ -174,6 +176,12 @@ class OpenCall implements CallListener {
     if (!isDeclared) return this.#abort({ kind: 'error', error: missingCapabilityError({ [capability]: {} }) })
     // Requests that the server sends together go out in one result.
     setImmediate(() => this.#suspend())
+  }
+
+  #dismiss(serverRequestId: ServerRequestId, error: JsonText): void {
+    const { dismiss, respond } = this.#options
+    if (dismiss) dismiss(serverRequestId, error)
+    else respond(serverRequestId, { error })
   }
 
   /** The server has finished this call without these inputs, so it probably needs them for another. */
@@ -229,7 +237,7 @@ class OpenCall implements CallListener {
   }
 
   #finish(outcome: Outcome): void {
-    for (const serverRequestId of this.#inputs?.keys() ?? []) this.#options.respond(serverRequestId, { error: noInput })
+    for (const serverRequestId of this.#inputs?.keys() ?? []) this.#dismiss(serverRequestId, noInput)
     this.#inputs = null
     this.#reply(outcome)
   }

@@ -9,7 +9,7 @@ import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
-import { answeringOwner, callerKeyOf, everybody, type Owner } from '../server/owners.ts'
+import { listingOwner, type Owner } from '../server/owners.ts'
 import type { ServerUpstreams } from '../server/server-upstreams.ts'
 import { allLists, changeOf, ownListWaitMs, type ListKind } from './listings.ts'
 
@@ -28,15 +28,15 @@ export class AnsweringListings {
 
   /** The list for a client that has no running process, or null if the shared list is right for it. */
   async list(call: Call, kind: ListKind): Promise<JsonText | null> {
-    const { clients, clock, version, account, links, notifySession } = this.#host.options
+    const { clients, clock, version, links, notifySession } = this.#host.options
     const askedAt = clock.monotonic()
     const session = call.origin?.session
     // The session may have begun on another node a moment ago.
     if (session !== undefined && clients.find(session) === undefined) await ignoreRefusal(clients.seek(session))
     const client = call.client ?? (session && clients.find(session))
     const abilities = client && clients.answerAbilitiesOf(client)
-    if (!abilities || links.era === 'modern' || this.#host.conflicts?.allowsNoSecond) return null
-    const owner = answeringOwner(account ? callerKeyOf(call.context) : everybody, abilities, version)
+    if (!abilities || links.era === 'modern') return null
+    const owner = listingOwner(abilities, version)
     const list = (await this.#listsOf(owner))[kind] ?? null
     // The node that asked may have stopped waiting, and given its client the shared list.
     const mayBeLate = clock.monotonic() - askedAt > ownListWaitMs / 2
@@ -73,7 +73,7 @@ export class AnsweringListings {
       const entries = allLists.map(async (kind) => [kind, await host.lists.differing(connection, kind)] as const)
       return Object.fromEntries(await Promise.all(entries))
     }
-    // Under `isolation: auto`, no call will use it, and it may hold a lock that the client's own process needs.
-    return process.during(fetchAll, () => void (host.answering === null && process.remove()))
+    // No call will use it, and it may hold a lock that the client's own process needs.
+    return process.during(fetchAll, () => void process.remove())
   }
 }

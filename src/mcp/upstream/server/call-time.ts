@@ -30,6 +30,7 @@ export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): 
   const timeoutMs = timeOf(call, server)
   const extensionMs = call.timeoutMs === null ? Math.max(0, server.timeoutMaxMs - timeoutMs) : 0
   const left = Math.max(0, leftMs)
-  const time = { leftMs: left, timeoutMs, leftMaxMs: left + extensionMs, overrunMs: server.timeoutMaxMs }
+  const unfinishedMs = call.timeoutMs === null ? timeoutMs : (toolTimeoutOf(call, server) ?? server.timeoutMs)
+  const time = { leftMs: left, timeoutMs, leftMaxMs: left + extensionMs, overrunMs: server.timeoutMaxMs, unfinishedMs }
   return server.asksForProgress === true && extensionMs > 0 ? Object.assign(time, { asksForProgress: true }) : time
 }

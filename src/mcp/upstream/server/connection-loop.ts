@@ -16,6 +16,7 @@ import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import { withoutQuestions } from '../connection/answer-abilities.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
 import {
   clientKeyOf,
@@ -70,8 +71,6 @@ export type LoopOptions = LoopSettings &
      * calls.
      */
     prepare(connection: McpConnection): Promise<() => void>
-    /** Runs once the connection is ready for a call. An outcome takes the place of the call. */
-    readonly admit?: ((call: Call, cancelled: Signal) => Promise<Outcome | null> | null) | undefined
     /** An attempt or a connection has ended, other than by `close`. */
     lost(loss: Loss): void
   }
@@ -207,9 +206,6 @@ export class ConnectionLoop {
         // Calls that wait for the same new process were all made before the client could know of it.
         const wasBroken = this.connection === null && binding?.isBroken(this.process) === true
         const failure = this.connection === null ? await this.#openFor(deadline, cancelled) : null
-        const admitting = this.#options.admit?.(call, cancelled)
-        const objection = admitting && (await admitting)
-        if (objection) return objection
         const checking = this.#options.rights?.check(call)
         const refusal = checking && (await checking)
         if (cancelled.aborted) return { kind: 'cancelled' }
@@ -353,11 +349,13 @@ export class ConnectionLoop {
   }
 
   async #run(attempt: Attempt): Promise<void> {
-    const { server, links, health, pool, clock } = this.#options
+    const { server, links, health, pool, clock, identity } = this.#options
     attempt.startedAt = clock.monotonic()
     const connection = new McpConnection({
       ...this.#options,
       server: server.name,
+      identity:
+        server.questions === false ? { ...identity, capabilities: withoutQuestions(identity.capabilities) } : identity,
       isCommand: server.link.kind === 'stdio',
       overtimeMs: () => (attempt.start === null ? 0 : pool.startTurns.overtimeMs(attempt.start)),
       openLink: (events) => links.open(events),
@@ -394,23 +392,14 @@ export class ConnectionLoop {
   /** Advice for a server that may allow only one process or connection: it is ready, but a second one fails. */
   #adviceFor({ reason, cause, isReady, hadSiblings }: Attempt): string {
     const { server, hasSiblings } = this.#options
-    const sharing = `set "isolation: shared"${server.questions === true ? ' and "questions: false"' : ''}`
     // A process with a user's own account may be refused for that account, and cannot be shared.
     const isCommonProcess = server.link.kind === 'stdio' && server.account === undefined
-    // Users expect one process of a shared server, so there a failed start gets the advice unless it has a known cause.
-    const hasFailedStart = !isReady && Boolean(reason) && !otherCauses.test(reason ?? '')
-    const isSuspect =
-      cause === 'refused' || (hasFailedStart && server.isolation === 'shared' && server.questions === true)
-    // Without `--force`, the update would start its new process beside the old one.
-    const effect =
-      server.questions === true ? ', in an update with --force; it may then act without asking its users' : ''
-    if ((cause === 'conflict' || (isCommonProcess && isSuspect)) && hasSiblings())
-      return `; if it allows only one process at a time, ${sharing}${effect}`
+    if ((cause === 'conflict' || (isCommonProcess && cause === 'refused')) && hasSiblings())
+      return '; if it allows only one process at a time, set "isolation: shared"'
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
-    if (isReady || !hadSiblings || hasOtherCause || (server.isolation === 'shared' && server.questions !== true))
-      return ''
+    if (isReady || !hadSiblings || hasOtherCause || server.isolation === 'shared') return ''
     // Otherwise the update that sets the key would itself open a second connection, and be rolled back.
-    return `; if it allows only one connection at a time, ${sharing}, and make it exclusive with one replica`
+    return '; if it allows only one connection at a time, set "isolation: shared", and make it exclusive with one replica'
   }
 
   #lose(attempt: Attempt, why: string, kind: LinkEnd['kind']): void {

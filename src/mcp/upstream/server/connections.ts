@@ -46,8 +46,6 @@ export type Connections = {
   states?(): readonly EndpointState[]
   /** Why the server's lists are incomplete or out of date, masked. */
   readonly listProblems: readonly string[]
-  /** Unset or null unless clients that can answer questions use a further process. */
-  readonly conflicts?: { probe(): Promise<string | null> } | null
   /** Unset if every caller has a connection of its own. */
   readonly main?: { readonly isUsed: boolean; keep(): void }
   /** Unset if no process or connection can start without a call. */

@@ -7,21 +7,16 @@
  * it, or soon after the last client's process has ended. A failure to start again counts against the server only if no
  * other process runs. If the last client's process failed to start, the main one starts at once, to show whether the
  * server or that client is at fault.
- *
- * A server may allow only one process at a time, and callers that cannot answer must not depend on who came before them.
- * So the node's main process never goes on standby for answering processes. An account's does, or each user would have
- * two; if it then does not start beside them, they end.
  */
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { cannotAsk, cannotAskEffect, cannotAskNote } from '../../../model/server/questions.ts'
+import { asksOnOneConnection } from '../../../model/server/questions.ts'
 import { reasonForCallers } from '../../../model/server/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import { within } from '../../../std/within.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { loopIn, relayedTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
@@ -30,8 +25,6 @@ import type { McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
 import { allLists, type ListKind } from '../listings/listings.ts'
-import type { AnsweringProcesses } from './answering-processes.ts'
-import { timeOf } from './call-time.ts'
 import { ConnectionLoop, type Loss, type Sending } from './connection-loop.ts'
 import type { ConnectionStatus } from './connections.ts'
 import type { PendingCall } from './health-monitor.ts'
@@ -39,18 +32,15 @@ import { HealthProbe } from './health-probe.ts'
 import { isolationOf } from './isolation-of.ts'
 import { mainIdentity } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
-import type { ProcessConflicts } from './process-conflicts.ts'
 import type { HostOptions } from './server-upstreams.ts'
+import { SharedQuestions } from './shared-questions.ts'
 import { SharedSessions } from './shared-sessions.ts'
-import { SoleUser } from './sole-user.ts'
 
 export type MainOptions = HostOptions & {
   /** Calls that reach the same server over other connections. */
   readonly otherCalls: ReadonlySet<PendingCall>
   /** Whether a client's own connection has a process or a socket. */
   readonly hasSiblings: () => boolean
-  readonly answering: Pick<AnsweringProcesses, 'end'> | null
-  readonly conflicts: Pick<ProcessConflicts, 'noteStart' | 'hasOneProcess' | 'risksMain' | 'turns'> | null
   /** Whether the server's `allow` and `deny` patterns let an entry pass. */
   readonly isListed: (kind: ListKind, name: string) => boolean
   /** `offer` is not filtered yet. */
@@ -66,37 +56,32 @@ export class MainConnection {
   readonly #options: MainOptions
   readonly #stopped = new LightSignal()
   #tracker: ListingTracker | null = null
-  /** It learns of calls only if the server has answering processes. */
-  #soleUser = new SoleUser()
   #isOnStandby = false
   #returning: Timer | null = null
   /** The attempt that `verify` has begun. Other processes wait for its result. */
   #verifying: Promise<void> | null = null
-  #resuming: Promise<unknown> | null = null
 
   constructor(options: MainOptions) {
     this.#options = options
     this.status = this.#closedStatus(isolationOf(options.server, null), null)
-    const definition = options.latest()
-    const note = cannotAsk(definition) ? `Note: server ${definition.name} ${cannotAskNote(definition)}.` : undefined
-    const oneProcessNote = `Note: server ${definition.name} allows only one process, so it ${cannotAskEffect}.`
-    this.sessions = new SharedSessions({
-      ...options,
-      send: (call, sending) => this.#send(call, sending),
-      listsChanged: (kinds) => this.markStale(kinds),
-      hasSeveralUsers: () => this.#soleUser.hasSeveral,
-      cannotAskNote: () => (options.conflicts?.hasOneProcess ? oneProcessNote : note),
-    })
+    const asks = asksOnOneConnection(options.latest())
+    this.sessions = new SharedSessions(
+      {
+        ...options,
+        send: (call, sending) => this.#send(call, sending),
+        listsChanged: (kinds) => this.markStale(kinds),
+      },
+      { questions: asks ? new SharedQuestions(options.clients) : undefined },
+    )
     this.loop = new ConnectionLoop({
       ...options,
       title: 'shared connection',
-      identity: mainIdentity(options.server, options.version),
+      identity: mainIdentity(options.latest(), options.version),
       audience: this.sessions,
       health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
       awaitedExits: () => [],
       restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
       prepare: (connection) => this.#prepare(connection),
-      admit: (call, cancelled) => options.conflicts?.turns.admit(this.loop, call, cancelled) ?? null,
       putOff: (reason, wait) => {
         if (this.status.status === 'starting') this.#report({ reason, wait })
       },
@@ -135,12 +120,6 @@ export class MainConnection {
     await this.loop.stop()
   }
 
-  /** Replaces the process, which has no call, so that it gives up a lock. The server stays ready. */
-  restart(): void {
-    this.#disconnect()
-    void this.loop.open()
-  }
-
   /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
   standBy(): readonly Promise<void>[] {
     if (this.#verifying !== null)
@@ -150,8 +129,7 @@ export class MainConnection {
         }),
       ]
     const { status, reason } = this.status
-    const isKept = this.#isWatched || (this.#options.answering !== null && this.#options.account === undefined)
-    const isNeeded = isKept || this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
+    const isNeeded = this.#isWatched || this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
     if (status === 'ready' && reason === '' && !isNeeded) {
       this.#disconnect()
       this.#isOnStandby = true
@@ -162,7 +140,7 @@ export class MainConnection {
   /** Fetches the entries that earlier filters have dropped. A process on standby returns for that. */
   relist(): void {
     this.markStale(allLists)
-    if (!this.#isOnStandby || this.#resuming !== null) return
+    if (!this.#isOnStandby) return
     void this.loop
       .open()
       .then(() => this.settled())
@@ -192,7 +170,7 @@ export class MainConnection {
   /** The session has subscriptions that this connection must hold. */
   adopt(...session: Parameters<SharedSessions['adopt']>): void {
     this.sessions.adopt(...session)
-    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.#resume()
+    if (this.#isOnStandby && this.sessions.hasSubscribers) void this.loop.open()
   }
 
   /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
@@ -229,39 +207,7 @@ export class MainConnection {
     }
     if (this.#isOnStandby && isPassive(call)) return Promise.resolve(passiveAnswer(call, offer))
     this.isUsed ||= dependsOnState(call)
-    if (this.#options.answering === null) return this.loop.call(call, sending)
-    if (call.origin !== null || dependsOnState(call)) this.#soleUser.add(call)
-    return this.#isOnStandby ? this.#sendAfterStandby(call, sending) : this.loop.call(call, sending)
-  }
-
-  async #sendAfterStandby(call: Call, sending: Sending): Promise<Outcome> {
-    const { clock, latest, server } = this.#options
-    const { cancelled } = sending
-    this.loop.callers += 1
-    const waited = await within(this.#resume(), { clock, ms: timeOf(call, latest()), cancelled })
-    this.loop.callers -= 1
-    if (cancelled.aborted) return { kind: 'cancelled' }
-    if (waited === 'late') return notSent(server.name, 'timed out waiting for the running calls of its other process')
-    return this.#isOnStandby ? notSent(server.name, 'is being stopped') : this.#send(call, sending)
-  }
-
-  /** Ends the standby for a caller. */
-  #resume(): Promise<unknown> {
-    const { answering } = this.#options
-    if (answering === null) return this.loop.open()
-    return (this.#resuming ??= this.#openBefore(answering).finally(() => (this.#resuming = null)))
-  }
-
-  async #openBefore(answering: Pick<AnsweringProcesses, 'end'>): Promise<void> {
-    const { clock, limits } = this.#options
-    // It may be waiting for a lock, or only be slow.
-    const slow = clock.after(limits.mainSlowStartMs, () => answering.end({ sparesWork: true }))
-    await (this.#verifying ?? this.loop.open())
-    slow.cancel()
-    this.keep()
-    if (!this.#isOnStandby) return
-    this.verify(answering.end({ sparesWork: false }))
-    await this.#verifying
+    return this.loop.call(call, sending)
   }
 
   async #prepare(connection: McpConnection): Promise<() => void> {
@@ -291,7 +237,6 @@ export class MainConnection {
         offer,
         isolation: isolationOf(server, connection),
       })
-      this.#options.conflicts?.noteStart(this.loop)
     }
   }
 
@@ -308,7 +253,7 @@ export class MainConnection {
   #lost({ reason, cause, wait, isRenewable }: Loss): void {
     this.#detach()
     this.#options.log.warn('upstream-ended', { reason })
-    if (this.#isDispensable || this.#options.conflicts?.risksMain) return
+    if (this.#isDispensable) return
     this.#isOnStandby = false
     if (!isRenewable) this.#report({ status: 'failed', reason, cause, wait })
   }
@@ -333,7 +278,6 @@ export class MainConnection {
     this.#tracker?.end()
     this.#tracker = null
     this.isUsed = false
-    this.#soleUser = new SoleUser()
     this.sessions.detach()
   }
 

@@ -3,14 +3,14 @@
  * such as a session or a caller. The choice depends only on the server and the client, so all calls of a client reach
  * the same connection. The table has a column for each value of the server's `isolation`.
  *
- * | Client            | `principal`  | `session`    | `auto`                                          | `shared` |
- * | ----------------- | ------------ | ------------ | ----------------------------------------------- | -------- |
- * | A session         | its caller's | its own      | its own if `isIsolated`, or else the main one   | main     |
- * | A stateless one   | its caller's | its own      | the same                                        | main     |
- * | API and workflows | its caller's | its caller's | main                                            | main     |
+ * | Client            | `principal`  | `session`    | `auto`                                            | `shared` |
+ * | ----------------- | ------------ | ------------ | ------------------------------------------------- | -------- |
+ * | A session         | its caller's | its own      | its own if `isIsolated`, or else its credential's | main     |
+ * | A stateless one   | its caller's | its own      | the same                                          | main     |
+ * | API and workflows | its caller's | its caller's | its credential's                                  | main     |
  *
- * With `shared` and `questions: true`, a client that can answer questions uses another connection than the main one;
- * see answering-processes.ts.
+ * A credential's connection stands in for the main one, and behaves like it: it is told that nobody can answer, and its
+ * loss is not reported. Callers without a credential use the main one, and so do those of a URL without sessions.
  *
  * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
  * A run with `ownSession` has a connection of its own under `session`, with or without authentication.
@@ -21,6 +21,7 @@ import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import { isIsolated, type Isolation } from '../../../model/server/isolation.ts'
 import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
+import { asksOnOneConnection } from '../../../model/server/questions.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { CapacityClaim, Quota } from '../../../process/pool.ts'
@@ -39,7 +40,7 @@ import type { ClientSession } from './upstream.ts'
 export type Owner = {
   /** For a caller or a stateless client, it begins with the key of the caller's credential. */
   readonly key: string
-  readonly kind: 'session' | 'caller' | 'spare' | 'answering'
+  readonly kind: 'session' | 'caller' | 'credential' | 'spare' | 'listing'
   /** Sent in `initialize`. */
   readonly identity: Identity
   /** How long the connection stays without a call. */
@@ -104,34 +105,27 @@ export function callerOwner({ isolation }: FixedDefinition, key: string, version
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
 
-const answeringIdleMs = 300_000
-
-/** Stands for the user of an answering process that users share. */
-export const everybody = 'everybody'
-
-/** `user` is `everybody`, or the `userOf` a call. */
-export function answeringOwner(user: string, abilities: AnswerAbilities, version: string): Owner {
-  let identity = answeringIdentities.get(abilities)
-  if (identity === undefined) {
-    const node = nodeIdentity(version)
-    identity = { ...node, capabilities: patched(node.capabilities, abilities.capabilities) }
-    answeringIdentities.set(abilities, identity)
-  }
-  return { key: `${user}+${abilities.name}`, kind: 'answering', identity, idleMs: answeringIdleMs }
+export function credentialOwner(key: string, version: string): Owner {
+  return { key, kind: 'credential', identity: nodeIdentity(version), idleMs: dayMs }
 }
 
-/** Every call needs its owner, so the JSON is built only once. */
-const answeringIdentities = new WeakMap<AnswerAbilities, Identity>()
-
-/** Whether the calls of several users may reach this owner's process. */
-export function isOfSeveralUsers({ key }: Pick<Owner, 'key'>): boolean {
-  return key === anonymous || key.startsWith(everybody)
-}
-
-/** With `questions`, the process that lists a server's tools is told the same as the users' processes that run them. */
-export function mainIdentity({ isolation, questions }: FixedDefinition, version: string): Identity {
+/** Its process only lists the tools that the server offers to clients with these abilities. */
+export function listingOwner({ name, capabilities }: AnswerAbilities, version: string): Owner {
   const node = nodeIdentity(version)
-  return isolation === 'principal' && questions === true ? { ...node, capabilities: everyCapability } : node
+  const identity = { ...node, capabilities: patched(node.capabilities, capabilities) }
+  return { key: `listing+${name}`, kind: 'listing', identity, idleMs: briefMs }
+}
+
+/**
+ * A connection that users share is told of elicitation, but not of sampling, which most clients lack. With `questions`,
+ * the process that lists a server's tools is told the same as the users' processes that run them.
+ */
+export function mainIdentity(server: ConfiguredServer, version: string): Identity {
+  const node = nodeIdentity(version)
+  if (asksOnOneConnection(server)) return { ...node, capabilities: patched(node.capabilities, { elicitation }) }
+  return server.isolation === 'principal' && server.questions === true
+    ? { ...node, capabilities: everyCapability }
+    : node
 }
 
 /**
@@ -208,13 +202,15 @@ export function statelessKeyOf(
   return `${callerKeyOf(context)}+${sha256Hex(client).slice(0, 16)}`
 }
 
+const elicitation = toJsonText({ form: {}, url: {} })
+
 /**
  * A principal's process declares every capability, because its later clients are not known when it starts. A request
  * that none of them accepts is refused.
  */
 const everyCapability = patched(appsClientCapabilities, {
   sampling: emptyObject,
-  elicitation: toJsonText({ form: {}, url: {} }),
+  elicitation,
   roots: toJsonText({ listChanged: true }),
 })
 

@@ -85,10 +85,7 @@ export class PersonalConnections implements Connections {
   }
 
   get listProblems(): readonly string[] {
-    const conflicts = [...this.#processes].flatMap(({ upstream }) =>
-      upstream instanceof ServerUpstreams ? (upstream.conflicts?.problems ?? []) : [],
-    )
-    return [...(this.#isInDoubt ? [`${noAccount}; ${whereToLook}`] : []), ...new Set(conflicts)]
+    return this.#isInDoubt ? [`${noAccount}; ${whereToLook}`] : []
   }
 
   allowed(offer: Offer): Offer {

@@ -137,8 +137,11 @@ export class ProcessTable {
       active: () =>
         activeAmong([...this.#byKey.values()].flatMap((rows) => rows.findLast(({ user }) => user)?.user ?? [])),
       end: (key) => {
-        // An account whose sessions may still need it stays until the instance stops.
-        const mayEnd = (row: Row): boolean => row instanceof ServerProcess || hasOneProcessPerUser(server)
+        // An account or a credential whose sessions may still need it stays until the instance stops.
+        const mayEnd = (row: Row): boolean =>
+          row instanceof ServerProcess
+            ? row.owner.kind !== 'credential' || row.sessions.size === 0
+            : hasOneProcessPerUser(server)
         const rows = this.#byKey.get(key)?.filter(mayEnd) ?? []
         for (const row of rows) void row.remove()
         return [...new Set(rows.flatMap(({ sessions }) => [...sessions]))]
@@ -149,7 +152,7 @@ export class ProcessTable {
   /** Who may have state on a connection of their own: a principal's id, or without one the key of the connection. */
   owners(): string[] {
     const used = this.#rows.filter(({ wasCalled, user, parent }) => wasCalled && user !== null && parent === undefined)
-    return used.flatMap(({ user, key }) => (user?.owner?.kind === 'answering' ? [] : (user?.principal?.id ?? key)))
+    return used.map(({ user, key }) => user?.principal?.id ?? key)
   }
 
   /** The masks of the connections that this principal's calls use. */

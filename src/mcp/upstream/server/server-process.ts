@@ -13,12 +13,10 @@ import { dependsOnState, sessionBinding, type LostStateTracker } from '../connec
 import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
 import { ConnectionLoop, type Sending } from './connection-loop.ts'
 import { LikelyClient } from './likely-client.ts'
-import { activeMs, callerKeyOf, isOfSeveralUsers, type KnownUser, type Owner } from './owners.ts'
+import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
-import { SharedSessions, type OwnConnection } from './shared-sessions.ts'
+import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
-import { SoleUser } from './sole-user.ts'
-import { isBound, isOfTask } from '../../calls/affinity.ts'
 import { isEventStream, openStream } from '../../calls/event-streams.ts'
 
 export class ServerProcess extends PooledProcess {
@@ -28,9 +26,7 @@ export class ServerProcess extends PooledProcess {
   readonly shared: SharedSessions | null
   /** The sessions that use it. */
   readonly sessions = new Set<SessionId>()
-  /** It learns only of the calls that reach the process while several users may. */
-  readonly soleUser = new SoleUser()
-  /** It changes once, when a spare or a shared answering process gets its user. */
+  /** It changes once, when a spare gets its user. */
   owner: Owner
   /** False for a spare, and for a process that was started in advance, until its first call. */
   wasCalled = false
@@ -41,8 +37,6 @@ export class ServerProcess extends PooledProcess {
   readonly #audience: SharedSessions | SingleSession
   readonly #binding: LostStateTracker | undefined
   #isWritten = false
-  /** A task that an answering process has begun may be running until then. */
-  #busyUntil = -Infinity
 
   /** `isContinued`: the session has used the server on an earlier connection. */
   constructor(host: ServerUpstreams, owner: Owner, isContinued: boolean) {
@@ -59,12 +53,10 @@ export class ServerProcess extends PooledProcess {
       this.relist(kinds)
     }
     const ports = { ...options, send, listsChanged }
-    const own: OwnConnection = {
-      likely: new LikelyClient(options.clients, { knowsCapabilities: server.isolation !== 'principal' }),
-      hasOneUser: () => !this.soleUser.hasSeveral,
-      onQuestion: owner.kind === 'answering' && host.answering ? () => options.asking?.add(server.name) : undefined,
-    }
-    this.#audience = session === null ? new SharedSessions(ports, own) : new SingleSession(ports, session, isContinued)
+    const knowsCapabilities = server.isolation !== 'principal' && owner.kind !== 'credential'
+    const likely = new LikelyClient(options.clients, { knowsCapabilities })
+    this.#audience =
+      session === null ? new SharedSessions(ports, { likely }) : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
     if (session !== null)
       this.#binding = sessionBinding({
@@ -88,10 +80,7 @@ export class ServerProcess extends PooledProcess {
       restart: () => (this.hasSubscribers ? 'always' : 'never'),
       // A process can freeze by itself. An HTTP server is checked once, on its main connection.
       health: server.link.kind === 'stdio' ? {} : null,
-      awaitedExits: () => [
-        ...pool.awaitedExits(this, main.standBy()),
-        ...(host.conflicts?.turns.admitStart(this.loop) ?? []),
-      ],
+      awaitedExits: () => pool.awaitedExits(this, main.standBy()),
       hasSiblings: () => main.isActive || host.openProcesses.some((other) => other !== this && other.isActive),
       prepare: async (connection) => {
         // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.
@@ -100,15 +89,12 @@ export class ServerProcess extends PooledProcess {
           for (const each of this.sessions) host.lists.recheck(each)
           host.spare.replenish(this)
           host.noteStart(this.key)
-          host.conflicts?.noteStart(this.loop)
         }
       },
-      admit: (call, cancelled) => host.conflicts?.turns.admit(this.loop, call, cancelled) ?? null,
       lost: ({ reason, wasReady, wasSpawned }) => {
         if (!wasReady) this.startFailure = reason
         // A volume that could not be claimed says nothing about the server.
         if (wasSpawned && !wasReady) host.noteStart(this.key)
-        if (!wasReady) host.conflicts?.noteFailedStart(reason)
         this.#onLost(wasReady)
       },
     })
@@ -126,10 +112,6 @@ export class ServerProcess extends PooledProcess {
     return this.#audience.hasSubscribers
   }
 
-  get mayRunTask(): boolean {
-    return this.host.options.clock.monotonic() < this.#busyUntil
-  }
-
   /** It was started in advance, so news that its owner is on another node is no reason to end it. */
   get awaitsOwner(): boolean {
     return !this.wasCalled && this.sessions.size === 0
@@ -142,8 +124,7 @@ export class ServerProcess extends PooledProcess {
 
   get loss(): Loss {
     if (this.hasSubscribers) return 'subscriptions'
-    if (!this.isActive || this.owner.kind === 'spare') return 'nothing'
-    if (this.owner.kind === 'answering') return 'start'
+    if (!this.isActive || this.owner.kind === 'spare' || this.owner.kind === 'listing') return 'nothing'
     // A process that was started in advance is about to take over from one with state.
     return this.#isWritten || !this.wasCalled ? 'state' : 'start'
   }
@@ -151,7 +132,7 @@ export class ServerProcess extends PooledProcess {
   /** Null unless it serves an owner. A subscription counts as a call that has just ended. */
   get user(): KnownUser | null {
     const { key, kind, identity, idleMs } = this.owner
-    if (!this.isActive || kind === 'spare') return null
+    if (!this.isActive || kind === 'spare' || kind === 'listing') return null
     const { protocolVersion, capabilities, clientInfo } = identity
     const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
     const { options, main } = this.host
@@ -202,7 +183,6 @@ export class ServerProcess extends PooledProcess {
 
   /** Names the principal whose roots the server gets. A connection that a subscription opened has none yet. */
   actFor(principal: Principal | null | undefined): void {
-    if (this.owner.kind === 'answering' && isOfSeveralUsers(this.owner)) return
     const mustAskAgain = !this.principal && principal && !isRootsMode(this.host.options.roots())
     this.principal ??= principal
     if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
@@ -221,8 +201,8 @@ export class ServerProcess extends PooledProcess {
     // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not
     // count as idle.
     if (this.hasSubscribers || (kind === 'session' && this.host.options.clients.find(key as SessionId))) return idleMs
-    const keptMs = (!this.wasCalled && kind === 'caller' ? activeMs : idleMs) - unusedMs
-    return Math.max(keptMs, this.#busyUntil - this.host.options.clock.monotonic())
+    const isInAdvance = !this.wasCalled && (kind === 'caller' || kind === 'credential')
+    return (isInAdvance ? activeMs : idleMs) - unusedMs
   }
 
   protected onRemoved(): void {
@@ -242,14 +222,9 @@ export class ServerProcess extends PooledProcess {
     const bindingOf = (): LostStateTracker | undefined =>
       this.owner.kind === 'caller' ? host.bindingOf(this.key, call) : this.#binding
     this.wasCalled = true
-    if (isOfSeveralUsers(this.owner)) this.soleUser.add(call)
-    if (this.owner.kind === 'answering' && call.method === 'tools/call' && isBound(call))
-      this.#busyUntil = host.options.clock.monotonic() + host.options.latest().timeoutMaxMs
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
     this.actFor(call.context?.principal)
-    // A session may come back for its task after its subscriptions have moved to another answering process.
-    const isVisit = this.owner.kind === 'answering' && isOfTask(call)
-    if (call.origin !== null && !isVisit) this.join(call.origin.session)
+    if (call.origin !== null) this.join(call.origin.session)
     // Record a subscriber's process too, so that it can be started again after a restart. Skip that if state was lost,
     // because a later call still has to report the loss.
     const ofSubscriber = call.method === 'resources/subscribe' ? bindingOf() : undefined
@@ -270,8 +245,7 @@ export class ServerProcess extends PooledProcess {
 }
 
 function titleOf({ kind }: Owner, isolation: string): string {
-  if (kind === 'answering') return 'connection for clients that can answer questions'
-  return isolation === 'principal' ? 'per-principal connection' : 'per-session connection'
+  return isolation === 'principal' || kind === 'credential' ? 'per-principal connection' : 'per-session connection'
 }
 
 /** How many characters of an owner's key are logged. */

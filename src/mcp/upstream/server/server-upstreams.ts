@@ -6,14 +6,14 @@
  * main one, or one from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the
  * replica does that through the `Connections` port.
  */
-import { nameOf } from '../../../model/identity/caller.ts'
 import type { ToolPolicy } from '../../../model/server/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/server/isolation.ts'
 import type { Offer } from '../../../model/server/offer.ts'
-import { listsForAnsweringClients, sharesUntilAsked } from '../../../model/server/questions.ts'
+import { asksOnOneConnection, listsForAnsweringClients } from '../../../model/server/questions.ts'
+import { separatesCredentials } from '../../../model/server/sharing.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
-import { systemContext } from '../../../model/identity/principal.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Pool, Quota } from '../../../process/pool.ts'
@@ -46,16 +46,24 @@ import type { ToolPins } from '../listings/pin-filter.ts'
 import { SessionListings } from '../listings/session-listings.ts'
 import type { Programs } from '../programs.ts'
 import type { AccountProcess } from './account-process.ts'
-import { AnsweringProcesses, type AskingServers } from './answering-processes.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
 import type { Connections, ConnectionStatus, Users } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
-import { callerOwner, claimOf, ownerKeyOf, ownerOf, quotaOf, sessionOwner } from './owners.ts'
+import {
+  callerKeyOf,
+  callerOwner,
+  claimOf,
+  credentialOwner,
+  ownerKeyOf,
+  ownerOf,
+  quotaOf,
+  sessionOwner,
+  type Owner,
+} from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
-import { ProcessConflicts } from './process-conflicts.ts'
 import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
 import { Spare } from './spare.ts'
@@ -71,7 +79,7 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly programs: Programs
   readonly clients: Clients
   readonly pins?: ToolPins | undefined
-  readonly asking?: AskingServers | undefined
+  readonly featureLevel?: (() => number) | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
   /** Set for a plain HTTP API, whose endpoints each need their own. */
@@ -103,13 +111,11 @@ export class ServerUpstreams implements Connections {
   readonly quota: Quota
   readonly lists: SessionListings
   readonly spare: Spare = new Spare(this)
-  /** These are null unless the server has `questions: true`, and an isolation that needs them. */
-  readonly answering: AnsweringProcesses | null
-  readonly conflicts: ProcessConflicts | null
   readonly answeringLists: AnsweringListings | null
   /** Its processes, until they have stopped. */
   readonly members = new Set<ServerProcess>()
   isStopped = false
+  readonly #asks: boolean
   readonly #bridge: EraBridge
   readonly #filters: Filters
   readonly #failedStarts: FailedStarts
@@ -120,8 +126,6 @@ export class ServerUpstreams implements Connections {
   #writing: ReadonlySet<string> | null = null
   /** Whether the server has been ready since it was opened, which fixes its isolation. */
   #wasReady = false
-  /** The only principal that has used the shared process. Null once there is no need to watch. */
-  #soleUser: string | null | undefined
 
   constructor(given: ServerOptions) {
     const { server, table } = given
@@ -133,19 +137,14 @@ export class ServerUpstreams implements Connections {
     const linksWith = (home: string): LinkSource => links.over(given.linksWith(home))
     const options = { ...given, links, linksWith, notifySession, ping: { isSupported: null } }
     this.options = options
-    this.answering = sharesUntilAsked(given.latest()) ? new AnsweringProcesses(this) : null
-    this.conflicts = this.answering && new ProcessConflicts(this, this.answering)
+    this.#asks = asksOnOneConnection(given.latest())
     this.answeringLists = listsForAnsweringClients(given.latest()) ? new AnsweringListings(this) : null
-    if (server.link.kind !== 'stdio' || server.isolation !== 'auto' || given.account !== undefined)
-      this.#soleUser = null
     this.#filters = new Filters(given.latest, given.pins, () => this.main.status.status === 'ready' && this.#publish())
     this.#failedStarts = new FailedStarts(given.clock, () => this.main.status.status === 'ready' && this.#publish())
     this.main = new MainConnection({
       ...options,
       otherCalls: this.#otherCalls,
       hasSiblings: () => [...this.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
-      answering: this.answering,
-      conflicts: this.conflicts,
       isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
     })
@@ -158,8 +157,7 @@ export class ServerUpstreams implements Connections {
       allowed: (kind, list) => this.#filters.listing.listed(kind, list),
     })
     table.addHost(this)
-    const keyOf: Users['keyOf'] = (call) =>
-      this.answering?.ownerOf(call)?.key ?? ownerKeyOf(server, call, links.era === 'modern')
+    const keyOf: Users['keyOf'] = (call) => this.#keyOf(call)
     this.users = table.usersWith({ keyOf, start: (...request) => table.start(this, ...request) }, server)
     this.#bridge = new EraBridge({
       ...options,
@@ -182,15 +180,12 @@ export class ServerUpstreams implements Connections {
       const reason = `server ${name} waits for its tools to be pinned, which needs a quorum`
       return { ...status, status: 'starting', reason, isWithheld: true }
     }
-    if (status.reason !== '' || this.answering !== null || !this.#failedStarts.areSeveral) return status
+    if (status.reason !== '' || !this.#failedStarts.areSeveral) return status
     return { ...status, reason: `server ${name} does not start with the files of several users; ${whereToLook}` }
   }
 
   get listProblems(): readonly string[] {
-    if (this.conflicts === null) return this.main.listProblems
-    const problem = `calls from clients that can answer questions fail, because their process did not start; ${whereToLook}`
-    const isFailing = !this.#failedStarts.isEmpty && !this.conflicts.hasOneProcess
-    return [...this.main.listProblems, ...(isFailing ? [problem] : []), ...this.conflicts.problems]
+    return this.main.listProblems
   }
 
   /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
@@ -291,7 +286,6 @@ export class ServerUpstreams implements Connections {
     const { clients, server, processes, table, version, node } = this.options
     const client = clients.find(session)
     if (client === undefined || !this.#wasReady) return
-    if (this.answering?.adopt(session, client) === true) return
     if (!this.#isIsolated(client)) return this.main.adopt(session)
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
     const key = server.isolation === 'principal' ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
@@ -316,13 +310,18 @@ export class ServerUpstreams implements Connections {
     const { origin } = call
     const { clients, server, table, pool } = this.options
     const { isolation } = this.main.status
+    const needsClient = isolation !== 'shared' || sessionStateMethods.has(call.method)
     let client: ClientSession | OperatingError | null = null
-    if (origin !== null && (isolation !== 'shared' || this.answering !== null || sessionStateMethods.has(call.method)))
+    // A question must find the session of its call, which may have begun on another node a moment ago.
+    if (origin !== null && (needsClient || this.#asks))
       client = clients.find(origin.session) ?? (await this.#seek(origin.session))
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
-    if (client instanceof OperatingError) return { kind: 'rejected', error: client }
-    const owner = this.answering ? this.answering.prepareFor(call) : ownerOf(this.options, isolation, call, client)
+    if (client instanceof OperatingError)
+      return needsClient ? { kind: 'rejected', error: client } : this.#callMain(call, sending)
+    const owner = ownerOf(this.options, isolation, call, client) ?? this.#credentialOwnerOf(call)
     if (owner === null) return this.#callMain(call, sending)
+    // A session's record does not name its credential, so its subscriptions are restored on the main connection.
+    if (owner.kind === 'credential' && origin !== null) this.main.sessions.release(origin.session)
     if (table.find(owner.key, this) === undefined)
       for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
     const process = table.use(this, owner, origin?.isContinued === true, claimOf(call))
@@ -331,8 +330,7 @@ export class ServerUpstreams implements Connections {
     const pending = { isOver: false }
     if (server.link.kind === 'http' && !isEventStream(call)) this.#otherCalls.add(pending)
     try {
-      const outcome = await (this.conflicts?.callAnswering(process, call, sending) ?? process.call(call, sending))
-      if (outcome === null) return await this.#callMain(call, sending)
+      const outcome = await process.call(call, sending)
       // A run can outlive its key, and would repeat an unsent step for ever.
       const isFutile = outcome.kind === 'not-sent' && call.context?.workflow !== undefined && table.isRevoked(process)
       return isFutile ? keyEnded(server.name) : outcome
@@ -342,12 +340,25 @@ export class ServerUpstreams implements Connections {
     }
   }
 
-  #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    return this.conflicts?.callMain(call, sending, () => this.#sendMain(call, sending)) ?? this.#sendMain(call, sending)
+  /** Null if a call without a connection of its own uses the main one. */
+  #credentialOwnerOf({ context, modernHeaders }: Call): Owner | null {
+    const { latest, account, version, featureLevel } = this.options
+    if (!context?.principal || account !== undefined) return null
+    const hasSessions = this.main.status.isolation === 'session' && modernHeaders === undefined
+    const isSeparate =
+      separatesCredentials(latest(), { hasSessions }) && (featureLevel?.() ?? Infinity) >= levelOf.separateUsers
+    return isSeparate ? credentialOwner(callerKeyOf(context), version) : null
   }
 
-  #sendMain(call: Call, sending: Sending): Promise<Outcome> {
-    if (this.#soleUser !== null) this.#noteUser(call)
+  /** See `Users`. */
+  #keyOf(call: Call): string {
+    const { server, clients, links } = this.options
+    const client = call.client ?? (call.origin && clients.find(call.origin.session))
+    const credential = client && this.#isIsolated(client) ? null : this.#credentialOwnerOf(call)
+    return credential?.key ?? ownerKeyOf(server, call, links.era === 'modern')
+  }
+
+  #callMain(call: Call, sending: Sending): Promise<Outcome> {
     const binding = this.#accountBindingOf(call)
     if (binding && call.isApart) {
       const message = `the account's process of server ${call.server} is on another node`
@@ -417,22 +428,15 @@ export class ServerUpstreams implements Connections {
 
   /**
    * Called when an owner's process has connected, or has ended before that. The main process may start although none of
-   * theirs does: it has no user's files, or holds a lock. Accounts are evaluated in personal-connections.ts.
+   * theirs does: it has no user's files. Accounts are evaluated in personal-connections.ts.
    */
   noteStart(owner: string): void {
     const { latest, account } = this.options
-    if (account !== undefined || this.isStopped || (this.answering === null && !hasUserVolumes(latest()))) return
+    if (account !== undefined || this.isStopped || !hasUserVolumes(latest())) return
     const wereSeveral = this.#failedStarts.areSeveral
     if ([...this.members].some(({ loop }) => loop.connection !== null)) this.#failedStarts.clear()
     else this.#failedStarts.add(owner)
     if (this.#failedStarts.areSeveral !== wereSeveral && this.main.status.status === 'ready') this.#publish()
-  }
-
-  #noteUser(call: Call): void {
-    const user = nameOf(call.context)
-    if (user === null || user === this.#soleUser || user === nameOf(systemContext) || !dependsOnState(call)) return
-    if (this.#soleUser !== undefined) this.options.processes?.shared(this.options.server.name)
-    this.#soleUser = this.#soleUser === undefined ? user : null
   }
 
   #onStatus({ status, offer }: ConnectionStatus): void {
@@ -463,7 +467,7 @@ export class ServerUpstreams implements Connections {
     return client ?? new OperatingError('not-found', `cannot call server ${server.name}: the client session has ended`)
   }
 
-  #isIsolated(client: ClientSession): boolean {
+  #isIsolated(client: Pick<ClientSession, 'capabilities'>): boolean {
     return isIsolated(this.main.status.isolation, { asks: this.options.clients.asks(client) })
   }
 }

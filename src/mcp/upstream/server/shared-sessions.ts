@@ -11,6 +11,7 @@ import {
   type JsonText,
 } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
+import { isAnswer } from '../../calls/effect.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
 import { emptyResult } from '../../protocol/results.ts'
 import { ElicitationOwners } from '../connection/elicitation-owners.ts'
@@ -18,42 +19,36 @@ import { paramOf, type ServerNotification, type ServerRequest } from '../../prot
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { isUnknownTask, lostTask } from '../connection/lost-state.ts'
 import { allLists, listsChangedBy } from '../listings/listings.ts'
-import {
-  blamesMissingCapability,
-  RefusedQuestions,
-  refusedQuestionNote,
-  unknownRecipient,
-  withFailureNote,
-} from '../connection/refused-questions.ts'
+import { withCapabilityNote } from '../connection/refused-questions.ts'
 import type { InFlightCall } from '../connection/requests.ts'
 import { SharedLevels } from '../connection/shared-levels.ts'
 import { SharedSubscriptions, type Subscriber } from '../connection/shared-subscriptions.ts'
 import type { Sending } from './connection-loop.ts'
 import { declares } from './isolation-of.ts'
 import type { LikelyClient } from './likely-client.ts'
+import type { Recipients, SharedQuestions } from './shared-questions.ts'
 import type { Sessions, SessionsOptions } from './single-session.ts'
 
-/** What is known about the users of a connection other than the main one. */
-export type OwnConnection = {
-  readonly likely: LikelyClient
-  /** Whether all calls so far have come from one user. Without authentication, that means from one client. */
-  hasOneUser(): boolean
-  /** Set for an answering process, and called for each of its questions. */
-  readonly onQuestion?: (() => void) | undefined
+/** How the messages that name no call are attributed. */
+export type Attribution = {
+  /** Set if all sessions have one caller, so that a wrong guess could only reach that caller. */
+  readonly likely?: LikelyClient | undefined
+  /** Set if users share the connection, and the server may ask them. */
+  readonly questions?: SharedQuestions | undefined
 }
 
 /**
  * The sessions that share one connection. A session receives only messages that provably belong to it: a
- * server-initiated request must arrive on the stream of its call or concern its task, and is rejected otherwise. If all
- * sessions have one caller, `likely` attributes the other messages. Log levels and subscriptions are tracked per
+ * server-initiated request must arrive on the stream of its call or concern its task, and is rejected otherwise. The
+ * `Attribution` may place further messages. Log levels and subscriptions are tracked per
  * session and restored after a reconnect.
  */
 export class SharedSessions implements Sessions {
   /** Set once a message of a call was dropped, because it could have belonged to another client. */
   problem: string | null = null
   readonly #options: SessionsOptions
-  readonly #own: OwnConnection | undefined
-  readonly #refusedQuestions = new RefusedQuestions()
+  readonly #likely: LikelyClient | undefined
+  readonly #questions: SharedQuestions | undefined
   readonly #levels = new SharedLevels()
   readonly #subscriptions: SharedSubscriptions
   /**
@@ -71,18 +66,13 @@ export class SharedSessions implements Sessions {
   #connection: McpConnection | null = null
   #canLog = false
 
-  constructor(options: SessionsOptions, own?: OwnConnection) {
+  constructor(options: SessionsOptions, { likely, questions }: Attribution = {}) {
     const { clock, limits } = options
     this.#options = options
-    this.#own = own
+    this.#likely = likely
+    this.#questions = questions
     this.#subscriptions = new SharedSubscriptions(limits.subscriptionsMax)
     this.#elicitations = new ElicitationOwners({ clock, max: limits.taskOwnersMax, keptMs: limits.elicitationsKeptMs })
-  }
-
-  /** Undefined unless a wrong guess could only reach the same caller. */
-  get #likely(): LikelyClient | undefined {
-    const own = this.#own
-    return own?.onQuestion !== undefined && !own.hasOneUser() ? undefined : own?.likely
   }
 
   get hasSubscribers(): boolean {
@@ -102,7 +92,7 @@ export class SharedSessions implements Sessions {
   }
 
   call(call: Call, sending: Sending): Promise<Outcome> {
-    if (call.origin === null) return this.#options.send(call, sending)
+    if (call.origin === null) return this.#sendExplained(call, sending)
     const { session } = call.origin
     this.#learnLevel(session)
     this.#likely?.calls(session, this.#connection)
@@ -120,25 +110,17 @@ export class SharedSessions implements Sessions {
       case 'tasks/list':
         return this.#listTasks(call, session, sending)
       default:
-        return this.#mayNeedNote(call, session) ? this.#sendWithNote(call, sending) : this.#options.send(call, sending)
+        return this.#sendExplained(call, sending)
     }
   }
 
-  /** Whether the call's client could answer a question that this connection may have to refuse. */
-  #mayNeedNote({ modernHeaders }: Call, session: SessionId): boolean {
-    const { clients, cannotAskNote } = this.#options
-    if (this.#own?.onQuestion !== undefined) return true
-    const client = cannotAskNote?.() === undefined || modernHeaders !== undefined ? undefined : clients.find(session)
-    return client !== undefined && clients.answerAbilitiesOf(client) !== null
-  }
-
-  async #sendWithNote(call: Call, sending: Sending): Promise<Outcome> {
-    const { server } = this.#options
-    const cannotAskNote = this.#options.cannotAskNote?.()
-    const outcome = await this.#options.send(call, sending)
-    const isAffected =
-      this.#refusedQuestions.take(sending.listener) || (cannotAskNote !== undefined && blamesMissingCapability(outcome))
-    return isAffected ? withFailureNote(outcome, call, cannotAskNote ?? refusedQuestionNote(server.name)) : outcome
+  /** Sends a call during which the server may ask. If its question reaches no user, the outcome says why. */
+  #sendExplained(call: Call, sending: Sending): Promise<Outcome> {
+    const questions = this.#questions
+    const sent = this.#options.send(call, sending)
+    if (questions) return sent.then((outcome) => questions.explain(this.#connection, call, sending.listener, outcome))
+    if (this.#options.server.questions !== false) return sent
+    return sent.then((outcome) => (isAnswer(outcome) ? withCapabilityNote(outcome, call, { mayAsk: false }) : outcome))
   }
 
   /** Subscribes according to the session's record, unless local state is authoritative for the session. */
@@ -179,9 +161,9 @@ export class SharedSessions implements Sessions {
         break
       }
       case 'notifications/message': {
-        const call = on ?? (this.#likely ? connection.likelyCall() : this.#soleCall(connection))
+        const call = on ?? (this.#likely ? connection.likelyCall() : connection.callOfLogMessage())
         // Outside a call, a message may be about any earlier call, so only a process's sole user may see it.
-        const latest = this.#own?.hasOneUser() === true ? this.#likely?.latest : undefined
+        const latest = this.#likely?.latest
         if (call !== null) {
           if (this.#passesLevel(call.party.origin?.session, notification)) call.onEvent(text)
         } else if (latest === undefined) break
@@ -200,37 +182,32 @@ export class SharedSessions implements Sessions {
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
-  /** With several users, any message may be about an earlier call. An answering process gets here only with several. */
-  #soleCall(connection: McpConnection): InFlightCall | null {
-    const hasSeveralUsers = this.#own !== undefined || this.#options.hasSeveralUsers?.() === true
-    return hasSeveralUsers ? null : connection.callOfLogMessage()
-  }
-
   /** The call that a non-standard notification of a shared process belongs to, such as a piece of a tool's output. */
   #certainCall(connection: McpConnection, method: string): InFlightCall | null {
     if (standardNotification.test(method) || connection.likelyCall() === null) return null
-    const call = this.#soleCall(connection)
+    const call = connection.callOfLogMessage()
     if (call === null)
       this.problem = `${JSON.stringify(method.slice(0, 100))} was dropped, because clients share the process and the notification names no call; to deliver it, set isolation to session`
     return call
   }
 
-  /** `causes` are the calls that may have caused the request. */
-  asked(
-    connection: McpConnection,
-    request: ServerRequest,
-    on: InFlightCall | null,
-    causes: readonly InFlightCall[] = on === null ? connection.callsInFlight() : [on],
-  ): void {
+  asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
+    const recipients =
+      this.#questions && isQuestion(request.method)
+        ? this.#questions.route(connection, request, on)
+        : { calls: on === null ? connection.callsInFlight() : [on], likely: this.#likely }
+    if (recipients !== null) this.#passOn(connection, request, on, recipients)
+  }
+
+  #passOn(connection: McpConnection, request: ServerRequest, on: InFlightCall | null, recipients: Recipients): void {
     const { clients, serverRequests } = this.#options
-    if (isQuestion(request.method)) this.#own?.onQuestion?.()
-    const guess = this.#likely?.ask(request.method, causes)
+    const guess = recipients.likely?.ask(request.method, recipients.calls)
     const cause = on ?? guess?.call ?? null
-    const near = guess === undefined ? on?.party.origin?.session : guess.session
+    const near = guess === undefined ? on?.party.origin?.session : (guess.session ?? recipients.session)
     const session = serverRequests.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
-    if (session === undefined || client === undefined) return this.#refuse(connection, request, causes)
-    if (session !== guess?.session && !clients.asks(client)) return this.#refuse(connection, request, causes)
+    if (session === undefined || client === undefined) return connection.refuse(request)
+    if (session !== guess?.session && !clients.asks(client)) return connection.refuse(request)
     const call = session === near ? cause : null
     this.#elicitations.asked(request, session)
     serverRequests.ask(request, {
@@ -243,16 +220,12 @@ export class SharedSessions implements Sessions {
         else call.onEvent(message)
       },
       alternative: () => {
-        const others = causes.filter((other) => other !== call && !other.isOver)
-        return call === null || others.length === 0 ? undefined : () => this.asked(connection, request, on, others)
+        const calls = recipients.calls.filter((other) => other !== call && !other.isOver)
+        if (call === null || calls.length === 0) return undefined
+        return () => this.#passOn(connection, request, on, { ...recipients, calls })
       },
+      onDeclined: recipients.onDeclined,
     })
-  }
-
-  #refuse(connection: McpConnection, request: ServerRequest, causes: readonly InFlightCall[]): void {
-    if (!isQuestion(request.method)) return connection.refuse(request)
-    this.#refusedQuestions.add(causes)
-    connection.refuse(request, this.#own?.onQuestion === undefined ? undefined : unknownRecipient)
   }
 
   refused({ origin }: Call, error: JsonText): void {
@@ -307,7 +280,7 @@ export class SharedSessions implements Sessions {
     const mayBeLost = call.origin?.isContinued === true && link.kind === 'stdio'
     if (this.#connection?.tasks.isForeign(jsonScalarAt(call.params, 'taskId'), session) === true)
       return mayBeLost ? lostTask(name) : noSuchTask
-    const outcome = await this.#options.send(call, sending)
+    const outcome = await this.#sendExplained(call, sending)
     return mayBeLost && isUnknownTask(call, outcome, this.#connection?.tasks) ? lostTask(name) : outcome
   }
 

@@ -29,10 +29,6 @@ export type SessionsOptions = Pick<
 > & {
   send(call: Call, sending: Sending): Promise<Outcome>
   listsChanged(kinds: readonly ListKind[]): void
-  /** Has a value if the connection is the only one of a server that cannot ask. It explains the failures from that. */
-  readonly cannotAskNote?: () => string | undefined
-  /** Set for the main connection. True if it must pass on no message that names no call. */
-  readonly hasSeveralUsers?: () => boolean
 }
 
 /**

@@ -147,12 +147,10 @@ it('forgets a server that was removed', async () => {
   const { node, stored, remove, handle } = cluster()
   const a = node('a')
   a.call('api', 'p1')
-  a.records.shared('notes')
   await stored('p1')
-  await waitFor('the mark', () => handle.tables.servers.get('notes')?.isShared)
   remove()
   await stored(undefined)
-  expect([a.records.isShared('notes'), a.call('api', 'p2')]).toEqual([false, false])
+  expect([handle.tables.servers.has('notes'), a.call('api', 'p2')]).toEqual([false, false])
 })
 
 it('tells only the runs that used the replaced process, and lets no number of runs displace a client', () => {

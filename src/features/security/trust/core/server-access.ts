@@ -4,7 +4,6 @@
  */
 import { readingsOf } from '../../../../mcp/upstream/listings/listing-filter.ts'
 import { isPersonal } from '../../../../model/server/credential-references.ts'
-import { cannotAsk } from '../../../../model/server/questions.ts'
 import type { ReachKey } from '../../../../model/server/server-keys.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import { hasSandboxPerPrincipal } from '../../../../model/server/step-directory.ts'
@@ -46,10 +45,9 @@ const effectsOf: Readonly<Record<Exclude<ReachKey, 'disabled'>, (change: AccessC
   enforceCapabilities: offersMore,
   capabilities: offersMore,
   isolation: (change) => sharesProcesses(change) ?? sharesFiles(change),
-  'placement.exclusive': (change) => sharesProcesses(change) ?? stopsAsking(change),
+  'placement.exclusive': sharesProcesses,
   questions: stopsAsking,
-  protocol: (change) =>
-    mayShareSessions(change, change.before.policy.protocol !== change.after.policy.protocol) ?? stopsAsking(change),
+  protocol: (change) => mayShareSessions(change, change.before.policy.protocol !== change.after.policy.protocol),
   type: (change) => mayShareSessions(change, isSse(change.before) !== isSse(change.after)),
   pinning: ({ before, after }) =>
     before.policy.pinning === 'withhold' && after.policy.pinning !== 'withhold'
@@ -83,9 +81,7 @@ function sharesProcesses({ before, after }: AccessChange): Effect {
 }
 
 function stopsAsking({ before, after }: AccessChange): Effect {
-  // A modern server asks in the result of a call, which works on any connection.
-  const leavesModern = before.policy.protocol === 'modern' && after.policy.protocol !== 'modern'
-  return cannotAsk(after.policy) && (leavesModern || !cannotAsk(before.policy))
+  return after.policy.questions === false && before.policy.questions !== false
     ? 'stop it from asking its users for confirmation'
     : undefined
 }
