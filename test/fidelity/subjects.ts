@@ -9,7 +9,5 @@ export const subjectsOfScenarios: Readonly<Record<string, string>> = {
   'client tasks, from creation to result': 'Other requests of the server',
   'server messages outside a call': 'Other messages between calls',
   'notifications of the client': 'Notifications of the client',
-  'cancelled calls': 'Cancelled calls',
-  'cancellation by one of several clients with the same id': 'Cancelled calls',
   'tasks, from creation to result': 'Unknown tasks',
 }

@@ -50,9 +50,11 @@ it('keeps both kinds of files through a kill and an update', async () => {
   expect(await warnings()).toEqual([])
 })
 
-it('warns if the package is too large for a volume to hold it', async () => {
-  await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=512KiB', '-e', 'NEW_PROCESS=1')
-  await expect.poll(warnings).toEqual([expect.stringContaining('raise volume.bytesMax to at least 1MiB')])
+it('keeps the files although the package is larger than a volume', async () => {
+  await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=64KiB', '-e', 'NEW_PROCESS=1')
+  for (const who of users) await append(who, '+3')
+  for (const who of users) expect(await read(who)).toEqual(['2.0.0', `${who}+1+2+3`, `${who}+1+2+3`])
+  expect(await warnings()).toEqual([])
 })
 
 it("keeps each user's files beside a script below an upload's node_modules", async () => {

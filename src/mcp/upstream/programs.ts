@@ -49,6 +49,8 @@ export type Programs = {
   removeEndedHomes(hasEnded: (account: string) => boolean): Promise<void>
   /** The variables that keep launchers such as npx in the node's home when a volume becomes the server's. */
   launcherHome(): Readonly<Record<string, string>>
+  /** Keeps `~/.cache` on the node if the volume in that directory is the server's home, and excludes it. */
+  linkCache(server: ConfiguredServer, volume: string): void
 }
 
 /**

@@ -1,3 +1,4 @@
+import { cacheName, linkCache } from '../../process/child/cache-link.ts'
 import { ChildRecords } from '../../process/child/child-records.ts'
 import { launcherHome } from '../../process/child/launcher-home.ts'
 import { signalGroup } from '../../process/child/process-group.ts'
@@ -47,5 +48,9 @@ export function realPrograms(dataDir: string | null): Programs {
     homes: async () => (dataDir === null ? [] : listHomes(dataDir)),
     removeEndedHomes: async (hasEnded) => (dataDir === null ? undefined : removeEndedHomes(dataDir, hasEnded)),
     launcherHome: () => launcherHome(process.env),
+    linkCache(server, volume) {
+      const isExcluded = dataDir !== null && server.volume?.exclude?.includes(cacheName) === true
+      linkCache(volume, isExcluded ? homeOf(dataDir, server) : null)
+    },
   }
 }

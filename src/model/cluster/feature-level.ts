@@ -306,6 +306,8 @@ export const levelOf = {
 
   /** Under `isolation: auto`, the callers without a process of their session get one for each credential. */
   separateUsers: 13,
+  /** A checkpoint holds placeholders for a package's files, so the size of code no longer keeps it out of a volume. */
+  codeOutsideCheckpoints: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

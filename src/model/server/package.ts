@@ -16,6 +16,7 @@ export const installTimeoutMsDefault = 900_000
 
 /** How a warning of files that an update has set aside or hidden begins. The CLI prints it at the end of a rollout. */
 export const unseenFilesPrefix = 'its volume has files that it no longer sees'
+export const keptFilesPrefix = 'files that it has written stay in place of those that this version ships'
 
 /** How the warnings about the installed dependencies of an upload begin. The CLI prints them at the end of a rollout. */
 export const dependenciesPrefix = 'its dependencies are not those of its lock file'

@@ -1,10 +1,11 @@
 /** Builds the bubblewrap command line of a sandbox. */
+import { randomInt } from 'node:crypto'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import { homeLinksScript, type HomeLinks } from './home-links.ts'
 import type { Mount } from './mount-plan.ts'
 import type { ListenAddress } from './network-plan.ts'
 import { guardDescriptor } from './start-guard.ts'
-import { lowPortsSetting, type Bubblewrap } from './support.ts'
+import { lastPidSetting, lowPortsSetting, type Bubblewrap } from './support.ts'
 
 export type CommandLineOptions = {
   readonly bubblewrap: Bubblewrap
@@ -68,6 +69,8 @@ export function commandLine(options: CommandLineOptions): CommandLine {
     ['--proc', '/proc', '--dev', '/dev', ...size, '--tmpfs', '/dev/shm', ...size, '--tmpfs', '/tmp'],
     ...options.devices.map((file) => ['--dev-bind', file, file]),
     createsNetwork && bubblewrap.canOpenLowPorts ? ['--file', descriptorOf({ text: '0' }), lowPortsSetting] : [],
+    // A server that finds its own id in the pid file of a crashed process would take itself for a second instance.
+    bubblewrap.canChoosePid ? ['--file', descriptorOf({ text: String(randomInt(1000, 30_000)) }), lastPidSetting] : [],
     // The kernel lets the owner of a setting change it even without capabilities, and root owns those of the machine.
     ['--ro-bind', '/proc/sys', '/proc/sys'],
     ...mounts.map((mount) => mountOptions(mount, descriptorOf)),

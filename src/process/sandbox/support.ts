@@ -12,6 +12,8 @@ export type Bubblewrap = {
   readonly canSizeTmpfs: boolean
   /** Whether ports below 1024 can be opened in a sandbox's own network. */
   readonly canOpenLowPorts: boolean
+  /** Whether the id of a sandbox's first process can be chosen. */
+  readonly canChoosePid: boolean
   /** What its sandboxes do not enforce or offer, each with its remedy. */
   readonly limitations: readonly string[]
 }
@@ -22,6 +24,9 @@ export type SandboxSupport =
 
 /** Each network namespace has its own value. */
 export const lowPortsSetting = '/proc/sys/net/ipv4/ip_unprivileged_port_start'
+
+/** Each pid namespace has its own value. Its next process gets the id after that. */
+export const lastPidSetting = '/proc/sys/kernel/ns_last_pid'
 
 const probeTimeoutMs = 5000
 
@@ -57,7 +62,11 @@ export function probeSandbox(
     limitations.push(
       `programs that ignore HTTP_PROXY cannot resolve names (${lowPortsFailure}); let bwrap write ${lowPortsSetting} in its own network`,
     )
-  const abilities = { canSizeTmpfs: offers('--size'), canOpenLowPorts: lowPortsFailure === null }
+  const abilities = {
+    canSizeTmpfs: offers('--size'),
+    canOpenLowPorts: lowPortsFailure === null,
+    canChoosePid: trial('--file', '0', lastPidSetting) === null,
+  }
   return { bubblewrap: { file, isolation, ...abilities, limitations }, problem: null }
 }
 

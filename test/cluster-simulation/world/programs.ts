@@ -60,5 +60,6 @@ export function programsOf(machine: Machine): Programs {
     confinement: () => Promise.resolve(() => undefined),
     ...memoryHomes(machine.disk.system, machine.dataDir),
     launcherHome: () => ({}),
+    linkCache() {},
   }
 }

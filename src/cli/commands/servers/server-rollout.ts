@@ -11,6 +11,7 @@ import {
   dependenciesPrefix,
   noFailoverPrefix,
   ownDirectoryPrefix,
+  keptFilesPrefix,
   unseenFilesPrefix,
 } from '../../../model/server/package.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
@@ -89,7 +90,8 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   for (const warning of final.warnings)
     if (
       warning.startsWith(unseenFilesPrefix) ||
-      (warning.startsWith(ownDirectoryPrefix) && !started.warnings?.includes(warning))
+      ([ownDirectoryPrefix, keptFilesPrefix].some((prefix) => warning.startsWith(prefix)) &&
+        !started.warnings?.includes(warning))
     )
       warn(terminal, warning)
   if (!isFailure) {

@@ -68,11 +68,13 @@ export class AffectedUsers {
     const hasOtherSecrets = seesOtherSecrets({ ...entry.policy, written: stored }, { ...server, written })
     // A lower `volume.bytesMax` replaces no process, but can take the code out of the volume at the next start.
     const keepsProcesses = affected.length === 0
-    const [host] = keepsProcesses
+    const hosts = keepsProcesses
       ? [...(replicas().get(entry.name)?.keys() ?? [])].filter((node) => reachable(node as NodeId))
       : affected.filter((node) => answers.get(node))
-    const update = { before: entry.policy, after: server, keepsProcesses, versions: registry.state.tables }
-    const lost = host === undefined ? [] : await lostFileWarnings(this.#parts.rpc, update, host as NodeId)
+    const { tables: versions, featureLevel } = registry.state
+    const update = { before: entry.policy, after: server, keepsProcesses, versions, featureLevel }
+    const ask = (host: string): Promise<string[]> => lostFileWarnings(this.#parts.rpc, update, host as NodeId)
+    const lost = new Set((await Promise.all(hosts.map(ask))).flat())
     return {
       plan: { ...plan, users },
       warnings: [

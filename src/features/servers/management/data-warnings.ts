@@ -71,15 +71,14 @@ export async function dataWarnings(
 function outsideVolume({ module, bytes, obstacle }: UnstoredCode, isOfUsers: boolean): string {
   const directory = `${ownDirectoryPrefix}${module === undefined ? '' : ` node_modules/${module}`}`
   const volume = isOfUsers ? "the users' volumes" : 'its volume'
-  const without = isOfUsers && module === undefined ? ', without the files that users have saved there so far' : ''
-  if (obstacle === 'restart') return `${directory} enters ${volume} at the next start${without}; restart the server`
+  if (obstacle === 'restart') return `${directory} enters ${volume} at the next start; restart the server`
   const tell = `tell it to keep its data in ${volumeReference}`
   const [why, cure] = {
     bytes: [
       `(${sizeText(bytes)}) is larger than a quarter of volume.bytesMax`,
       `raise volume.bytesMax to at least ${Math.ceil((4 * bytes) / 2 ** 20)}MiB, and restart the server`,
     ],
-    paths: ['has over 5,000 files and folders', tell],
+    paths: ['has too many files and folders', tell],
     link: ['has a symbolic link that leads out of it, or from node_modules into it', tell],
   }[obstacle]
   return `${directory} ${why}, so anything that it saves beside its code is not in ${volume}; if it saves there, ${cure}`

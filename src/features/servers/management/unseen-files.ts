@@ -5,7 +5,7 @@
  */
 import type { NodeId } from '../../../model/ids.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
-import { unseenFilesPrefix } from '../../../model/server/package.ts'
+import { keptFilesPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import { hasUserVolumes, unusedFilesText } from '../../../model/server/volume.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
@@ -19,18 +19,27 @@ const showTimeoutMs = 2000
 const forecastTimeoutMs = 5000
 
 const whyHidden =
-  'possible causes are own code of over half of volume.bytesMax or 40,000 entries, a link from node_modules into it, and an update under a release up to 0.10.0'
+  'possible causes are a link from node_modules into its own code, over 40,000 entries there, and an update under an earlier release'
+
+function keptWarning(server: ServerPolicy['name'], files: readonly string[], isOfUsers: boolean): string[] {
+  if (files.length === 0) return []
+  const user = isOfUsers ? ' --user USER' : ''
+  return [
+    `${keptFilesPrefix} (${files.join(', ')}); if they are data, leave them out of the code; to use a shipped file instead, unpack "quorate server volume export ${server} FILE${user}", delete the file, and run "tar -c . | quorate server volume import ${server}${user}"`,
+  ]
+}
 
 /** For `server show`. A node of an earlier release does not answer. */
 export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: NodeId): Promise<string[]> {
   if (!policy.package || !policy.volume) return []
   const server = policy.name
   const found = await rpc.request(node, readUnseenFiles, { server }, { timeoutMs: showTimeoutMs }).catch(asNull)
-  const { hidden = [], setAside = [], renamed = [], left = [] } = found ?? {}
+  const { hidden = [], setAside = [], renamed = [], left = [], kept = [] } = found ?? {}
   const returnable = setAside.filter((file) => !renamed.includes(file))
   const user = hasUserVolumes(policy) ? ' --user USER' : ''
   const byHand = `"quorate server volume export ${server} FILE${user}" saves them`
   return [
+    ...keptWarning(server, kept, hasUserVolumes(policy)),
     ...left.map(
       ({ directory, files }) =>
         `it no longer sees files that it saved outside its volume (${files.join(', ')}); they are on ${node} in ${directory}/code; copy what you need from there; to end this warning, delete them once no rollback needs them`,
@@ -49,22 +58,24 @@ export type Update = {
   readonly after: ConfiguredServer
   readonly keepsProcesses: boolean
   readonly versions: VersionTables
+  readonly featureLevel: number
 }
 
 /** For the plan of an update. `features/consequences` warns if the server loses its volume, or its path to it. */
 export async function lostFileWarnings(
   rpc: Rpc,
-  { before, after, keepsProcesses, versions }: Update,
+  { before, after, keepsProcesses, versions, featureLevel }: Update,
   node: NodeId,
 ): Promise<string[]> {
   const { name: server, package: code } = after
   if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
   if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
   const next = { hasPackage: Boolean(code), upload: code?.upload ?? null, installs: code?.install === true }
-  const query = { server, ...next, terms: termsOf(after) }
+  const query = { server, ...next, terms: termsOf(after, featureLevel) }
   const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
-  if (lost === null || lost.files.length === 0) return []
+  const kept = keptWarning(server, lost?.kept ?? [], hasUserVolumes(after))
+  if (lost === null || lost.files.length === 0) return kept
   const what = `files in its volume (${lost.files.join(', ')}), because it does not run from the directory that has them`
   const version = versionStartedWith(versions, server, lost.startedWith)
-  return [unusedFilesText(server, code ? `${what}; ${whyHidden}` : what, keepsProcesses, version)]
+  return [unusedFilesText(server, code ? `${what}; ${whyHidden}` : what, keepsProcesses, version), ...kept]
 }

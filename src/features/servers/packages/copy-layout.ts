@@ -5,12 +5,20 @@
  */
 import fs from 'node:fs'
 import path from 'node:path'
-import { madeAtOf, modulesRootOf, notesOf, unpackedOf } from './copies.ts'
+import { linkedIn, madeAtOf, modulesRootOf, notesOf, unpackedOf } from './copies.ts'
 import { livesInVolume, obstacleOf, partsOf, type Layout, type Part, type Terms } from './core/layout.ts'
 import { moduleFilesOf, scriptModuleOf } from './modules.ts'
 import { isDisposable, modulesIn, placeInVolume, type OwnFiles } from './own-files.ts'
 import { filesBelow, kindOf } from './safe-paths.ts'
-import { dataIn, readStamp, returnableIn, setAsideIn, writeStamp } from './stored-code.ts'
+import {
+  dataIn,
+  filesKeptOver,
+  fingerprintsOf,
+  readStamp,
+  returnableIn,
+  setAsideIn,
+  writeStamp,
+} from './stored-code.ts'
 import { namedFilesMax, type UnstoredCode } from './views.ts'
 
 /** `script` is the module that holds the command's script. */
@@ -110,6 +118,30 @@ export function returnableFiles(volume: string): string[] {
   return partsIn(volume).flatMap((part) =>
     returnableIn(placeInVolume(fs.realpathSync(volume), part)).map((file) => `${placeInVolume('', part)}/${file}`),
   )
+}
+
+/** The server's files that stay in place of other ones that the running version ships. */
+export function keptFiles(volume: string, layout: Layout): string[] {
+  return partsIn(volume)
+    .filter((part) => partsOf(layout).includes(part))
+    .flatMap((part) => {
+      const main = placeInVolume(fs.realpathSync(volume), part)
+      const kept = readStamp(path.dirname(main))?.kept ?? []
+      return kept.map((file) => `${placeInVolume('', part)}/${file}`)
+    })
+    .slice(0, namedFilesMax)
+}
+
+/** Those that would stay so in any of the volumes, with the version that is unpacked in `copy`. */
+export async function filesKeptBy(copy: string, layout: Layout, volumes: readonly string[]): Promise<string[]> {
+  const found = new Set<string>()
+  for (const { directory, paths, module } of linkedIn({ ...layout, own: notesOf(copy).own })) {
+    const code = await fingerprintsOf({ from: path.join(copy, 'code', directory), paths })
+    for (const volume of volumes.filter((each) => partsIn(each).includes(module)))
+      for (const file of await filesKeptOver(code, placeInVolume(fs.realpathSync(volume), module)))
+        found.add(`${placeInVolume('', module)}/${file}`)
+  }
+  return [...found].slice(0, namedFilesMax)
 }
 
 /** What the server has written in a `node_modules` of its own making. That name is never stored, and each start clears it. */

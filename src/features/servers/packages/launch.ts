@@ -111,7 +111,7 @@ export function differsOnlyInLimit(copies: Copies, copy: Copy, server: Configure
 export async function prepareLaunch(
   given: ConfiguredServer,
   runnable: Runnable,
-  { copies, volumeOf, onCopied, sandboxHost, log }: LaunchPorts,
+  { copies, volumeOf, onCopied, sandboxHost, state, log }: LaunchPorts,
 ): Promise<PreparedLaunch> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
@@ -122,7 +122,7 @@ export async function prepareLaunch(
   const directoryOf = (account: Account): string => copies.at({ server, packageId, launch, account })
   const hasVolume = (account: Account): boolean => Boolean(volume) && isOfUsers === (account !== undefined)
   const layoutFor = (copy: string, account: Account, held: readonly Part[]): CopyLayout =>
-    hasVolume(account) ? layoutOf(copy, termsOf(given), held) : { isInVolume: false, modules: [] }
+    hasVolume(account) ? layoutOf(copy, termsOf(given, state.featureLevel), held) : { isInVolume: false, modules: [] }
   const finishAs =
     (copy: string, account: Account, held: readonly Part[]) =>
     (staged: string): void => {
@@ -203,12 +203,12 @@ export async function prepareLaunch(
     for (const own of linkedIn(notes)) {
       const { module } = own
       const unstored = (): Copy[] => copies.unstored(given, module).filter((each) => each.account === account)
-      // `volumes/per-user/earlier-files.ts` seeds a user's new volume, perhaps on another node. Only a module may
-      // enter it with files later.
-      const isDue = isNewIn(place, module) && (!isOfUsers || (module !== undefined && !hasEarlierFiles(place, module)))
+      const isDue = isNewIn(place, module) && !(isOfUsers && hasEarlierFiles(place, module))
       const sources = isDue ? unstored() : []
-      // After a rollback, the version's own files come before those of the version that ran last.
-      const earlier = sources.find((each) => differsOnlyInLimit(copies, each, given, runnable)) ?? sources[0]
+      // After a rollback, the version's own files come before those of the version that ran last. Those of a user's
+      // root are not taken from other versions, because `volumes/per-user/earlier-files.ts` has seeded the volume.
+      const ofVersion = sources.find((each) => differsOnlyInLimit(copies, each, given, runnable))
+      const earlier = ofVersion ?? (isOfUsers && module === undefined ? undefined : sources[0])
       if (earlier !== undefined) await copies.setAside(earlier.directory, place, module)
       if (module === undefined)
         await listCopiesOutside(place, () =>
@@ -290,6 +290,7 @@ export type LaunchPorts = {
   readonly volumeOf: (server: ConfiguredServer, owner: string | undefined) => string
   readonly onCopied: () => void
   readonly sandboxHost: { support(): SandboxSupport }
+  readonly state: { readonly featureLevel: number }
   readonly log: ChildOptions['log']
 }
 

@@ -22,7 +22,7 @@ import { isBase, type Archive, type Copy } from './copies.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import type { ProcessPorts } from './install/workspace.ts'
 import { installerProgramOf } from './install/installer.ts'
-import { termsOf, type Part } from './core/layout.ts'
+import { termsOf, type Part, type Terms } from './core/layout.ts'
 import { differsOnlyInLimit, launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
@@ -32,7 +32,6 @@ import {
   filesOfUsers,
   namedFilesMax,
   type KeepingLimits,
-  type LeftCopy,
   type LostFiles,
   type UnseenFiles,
   type UnstoredCode,
@@ -184,26 +183,30 @@ export class LocalMachine implements Machine, PackageProvider {
 
   async unseenFiles(name: ServerName): Promise<UnseenFiles> {
     const { server, copies } = this.#serving(name)
-    const [hidden, setAside, renamed] = [new Set<string>(), new Set<string>(), new Set<string>()]
-    const left: LeftCopy[] = []
+    const found: UnseenFiles[] = []
     if (!server?.volume) return { hidden: [], setAside: [] }
     for (const { directory: copy, account } of copies) {
-      const volume = this.#ports.volumeOf(server, account)
-      const found = await this.#ports.disk.unseenFiles({ copy, volume })
-      for (const file of found.hidden) hidden.add(account === undefined ? file : filesOfUsers)
-      for (const file of found.setAside) setAside.add(account === undefined ? file : filesOfUsers)
-      for (const file of found.renamed ?? []) renamed.add(account === undefined ? file : filesOfUsers)
+      const files = await this.#ports.disk.unseenFiles({ copy, volume: this.#ports.volumeOf(server, account) })
       // volumes/per-user/left-files.ts reports the copies of users.
-      if (account === undefined) left.push(...(await this.#ports.disk.leftCopies(this.#copies, copy)))
+      found.push({ ...files, left: account === undefined ? await this.#ports.disk.leftCopies(this.#copies, copy) : [] })
     }
-    return { hidden: [...hidden], setAside: [...setAside], renamed: [...renamed], left }
+    const named = (kind: Exclude<keyof UnseenFiles, 'left'>): string[] => {
+      const files = found.flatMap((each) => each[kind] ?? [])
+      return hasUserVolumes(server) && files.length > 0 ? [filesOfUsers] : files
+    }
+    const left = found.flatMap((each) => each.left ?? [])
+    return {
+      hidden: named('hidden'),
+      setAside: named('setAside'),
+      renamed: named('renamed'),
+      kept: named('kept'),
+      left,
+    }
   }
 
   async filesLostBy({ server: name, hasPackage, upload, installs, terms }: UpdateQuery): Promise<LostFiles | null> {
-    const {
-      server,
-      copies: [used],
-    } = this.#serving(name)
+    const { server, copies } = this.#serving(name)
+    const [used] = copies
     if (!server?.volume || used === undefined) return null
     // The next version's node_modules is not installed yet, so the present one stands for it.
     const present = installs ? await this.#runnableOf(server) : null
@@ -211,8 +214,10 @@ export class LocalMachine implements Machine, PackageProvider {
     const archive = upload === null ? undefined : { ...this.#uploadArchive(upload), dependencies }
     const volume = hasUserVolumes(server) ? null : this.#ports.volumeOf(server, undefined)
     const code = archive ?? (hasPackage ? 'installed' : null)
-    const files = await this.#ports.disk.filesLostBy(this.#copies, { copy: used.directory, volume }, { code, terms })
-    return { files, startedWith: server.volume.bytesMax }
+    const volumes = copies.map(({ account }) => this.#ports.volumeOf(server, account))
+    const running = { copy: used.directory, volume, volumes }
+    const lost = await this.#ports.disk.filesLostBy(this.#copies, running, { code, terms })
+    return { ...lost, startedWith: server.volume.bytesMax }
   }
 
   /** The current definition, and some of the copies in which its calls run. */
@@ -253,7 +258,11 @@ export class LocalMachine implements Machine, PackageProvider {
     const { registry, disk } = this.#ports
     const resolved = registry.entries.get(server)?.resolve()
     if (resolved === undefined || !('server' in resolved)) return [undefined]
-    return disk.partsToSeed(directory, termsOf(resolved.server))
+    return disk.partsToSeed(directory, this.#termsOf(resolved.server))
+  }
+
+  #termsOf(server: ConfiguredServer): Terms {
+    return termsOf(server, this.#ports.state.featureLevel)
   }
 
   /** An own directory of the current definition's package that should live in the volume, but cannot. */
@@ -266,11 +275,11 @@ export class LocalMachine implements Machine, PackageProvider {
     const launched = this.#copies.all().filter((each) => each.server === name && each.launch === launch)
     const copy = launched.find(({ account }) => account === undefined) ?? launched[0]
     const { disk } = this.#ports
-    const terms = termsOf(server)
+    const terms = this.#termsOf(server)
     const outside = copy && disk.unstoredCode(copy.directory, terms)
     if (!copy || !outside) return null
     // The limit may have changed since the start.
-    const { bytesMax } = current?.spec.server.volume ?? server.volume
+    const { bytesMax } = this.#termsOf({ ...server, volume: current?.spec.server.volume ?? server.volume })
     return disk.unstoredCode(copy.directory, { ...terms, bytesMax }) ?? { ...outside, obstacle: 'restart' }
   }
 
@@ -281,10 +290,10 @@ export class LocalMachine implements Machine, PackageProvider {
     const isOfUsers = hasUserVolumes(server)
     const used = { copy: copy.directory, volume: volumeOf(server, copy.account) }
     const mayEnter = isOfUsers === (copy.account !== undefined) && !refersToVolume(server.link)
-    const terms = termsOf(server)
+    const terms = this.#termsOf(server)
     return {
       startedWith: server.volume.bytesMax,
-      storedFrom: mayEnter ? await disk.limitThatStores(this.#copies, used, terms, isOfUsers) : null,
+      storedFrom: mayEnter ? await disk.limitThatStores(this.#copies, used, terms) : null,
     }
   }
 

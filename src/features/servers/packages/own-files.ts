@@ -10,11 +10,12 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { packageDirectory } from '../volumes/core/exclusions.ts'
+import { importedName } from '../volumes/core/placeholders.ts'
 import type { Part } from './core/layout.ts'
 import type { PackageTree } from './core/tree.ts'
 import { environmentFolder } from './environment.ts'
 import { copyFile, entriesOf, filesBelow, isReal, kindOf, makeParents } from './safe-paths.ts'
-import { adoptFiles, readStamp, replaceCode, type Conflict } from './stored-code.ts'
+import { adoptFiles, fillPlaceholders, readStamp, replaceCode, type Conflict } from './stored-code.ts'
 
 export type OwnFiles = {
   /** In the package. Empty for the root of an upload. */
@@ -162,8 +163,12 @@ export async function putInVolume(
   const main = placeInVolume(fs.realpathSync(volume), own.module)
   const home = path.dirname(main)
   await makeParents(fs.realpathSync(volume), `${placeInVolume('', own.module)}/`)
-  const isCurrent = readStamp(home)?.digest === digest && !isRepair
-  const conflicts = isCurrent ? [] : await replaceCode({ from: source, paths: own.paths, digest }, main)
+  const code = { from: source, paths: own.paths }
+  const isIncomplete = isRepair || kindOf(`${home}/${importedName}`) !== null
+  const isCurrent = readStamp(home)?.digest === digest && !isIncomplete
+  const conflicts = isCurrent ? [] : await replaceCode(code, digest, main, isIncomplete)
+  if (isCurrent) await fillPlaceholders(code, main)
+  else await removeNoFollow(Buffer.from(`${home}/${importedName}`))
   for (const [link, target] of [
     [`${home}/node_modules`, siblings],
     [`${main}/node_modules`, `${kept}/node_modules`],

@@ -37,7 +37,7 @@ export async function copyFile(from: string, root: string, file: string): Promis
   const staged = path.join(root, '../file.new')
   await removeNoFollow(Buffer.from(staged))
   if (fs.lstatSync(from).isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from), staged)
-  else await fs.promises.copyFile(from, staged, fs.constants.COPYFILE_EXCL)
+  else await fs.promises.copyFile(from, staged, fs.constants.COPYFILE_EXCL | fs.constants.COPYFILE_FICLONE)
   fs.renameSync(staged, path.join(root, file))
 }
 

@@ -3,9 +3,9 @@
  * the code there with another version's, and keeps the data.
  *
  * `code.json`, the stamp, lists what came with the package, with hashes. Another version replaces that, and never
- * destroys what the server has written: a file that the server has created stays, and so does one that only the server
- * has changed. If both have changed a file, the server's is set aside under another name. It returns to its place with
- * any version that ships what the server had started from. So a rollback undoes an update, and so does a failure.
+ * destroys what the server has written: a file that the server has created, changed or deleted stays so. Only where one
+ * has a file and the other a directory is the server's set aside under another name, as releases up to 0.12.0 did with
+ * any file that both had changed. It returns to its place with a version that ships what the server had started from.
  *
  * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs
  * while the code is replaced.
@@ -15,17 +15,20 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { noFollowReadFlags, removeNoFollow } from '../../../std/os/no-follow.ts'
+import { isPlaceholder, stampBytesMax, stampName } from '../volumes/core/placeholders.ts'
 import { copyFile, filesBelow, isReal, kindOf, makeDirectory, makeParents } from './safe-paths.ts'
 
 /**
  * `shipped` has the fingerprint of each path. It has several, and `digest` is null, while the code is being replaced.
  * `outside` is explained in copy-layout.ts. Releases up to 0.10.0 write neither that nor `setAside`.
+ * `kept` has the files of the server that stay in place of other ones that this version ships.
  */
 export type Stamp = {
   readonly digest: string | null
   readonly shipped: ReadonlyMap<string, readonly string[]>
   readonly setAside?: readonly SetAside[] | undefined
   readonly outside?: readonly string[] | undefined
+  readonly kept?: readonly string[] | undefined
 }
 
 /** `over` has the fingerprints of what was shipped at that place when the server wrote it. Empty if nothing was. */
@@ -34,16 +37,45 @@ type SetAside = { readonly file: string; readonly savedAs: string; readonly over
 /** A file of the new version at whose place the server has written its own. Without `savedAs`, the server's stays. */
 export type Conflict = { readonly file: string; readonly savedAs?: string }
 
-export type Code = { readonly from: string; readonly paths: readonly string[]; readonly digest: string }
+export type Code = { readonly from: string; readonly paths: readonly string[] }
 
-/** May be interrupted at any point, and repeated with any version. */
-export async function replaceCode({ from, paths, digest }: Code, main: string): Promise<Conflict[]> {
-  const wanted = new Map<string, readonly string[]>()
-  for (const entry of paths) wanted.set(entry, [(await fingerprintOf(path.join(from, entry))) ?? ''])
+/** May be interrupted at any point, and repeated with any version. `isRepair` brings back files that were deleted. */
+export async function replaceCode(code: Code, digest: string, main: string, isRepair: boolean): Promise<Conflict[]> {
+  const wanted = await fingerprintsOf(code)
   const replacement = new Replacement(main)
   await replacement.bringBack(wanted)
-  await replacement.install(from, wanted, digest)
+  await replacement.install(code.from, wanted, digest, isRepair)
   return replacement.conflicts
+}
+
+/** Puts the code in place of what a checkpoint holds for it (volumes/core/placeholders.ts). */
+export async function fillPlaceholders({ from, paths }: Code, main: string): Promise<void> {
+  for (const file of paths) {
+    if (file.endsWith('/') || !isInside(main, file)) continue
+    const stats = fs.lstatSync(path.join(main, file), { throwIfNoEntry: false })
+    if (!stats?.isFile() || !isPlaceholder(stats.size, stats.mtimeMs)) continue
+    await copyFile(path.join(from, file), main, file)
+    // A change of mode would follow a link.
+    if (fs.lstatSync(path.join(main, file)).isFile()) fs.chmodSync(path.join(main, file), stats.mode & 0o777)
+  }
+}
+
+export async function fingerprintsOf({ from, paths }: Code): Promise<Stamp['shipped']> {
+  const wanted = new Map<string, readonly string[]>()
+  for (const entry of paths) wanted.set(entry, [(await fingerprintOf(path.join(from, entry))) ?? ''])
+  return wanted
+}
+
+/** The files of the server that would stay in place of other ones that this version ships. */
+export async function filesKeptOver(code: Stamp['shipped'], main: string): Promise<string[]> {
+  const { shipped } = readStamp(path.dirname(main)) ?? {}
+  const kept: string[] = []
+  for (const [file, [wanted = '']] of code) {
+    const earlier = shipped?.get(file) ?? []
+    if (file.endsWith('/') || earlier.includes(wanted) || !isInside(main, file)) continue
+    if (isWritten(await fingerprintOf(path.join(main, file)), [...earlier, wanted])) kept.push(file)
+  }
+  return kept
 }
 
 /** Moves files that the server has written elsewhere, under a version that is not known here, into the directory. */
@@ -51,8 +83,14 @@ export function adoptFiles(from: string, files: readonly string[], main: string)
   return new Replacement(main).adopt(from, files)
 }
 
-/** In place of a fingerprint: the server may have written this file over that of any version. */
-const anyVersion = 'any'
+/** In place of a fingerprint. */
+const placeholder = 'placeholder'
+
+const isCode = (found: string | null, shipped: readonly string[]): boolean =>
+  found === placeholder || shipped.includes(found ?? '')
+
+const isWritten = (found: string | null, shipped: readonly string[]): boolean =>
+  found?.startsWith('file ') === true && !isCode(found, shipped)
 
 const asideNameOf = (file: string): string => `${file}.replaced-${randomBytes(4).toString('hex')}`
 
@@ -106,24 +144,32 @@ class Replacement {
    * Copies in the files of `code`, and removes the earlier version's. The stamp is saved before and after, so that
    * after an interruption the files of both versions are still recognized as code.
    */
-  async install(from: string, code: Stamp['shipped'], digest: string): Promise<void> {
+  async install(from: string, code: Stamp['shipped'], digest: string, isRepair: boolean): Promise<void> {
     const next = new Map(code)
     const due: string[] = []
+    const kept: string[] = []
+    // After an interruption, a file may be missing because it was not copied yet.
+    const keepsDeletions = !isRepair && typeof this.#stamp?.digest === 'string'
     for (const [entry, [wanted = '']] of code) {
       const file = entry.replace(/\/$/, '')
       const found = await this.#present(file)
       const earlier = this.#before.get(file) ?? []
       // Without a stamp, only a difference shows that the server has written a file.
-      const isWritten = found?.startsWith('file ') === true && !(this.#stamp ? earlier : [wanted]).includes(found)
-      const mayStay = earlier.includes(wanted) || (earlier.includes(anyVersion) && entry === file)
-      if (isWritten && this.#stamp !== null && earlier.length === 0 && entry === file) {
-        next.delete(entry)
-        if (found !== wanted) this.conflicts.push({ file })
-      } else if (isWritten ? !mayStay : found !== wanted) {
-        if (isWritten) await this.#putAside(file)
+      if (!isWritten(found, this.#stamp ? earlier : [wanted])) {
+        const isDeleted = found === null && keepsDeletions && entry === file && earlier.length > 0
+        if (found !== wanted && !isDeleted) due.push(entry)
+      } else if (entry !== file) {
+        await this.#putAside(file)
         due.push(entry)
+      } else if (!earlier.includes(wanted)) {
+        // From now on the file is the server's alone, even if a version happens to ship the same content.
+        next.delete(entry)
+        this.#before.delete(entry)
+        this.#shipped.delete(entry)
+        if (found !== wanted) kept.push(file)
       }
     }
+    this.conflicts.push(...kept.map((file) => ({ file })))
     for (const [entry, wanted] of next)
       this.#shipped.set(entry, [...new Set([...(this.#before.get(entry) ?? []), ...wanted])])
     await this.#save()
@@ -134,13 +180,11 @@ class Replacement {
         if (kindOf(this.#at(entry)) === 'directory') await this.#putAside(entry)
         await copyFile(path.join(from, entry), this.#main, entry)
       }
-    await this.#save(digest, next)
+    await this.#save(digest, next, kept)
   }
 
   async adopt(from: string, files: readonly string[]): Promise<void> {
     const moves = files.map((file) => {
-      const shipped = this.#shipped.get(file)
-      if (shipped !== undefined) this.#shipped.set(file, [...shipped, anyVersion])
       if (!isReal(this.#at(file))) return { file, savedAs: file }
       const record = { file, savedAs: asideNameOf(file), over: [] }
       this.#setAside.push(record)
@@ -165,16 +209,16 @@ class Replacement {
   /** A file stays if the server has changed it, and a directory if the server has put something in it. */
   async #removeCode(entries: readonly string[]): Promise<void> {
     for (const entry of entries.toSorted().toReversed()) {
-      if (!this.#before.get(entry)?.includes((await this.#present(entry)) ?? '')) continue
+      if (!isCode(await this.#present(entry), this.#before.get(entry) ?? [])) continue
       const place = this.#at(entry)
       if (kindOf(place) !== 'directory') fs.rmSync(place)
       else if (fs.readdirSync(place).length === 0) fs.rmdirSync(place)
     }
   }
 
-  #save(digest: string | null = null, shipped = this.#shipped): Promise<void> {
+  #save(digest: string | null = null, shipped = this.#shipped, kept = this.#stamp?.kept): Promise<void> {
     const outside = this.#stamp === null ? [] : this.#stamp.outside
-    return writeStamp(path.dirname(this.#main), { digest, shipped, setAside: this.#setAside, outside })
+    return writeStamp(path.dirname(this.#main), { digest, shipped, setAside: this.#setAside, outside, kept })
   }
 
   async #present(file: string): Promise<string | null> {
@@ -198,7 +242,7 @@ function isInside(main: string, file: string): boolean {
 
 async function isAsShipped(main: string, file: string, shipped: Stamp['shipped']): Promise<boolean> {
   const known = shipped.get(file)
-  return known !== undefined && known.includes((await fingerprintOf(path.join(main, file))) ?? '')
+  return known !== undefined && isCode(await fingerprintOf(path.join(main, file)), known)
 }
 
 /** The files that the server has created or changed there, up to `countMax`. */
@@ -234,6 +278,7 @@ async function fingerprintOf(place: string): Promise<string | null> {
   if (stats === undefined) return null
   if (stats.isSymbolicLink()) return `link ${fs.readlinkSync(place)}`
   if (!stats.isFile()) return stats.isDirectory() ? 'directory' : 'other'
+  if (isPlaceholder(stats.size, stats.mtimeMs)) return placeholder
   const hash = createHash('sha256')
   const descriptor = fs.openSync(place, noFollowReadFlags)
   try {
@@ -249,11 +294,9 @@ async function fingerprintOf(place: string): Promise<string | null> {
 export async function writeStamp(home: string, stamp: Stamp): Promise<void> {
   await removeNoFollow(Buffer.from(`${home}/code.new`))
   fs.writeFileSync(`${home}/code.new`, JSON.stringify({ ...stamp, shipped: [...stamp.shipped] }), { flag: 'wx' })
-  if (kindOf(`${home}/code.json`) === 'directory') await removeNoFollow(Buffer.from(`${home}/code.json`))
-  fs.renameSync(`${home}/code.new`, `${home}/code.json`)
+  if (kindOf(`${home}/${stampName}`) === 'directory') await removeNoFollow(Buffer.from(`${home}/${stampName}`))
+  fs.renameSync(`${home}/code.new`, `${home}/${stampName}`)
 }
-
-const stampBytesMax = 2 ** 25
 
 const isPath = (file: unknown): boolean => typeof file === 'string' && !file.includes('\0')
 
@@ -262,10 +305,10 @@ export function readStamp(home: string): Stamp | null {
   let descriptor: number | undefined
   try {
     if (!isReal(home)) return null
-    descriptor = fs.openSync(`${home}/code.json`, noFollowReadFlags)
+    descriptor = fs.openSync(`${home}/${stampName}`, noFollowReadFlags)
     if (fs.fstatSync(descriptor).size > stampBytesMax) return null
     const text = fs.readFileSync(descriptor, 'utf8')
-    const { digest, shipped, setAside, outside } = JSON.parse(text) as Omit<Stamp, 'shipped'> & {
+    const { digest, shipped, setAside, outside, kept } = JSON.parse(text) as Omit<Stamp, 'shipped'> & {
       shipped: [string, string[]][]
     }
     return {
@@ -273,6 +316,7 @@ export function readStamp(home: string): Stamp | null {
       shipped: new Map(shipped.filter(([file, all]) => isPath(file) && Array.isArray(all))),
       setAside: setAside?.filter(({ file, savedAs, over }) => isPath(file) && isPath(savedAs) && Array.isArray(over)),
       outside: outside?.filter(isPath),
+      kept: kept?.filter(isPath),
     }
   } catch {
     return null

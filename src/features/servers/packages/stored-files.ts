@@ -3,11 +3,20 @@
  * the server's node. management/unseen-files.ts turns the result into warnings.
  */
 import { notesOf, type Archive, type Copies } from './copies.ts'
-import { hiddenFiles, layoutOf, ownDirectoriesOf, partsIn, returnableFiles, setAsideFiles } from './copy-layout.ts'
+import {
+  filesKeptBy,
+  hiddenFiles,
+  keptFiles,
+  layoutOf,
+  ownDirectoriesOf,
+  partsIn,
+  returnableFiles,
+  setAsideFiles,
+} from './copy-layout.ts'
 import { obstacleOf, ownLimits, partsOf, type Layout, type Terms } from './core/layout.ts'
 import { isNewIn, type OwnFiles } from './own-files.ts'
 import { kindOf } from './safe-paths.ts'
-import { filesOfUsers, namedFilesMax, type LeftCopy, type UnseenFiles } from './views.ts'
+import { filesOfUsers, namedFilesMax, type LeftCopy, type LostFiles, type UnseenFiles } from './views.ts'
 
 /** A copy or a layer in which processes run, and their volume. */
 export type Used = { readonly copy: string; readonly volume: string }
@@ -15,7 +24,8 @@ export type Used = { readonly copy: string; readonly volume: string }
 export async function unseenFiles({ copy, volume }: Used): Promise<UnseenFiles> {
   const [setAside, returnable] = [await setAsideFiles(volume), returnableFiles(volume)]
   const renamed = setAside.filter((file) => !returnable.includes(file))
-  return { hidden: await hiddenFiles(volume, notesOf(copy)), setAside, ...(renamed.length > 0 && { renamed }) }
+  const [hidden, kept] = [await hiddenFiles(volume, notesOf(copy)), keptFiles(volume, notesOf(copy))]
+  return { hidden, setAside, ...(renamed.length > 0 && { renamed }), ...(kept.length > 0 && { kept }) }
 }
 
 const leftCopiesMax = 3
@@ -50,13 +60,12 @@ function siblingsOf(copies: Pick<Copies, 'all'>, copy: string): string[] {
 /**
  * The smallest `volume.bytesMax` with which the next start takes all files that were written in the copy into the
  * volume. Null if some may stay behind with any limit. As `fillVolume` in launch.ts says, those are the files outside own
- * directories, those of a directory that was in the volume before, and those of the root if the volume is a user's.
+ * directories, and those of a directory that was in the volume before.
  */
 export async function limitThatStores(
   copies: Pick<Copies, 'all' | 'strayFiles' | 'writtenFiles'>,
   { copy, volume }: Used,
   terms: Terms,
-  isOfUser: boolean,
 ): Promise<number | null> {
   const { root: own, module } = ownDirectoriesOf(copy, terms)
   const inRoot = new Set(copies.writtenFiles(copy, Infinity))
@@ -65,7 +74,7 @@ export async function limitThatStores(
   const ownerOf = (file: string): OwnFiles | null => (inRoot.has(file) ? own : isInModule(file) ? module : null)
   let bytes = 0
   for (const owner of new Set((await copies.strayFiles(copy, Infinity)).map(ownerOf))) {
-    if (owner === null || obstacleOf(owner, Infinity, false) !== null || (owner === own && isOfUser)) return null
+    if (owner === null || obstacleOf(owner, terms.bytesMax && Infinity, false) !== null) return null
     // A volume is on this node only while it is in use. Otherwise, the server's other copies show what it has held.
     const wasThere =
       kindOf(volume) === null
@@ -74,21 +83,24 @@ export async function limitThatStores(
     if (wasThere) return null
     bytes = Math.max(bytes, owner.bytes)
   }
-  return bytes / ownLimits.toEnter.share
+  return terms.bytesMax === null ? 0 : bytes / ownLimits.toEnter.share
 }
 
 /** `code` is the next version's upload, or `installed` for a package that is not installed yet. */
 export type NextVersion = { readonly code: Archive | 'installed' | null; readonly terms: Terms }
 
+/** `volume` is null if users have their own. `volumes` has those that are in use on this node. */
+type Running = { readonly copy: string; readonly volume: string | null; readonly volumes: readonly string[] }
+
 /**
- * The files that the server sees now, and that the next version would not find. The volume is null if users have
- * their own. Those are on this node only while they are in use, so any of them may have files.
+ * The `files` that the server sees now, and that the next version would not find. Users' volumes are on this node only
+ * while they are in use, so any of them may have such files.
  */
 export async function filesLostBy(
   copies: Pick<Copies, 'scratch' | 'ensure' | 'remove'>,
-  { copy, volume }: { readonly copy: string; readonly volume: string | null },
+  { copy, volume, volumes }: Running,
   { code, terms }: NextVersion,
-): Promise<string[]> {
+): Promise<Pick<LostFiles, 'files' | 'kept'>> {
   const notes = notesOf(copy)
   const held = volume === null ? partsOf(notes) : partsIn(volume)
   const unseen = volume === null ? [] : await hiddenFiles(volume, notes)
@@ -97,16 +109,19 @@ export async function filesLostBy(
     return held.every((part) => partsOf(next).includes(part)) ? [] : [filesOfUsers]
   }
   const atRisk = await lostWith({})
-  if (code === null || atRisk.length === 0) return atRisk
+  if (code === null || atRisk.length === 0) return { files: atRisk }
   const wasInstalled = notes.own?.directory !== ''
   // The size of a package that is not installed yet is unknown, so the present one stands for it.
-  if (code === 'installed') return lostWith(wasInstalled ? layoutOf(copy, terms, held) : { isInVolume: true })
+  if (code === 'installed')
+    return { files: await lostWith(wasInstalled ? layoutOf(copy, terms, held) : { isInVolume: true }) }
   const staged = copies.scratch()
   try {
     await copies.ensure(staged, code)
     const next = layoutOf(staged, terms, held)
     // A published server that becomes a module of an upload no longer runs in the root, where its data is.
-    return await lostWith(wasInstalled && next.script !== undefined ? { ...next, isInVolume: false } : next)
+    const layout = wasInstalled && next.script !== undefined ? { ...next, isInVolume: false } : next
+    const kept = await filesKeptBy(staged, layout, volumes)
+    return { files: await lostWith(layout), kept: volume === null && kept.length > 0 ? [filesOfUsers] : kept }
   } finally {
     void copies.remove(staged)
   }

@@ -33,12 +33,14 @@ export const filesOfUsers = 'files of its principals'
  * Files of a server in its volume that it does not see, as paths in the volume. `hidden`: its code no longer lives
  * around them. `setAside`: a version has brought another file of that name. `renamed`: those of `setAside` that no
  * rollback brings back. `left` has the files that are not in the volume, but in earlier copies on the node.
+ * `kept` has files that it does see, in place of other ones that its version ships.
  */
 export type UnseenFiles = {
   readonly hidden: readonly string[]
   readonly setAside: readonly string[]
   readonly renamed?: readonly string[]
   readonly left?: readonly LeftCopy[]
+  readonly kept?: readonly string[]
 }
 
 /** `files` are below `code` in the copy's directory. */
@@ -56,8 +58,12 @@ export type UpdateQuery = {
   readonly terms: Terms
 }
 
-/** `startedWith` is the `volume.bytesMax` with which the server's process has started. */
-export type LostFiles = { readonly files: readonly string[]; readonly startedWith: number }
+/** `startedWith` is the `volume.bytesMax` with which the server's process has started. `kept` is as in `UnseenFiles`. */
+export type LostFiles = {
+  readonly files: readonly string[]
+  readonly kept?: readonly string[]
+  readonly startedWith: number
+}
 
 /** The files in the volume that the server sees now, and that its next version would not find. */
 export const readFilesLostBy: RpcMethod<UpdateQuery, LostFiles | null> = { name: 'packages.files-lost-by' }

@@ -13,6 +13,7 @@ import {
   quotedPath,
 } from './core/image.ts'
 import type { Entry, FileEntry } from './core/image.ts'
+import { markedAsImported } from './core/placeholders.ts'
 import { chunkHash, type Chunk, type LayerSource } from './layers.ts'
 import {
   blockBytes,
@@ -83,7 +84,7 @@ export async function* fromArchive(archive: AsyncIterable<Uint8Array>, bytesMax:
     }
   }
   yield* cut()
-  return [...tree.entries]
+  return markedAsImported(tree.entries)
 }
 
 /** Space for the headers and padding of the most entries that a volume can have. */

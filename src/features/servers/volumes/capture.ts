@@ -11,27 +11,23 @@ import { pause } from '../../../std/pause.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { sizeText } from '../../../std/text/bytes.ts'
 import type { ChunkHashes } from './chunk-hashes.ts'
-import { chunkBytes, dataBytesOf, limits, overflowOf, quotedPath } from './core/image.ts'
+import { chunkBytes, dataBytesOf, limits, overflowOf, quotedPath, refusalOf, VolumeFull } from './core/image.ts'
 import type { Entry, Image, Usage } from './core/image.ts'
-import { isFile, type Found } from './directory.ts'
+import { placeholderOf } from './core/placeholders.ts'
+import { isFile, type Found, type FoundFile } from './directory.ts'
 import type { Chunk, LayerSource } from './layers.ts'
 import type { Processes } from './server-processes.ts'
+import type { ShippedFiles } from './shipped-files.ts'
 import { changedBetween, type Differences, type Directory, type Known, type Survey } from './survey.ts'
 
-export class VolumeFull extends OperatingError {
-  readonly usage: Usage
-
-  constructor(reason: string, usage: Usage) {
-    super('too-large', `the volume is full: ${reason}`)
-    this.usage = usage
-  }
-}
-
 type CaptureOptions = {
+  readonly name: string
   readonly directory: Directory
   readonly survey: Survey
   readonly image: Image
   readonly hashes: ChunkHashes
+  /** Null while a node of the cluster may not know placeholders. */
+  readonly shipped: ShippedFiles | null
   /** Null if no process is running. */
   readonly processes: Processes | null
   readonly bytesMax: number
@@ -87,7 +83,6 @@ export class Capture {
     for (let attempt = 1; ; attempt += 1) {
       await processes?.freeze()
       const differences = await survey.differences()
-      this.#checkedUsage(differences)
       const unread = (): Found[] =>
         [...differences.values()].filter(
           (found): found is Found => found !== null && this.#read.get(found.path)?.found.stamp !== found.stamp,
@@ -95,7 +90,9 @@ export class Capture {
       const stale = unread()
       const files = stale.filter(isFile)
       const tick = files.length > 0 ? await directory.settle(files, processes?.mappedInodes()) : 0n
-      for (const found of stale) yield* this.#readEntry(found, tick)
+      for (const file of files) await this.#recordIfShipped(file, tick)
+      this.#checkedUsage(this.#withReadSizes(differences))
+      for (const found of unread()) yield* this.#readEntry(found, tick)
       const next = await survey.differences()
       const wasMoving = moving
       moving = changedBetween(differences, next)
@@ -113,12 +110,25 @@ export class Capture {
     }
   }
 
+  async #recordIfShipped(found: FoundFile, tick: bigint): Promise<void> {
+    if (!(await this.#options.shipped?.has(found))) return
+    const entry = placeholderOf(found.mode)
+    this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick), dataBytes: 0 })
+  }
+
+  #withReadSizes(differences: Differences): Differences<Pick<Known, 'dataBytes'>> {
+    return new Map(
+      differences.entries().map(([path, found]) => {
+        const read = this.#read.get(path)
+        return [path, read !== undefined && read.found.stamp === found?.stamp ? read : found]
+      }),
+    )
+  }
+
   #checkedUsage(changes: Differences<Pick<Known, 'dataBytes'>>): Usage {
-    const { survey, bytesMax, storedBytes, refuseGrowth } = this.#options
+    const { name, survey, bytesMax, storedBytes, refuseGrowth } = this.#options
     const usage = survey.usageWith(changes)
-    const overflow = overflowOf(usage, bytesMax)
-    if (overflow !== null && overflowOf(usage, storedBytes) !== null)
-      throw new VolumeFull(`${overflow}; delete files through the server, or raise volume.bytesMax`, usage)
+    if (overflowOf(usage, Math.max(bytesMax, storedBytes)) !== null) throw refusalOf(name, usage, bytesMax)
     const refusal = usage.bytes > storedBytes ? refuseGrowth?.(usage.bytes) : null
     if (refusal) throw new VolumeFull(refusal, usage)
     return usage

@@ -116,6 +116,28 @@ export class VolumeDirectory {
     return found
   }
 
+  /** How many entries a full scan would find. It inspects none of them, and so takes a small part of the time. */
+  async count(isExcluded: Exclusion): Promise<number> {
+    let count = 0
+    const pending = ['']
+    for (let at = pending.pop(); at !== undefined && count <= 2 * limits.entries; at = pending.pop()) {
+      if (performance.now() > this.#turnEndsAt) await this.#yield()
+      const directory = this.#openBelow(at)
+      if (directory === null) continue
+      try {
+        for (const entry of guarded(at, () => fs.readdirSync(directory.path, { withFileTypes: true })) ?? []) {
+          const name = at === '' ? entry.name : `${at}/${entry.name}`
+          if (!isStorable(entry) || isExcluded(name)) continue
+          count += 1
+          if (entry.isDirectory()) pending.push(name)
+        }
+      } finally {
+        fs.closeSync(directory.descriptor)
+      }
+    }
+    return count
+  }
+
   /**
    * Yields up to `bytes` of a file in spans, each valid until the next. Ends early if the file shrinks or is replaced.
    */
@@ -185,12 +207,12 @@ export class VolumeDirectory {
   }
 
   /** Adds the files of a sandbox's home, except those of package launchers. Returns false if there is no such home. */
-  async copyFrom(home: string): Promise<boolean> {
+  async copyFrom(home: string, isExcluded: Exclusion): Promise<boolean> {
     if (!fs.lstatSync(home, { throwIfNoEntry: false })?.isDirectory()) return false
     const filter = (file: string): boolean => {
       const stats = fs.lstatSync(file, { throwIfNoEntry: false })
-      const isStorable = stats !== undefined && (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink())
-      return isStorable && !isLauncherFile(path.relative(home, file))
+      const name = path.relative(home, file)
+      return name === '' || (stats !== undefined && isStorable(stats) && !isLauncherFile(name) && !isExcluded(name))
     }
     await cp(home, this.#root, { recursive: true, verbatimSymlinks: true, preserveTimestamps: true, filter })
     return true
@@ -240,6 +262,9 @@ export class VolumeDirectory {
     this.#turnEndsAt = performance.now() + turnMs
   }
 }
+
+const isStorable = (entry: fs.Stats | fs.Dirent): boolean =>
+  entry.isFile() || entry.isDirectory() || entry.isSymbolicLink()
 
 function openDirectory(at: string, shown: string): OpenDirectory | null {
   return guarded(shown, () => openDirectoryNoFollow(systemName(at)))

@@ -1,7 +1,7 @@
 /**
  * One process of a server, from its claim of the volume to its last checkpoint. The session decides when a checkpoint
- * may be read: only while no writing call is in the process, including calls whose clients have given up. Between calls
- * it checks the directory periodically, until the volume is idle and its changes can be watched for.
+ * may be read: only once the process is ready, and while no writing call is in it. Between calls it checks the directory
+ * periodically, until the volume is idle and its changes can be watched for.
  */
 import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
@@ -10,9 +10,8 @@ import type { Timer } from '../../../std/clock.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
-import { VolumeFull } from './capture.ts'
 import { idlePollMs } from './change-tracker.ts'
-import { limits } from './core/image.ts'
+import { limits, VolumeFull } from './core/image.ts'
 import type { VolumeProblem } from './state.ts'
 import { DirectoryLost } from './survey.ts'
 import { Fenced, type CopyOptions, type WorkingCopy } from './working-copy.ts'
@@ -39,11 +38,8 @@ export const checkpointIntervalMs = 5000
 export const slowCallMs = 250
 /** How long a checkpoint is put off, so that queued calls can run and share it. */
 export const sharingMs = 50
-/**
- * How long a call may keep running after its client has given up, before the process is restarted. `blocking` applies
- * while a checkpoint waits for it, and `atMost` in any case.
- */
-export const abandonedMs = { blocking: 10_000, atMost: 300_000 } as const
+/** How long a cancelled call still counts as writing. Most servers never answer it. */
+export const abandonedMs = 10_000
 /** A full volume may exceed its limit by this much, or by its limit again, before its changes are discarded. */
 const toleratedExcessBytes = 256 * 1024 * 1024
 /** A last checkpoint that takes longer may never finish, because the other nodes are stopping too. */
@@ -71,6 +67,7 @@ export class Session {
   #nextCheckpoint: Promise<boolean> | null = null
   /** Resolves when that checkpoint need no longer wait for queued calls. */
   #waitForQueued: PromiseWithResolvers<void> | null = null
+  #isReady = false
   #isFinished = false
   #timer: Timer | null = null
   /** Whether a writing call has ended since the last periodic check. */
@@ -84,9 +81,25 @@ export class Session {
     this.writer = writer
     this.copy = copy
     this.#gate = gate
-    copy.setKeepable(true)
+    copy.setKeepable(false)
     if (failure !== undefined) this.#failed(failure)
+  }
+
+  /** A process that fails before this may have left its files half converted, so they are not stored. */
+  ready(): void {
+    if (!this.isRunning) return
+    this.#isReady = true
+    this.#keepIfConsistent()
     this.#scheduleCheck(checkpointIntervalMs)
+  }
+
+  get isReady(): boolean {
+    return this.#isReady
+  }
+
+  /** Whether a cancelled call still holds up checkpoints. */
+  get hasAbandonedCall(): boolean {
+    return this.#openCalls.values().some(({ release }) => release !== null)
   }
 
   get isRunning(): boolean {
@@ -104,17 +117,28 @@ export class Session {
     const call: OpenCall = { release: null }
     if (calls.size === 0) this.copy.setKeepable(false)
     calls.add(call)
-    return {
-      abandoned: () => {
-        if (calls.has(call)) call.release ??= this.#holdCheckpoints()
-      },
-      answered: () => {
-        if (!calls.delete(call)) return
-        call.release?.()
-        const isConsistent = calls.size === 0 && this.#discardReason === null
-        if (isConsistent) this.copy.setKeepable(true)
-      },
+    const answered = (): void => {
+      if (!calls.delete(call)) return
+      call.release?.()
+      this.#keepIfConsistent()
     }
+    const abandoned = (expired: () => void): void => {
+      if (!calls.has(call) || call.release !== null) return
+      const leave = this.#gate.enterAsSlow()
+      const timer = this.#options.clock.after(abandonedMs, () => {
+        answered()
+        expired()
+      })
+      call.release = () => {
+        timer.cancel()
+        leave()
+      }
+    }
+    return { abandoned, answered }
+  }
+
+  #keepIfConsistent(): void {
+    if (this.#isReady && this.#openCalls.size === 0 && this.#discardReason === null) this.copy.setKeepable(true)
   }
 
   /**
@@ -122,6 +146,7 @@ export class Session {
    * checkpoint waits up to `sharingMs` for `queued`, so that they can share it.
    */
   async flush(queued: Promise<void> | null): Promise<void> {
+    if (!this.#isReady) return
     const sharedCheckpoint = this.#nextCheckpoint
     this.#wasCalled = true
     if (queued !== null) this.#waitForQueued ??= this.#beginWaitFor(queued)
@@ -167,7 +192,8 @@ export class Session {
     for (const call of this.#openCalls) call.release?.()
     const endedDuringCall = this.#openCalls.size > 0
     this.#openCalls.clear()
-    const discardReason = this.#discardReason ?? (endedDuringCall ? 'its process ended before a checkpoint' : null)
+    const early = this.#isReady ? null : 'its process ended before it was ready'
+    const discardReason = this.#discardReason ?? (endedDuringCall ? 'its process ended before a checkpoint' : early)
     return discardReason === null ? this.#storeLast() : this.#serially(() => this.#discard(discardReason))
   }
 
@@ -202,28 +228,6 @@ export class Session {
     } finally {
       timer.cancel()
       await syncing
-    }
-  }
-
-  /** Keeps checkpoints away from a call that its client has given up. Only a restart ends one that never answers. */
-  #holdCheckpoints(): () => void {
-    const { clock, log } = this.#options
-    const since = clock.monotonic()
-    const leave = this.#gate.enterAsSlow()
-    const review = (): void => {
-      const afterMs = Math.round(clock.monotonic() - since)
-      const isBlocking = this.#nextCheckpoint !== null
-      if (!isBlocking && afterMs < abandonedMs.atMost) {
-        timer = clock.after(1000, review)
-        return
-      }
-      if (this.isRunning) log.warn('volume-call-stuck', { afterMs })
-      this.restart()
-    }
-    let timer = clock.after(abandonedMs.blocking, review)
-    return () => {
-      timer.cancel()
-      leave()
     }
   }
 

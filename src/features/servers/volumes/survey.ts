@@ -10,7 +10,7 @@ import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { ChangeTracker, Scope } from './change-tracker.ts'
 import type { Exclusion } from './core/exclusions.ts'
-import { isBelowAny, type Usage } from './core/image.ts'
+import { isBelowAny, limits, refusalOf, type Usage } from './core/image.ts'
 import type { Found, VolumeDirectory } from './directory.ts'
 import type { Processes } from './server-processes.ts'
 
@@ -28,7 +28,7 @@ export class DirectoryLost extends OperatingError {
   }
 }
 
-type SurveyOptions = { readonly directory: Directory; readonly clock: Clock; readonly log: Log }
+type SurveyOptions = { readonly name: string; readonly directory: Directory; readonly clock: Clock; readonly log: Log }
 
 /** Up to this size, a full scan is as fast as asking a tracker. */
 const untrackedEntriesMax = 256
@@ -53,6 +53,8 @@ export class Survey {
   #scannedAt: number | null = null
   /** When the tracker last declined to watch the idle directory. */
   #declinedAt = -Infinity
+  /** Whether the last scan found more entries than a volume can have. */
+  #isCrowded = false
 
   constructor(options: SurveyOptions) {
     this.#options = options
@@ -142,6 +144,7 @@ export class Survey {
 
   async #scan(tracker: ChangeTracker | null): Promise<Differences> {
     const { directory, clock } = this.#options
+    if (this.#isCrowded) this.#refuseCrowd(await directory.count(this.#isExcluded))
     if (tracker === null) this.#tracker?.clear()
     const scannedAt = this.#scannedAt
     const pending = this.#pending
@@ -155,10 +158,19 @@ export class Survey {
     const found = await directory.scan({ scope, tracker, isExcluded: this.#isExcluded })
     if (found === null) throw new DirectoryLost()
     const differences = this.#compare(found, scope)
+    this.#refuseCrowd(this.usageWith(differences).entries)
     if (tracker !== null && scope === null && narrow !== null) await this.#audit(tracker, narrow, differences)
     else if (tracker !== null) this.#scannedAt = scope === null ? clock.monotonic() : scannedAt
     for (const path of differences.keys()) this.#pending.add(path)
     return differences
+  }
+
+  /** A scan of that many entries takes seconds, so they are only counted until they fit again. */
+  #refuseCrowd(entries: number): void {
+    this.#isCrowded = entries > limits.entries
+    if (!this.#isCrowded) return
+    this.#scannedAt = null
+    throw refusalOf(this.#options.name, { bytes: this.#bytes, entries }, Infinity)
   }
 
   #compare(found: readonly Found[], scope: Scope | null): Differences {

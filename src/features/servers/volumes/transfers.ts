@@ -6,6 +6,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { ByteSource } from '../../../operations/streams.ts'
 import { fromArchive, toArchive } from './archive.ts'
 import { usageOf } from './core/image.ts'
+import { withoutPlaceholders } from './core/placeholders.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
 import { layerPrefix, nonceLimit, type Creation, type VolumeRecord } from './state.ts'
 import type { CopyOptions } from './working-copy.ts'
@@ -23,7 +24,10 @@ export async function exportVolume({ blobs }: TransferParts, { layers, changedAt
   try {
     const image = await loadImage(blobs, layers)
     const reader = new ChunkReader(blobs, image)
-    return { ...toArchive(image.sorted(), (file) => reader.contentOf(file), changedAt ?? 0), close }
+    return {
+      ...toArchive(withoutPlaceholders(image.sorted()), (file) => reader.contentOf(file), changedAt ?? 0),
+      close,
+    }
   } catch (error) {
     close()
     throw error

@@ -6,9 +6,10 @@
  * Invariants:
  * - The result of a call that changed files is released only if a committed checkpoint was read after the call had
  *   ended, from the directory that the call wrote to.
- * - A checkpoint is one instant at which no writing call was in the process.
- * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call, is far over its
- *   limit, may have suffered a power cut or a disk without space, or if another node or an import has taken the volume
+ * - A checkpoint is one instant at which no writing call was in the process. A cancelled call counts for `abandonedMs`.
+ * - Nothing is committed for a process that never became ready.
+ * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call or start, is far over
+ *   its  limit, may have suffered a power cut or a disk without space, or if another node or an import has taken the volume
  *   since.
  */
 import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
@@ -17,8 +18,18 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
+import { exclusionOf } from './core/exclusions.ts'
+import { serverOf } from './core/image.ts'
 import type { Processes } from './server-processes.ts'
-import { isLocal, reasonOf, Session, slowCallMs, type ClaimedVolume, type SessionOptions } from './session.ts'
+import {
+  abandonedMs,
+  isLocal,
+  reasonOf,
+  Session,
+  slowCallMs,
+  type ClaimedVolume,
+  type SessionOptions,
+} from './session.ts'
 import type { VolumeRecord } from './state.ts'
 import { Fenced, isCurrent, WorkingCopy } from './working-copy.ts'
 import { WriteGate } from './write-gate.ts'
@@ -34,7 +45,7 @@ export type VolumeOptions = SessionOptions & {
 }
 
 /** Copies files into the directory of a new volume. Returns whether there were any. */
-export type Seed = (directory: VolumeOptions['directory']) => Promise<boolean>
+export type Seed = (directory: { copyFrom(home: string): Promise<boolean> }) => Promise<boolean>
 
 export type GatedCall = {
   readonly run: () => Promise<Outcome>
@@ -86,6 +97,7 @@ export class Volume {
         processStarted: (pid) => {
           if (session.isRunning) session.copy.follow(this.#options.processesOf(pid))
         },
+        processReady: () => session.ready(),
         callSent: (tool) => (this.#isWriting(tool) ? session.callSent() : null),
         processEnded: () => session.end(),
         detach: () => this.#detach(session),
@@ -211,10 +223,11 @@ export class Volume {
     const session = this.#session
     const isExcused = (): boolean => isUnchanged && this.#gate.busySince <= clock.monotonic() - slowCallMs
     if (session === null || isExcused() || (isUnchanged && session.isFailing)) return null
-    const deadline = clock.monotonic() + timeoutMs
+    const waitMs = timeoutMs + (session.hasAbandonedCall ? abandonedMs : 0)
+    const deadline = clock.monotonic() + waitMs
     const flushed = session.flush(queued)
     try {
-      for (let ms = timeoutMs; ms > 0 && !cancelled.aborted; ms = deadline - clock.monotonic()) {
+      for (let ms = waitMs; ms > 0 && !cancelled.aborted; ms = deadline - clock.monotonic()) {
         const stored = await within(flushed, { clock, ms: isUnchanged ? Math.min(ms, slowCallMs) : ms, cancelled })
         if (stored !== 'late' || isExcused()) return null
         if (!isUnchanged) break
@@ -224,7 +237,7 @@ export class Volume {
     } finally {
       flushed.catch(() => undefined)
     }
-    return `${this.#gate.hasWriters ? 'another call was still writing' : 'the checkpoint was not finished'} after ${timeoutMs} ms`
+    return `${this.#gate.hasWriters ? 'another call was still writing' : 'the checkpoint was not finished'} after ${waitMs} ms`
   }
 
   async #detach(session: Session): Promise<void> {
@@ -232,7 +245,7 @@ export class Volume {
     if (unstored !== null) {
       const { reason, isKept } = unstored
       this.#options.log.warn(isKept ? 'volume-changes-kept' : 'volume-changes-discarded', { reason })
-      this.#lastLoss = { reason }
+      if (session.isReady) this.#lastLoss = { reason }
       this.#copy = null
     }
     if (unstored?.isKept !== true) session.copy.setKeepable(false)
@@ -279,7 +292,8 @@ export class Volume {
       epoch: record.epoch,
     })
     copy.configure(settings)
-    const isSeeded = !isKept && record.sequence === 0 && seed !== undefined && (await seed(directory))
+    const copyFrom = (home: string): Promise<boolean> => directory.copyFrom(home, exclusionOf(settings.exclude))
+    const isSeeded = !isKept && record.sequence === 0 && seed !== undefined && (await seed({ copyFrom }))
     try {
       // Otherwise a crash in the first call would discard these files.
       if (isKept || isSeeded) await copy.checkpoint(writer)
@@ -327,9 +341,4 @@ export class Volume {
       if (!(error instanceof Fenced) || this.#record?.node === node) throw error
     }
   }
-}
-
-/** A user's volume is named `SERVER/OWNER`. */
-function serverOf(volume: string): string {
-  return volume.replace(/\/.*/s, '')
 }

@@ -4,6 +4,7 @@
  * since as the next one. Checkpoints, merges and `settle` must not run concurrently.
  */
 import type { BlobStore } from '../../../blobs/store.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
@@ -19,6 +20,7 @@ import { chunkBytes, dataBytesOf, type Image, type Usage } from './core/image.ts
 import { isFile } from './directory.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource, type WrittenLayer } from './layers.ts'
 import type { Processes } from './server-processes.ts'
+import { ShippedFiles } from './shipped-files.ts'
 import { layerPrefix, nonceLimit, type VolumeRecord, type volumesState } from './state.ts'
 import { areSame, Survey, type Differences, type Directory, type Known } from './survey.ts'
 
@@ -64,6 +66,7 @@ export class WorkingCopy {
   #storedBytes: number
   #settings: VolumeSettings = { bytesMax: 0 }
   #processes: Processes | null = null
+  #shipped: ShippedFiles
   /** A commit whose outcome is not known yet. Nothing else can be committed before it is. */
   #proposed: Proposal | null = null
   /** True from the start of a capture until it is committed or given up. */
@@ -78,6 +81,7 @@ export class WorkingCopy {
     this.#storedBytes = bytes
     this.#image = image
     this.#survey = new Survey(options)
+    this.#shipped = new ShippedFiles(options.directory)
     this.#survey.accept(
       Array.from(image.entries, ([path, entry]) => [path, { stamp: '', dataBytes: dataBytesOf(entry) }]),
     )
@@ -138,6 +142,7 @@ export class WorkingCopy {
   follow(processes: Processes | null): void {
     this.#processes?.release()
     this.#processes = processes
+    this.#shipped = new ShippedFiles(this.#options.directory)
     this.#survey.follow(processes)
   }
 
@@ -195,13 +200,15 @@ export class WorkingCopy {
    * Commits the directory's changes, and returns whether there were any. `captured` is called once writing may go on.
    */
   async checkpoint(writer: number, captured?: () => void): Promise<boolean> {
-    const { directory, blobs, clock } = this.#options
+    const { name, directory, state, blobs, clock } = this.#options
     if ((await this.#survey.differences()).size === 0) return false
     const capture = new Capture({
+      name,
       directory,
       survey: this.#survey,
       image: this.#image,
       hashes: this.#hashes,
+      shipped: state.featureLevel >= levelOf.codeOutsideCheckpoints ? this.#shipped : null,
       processes: this.#processes,
       bytesMax: this.#settings.bytesMax,
       storedBytes: Math.max(this.#storedBytes, this.#survey.usageWith(new Map()).bytes),

@@ -48,6 +48,8 @@ export type Link = {
    * What the process last wrote to stderr that may explain its end or its silence, masked. Empty if there is nothing.
    */
   lastWords?(): string
+  /** The connection has begun to accept calls. */
+  ready?(): void
   /** See `AttachedVolume.content`. */
   readonly volumeContent?: VolumeContent | undefined
   /**

@@ -318,6 +318,11 @@ export class McpConnection {
     putOff?.(`server ${server} answered with ${describeStatus(refusal)}; the request will be repeated`, refusal)
   }
 
+  /** Its owner has begun to send it calls. */
+  ready(): void {
+    this.#link.ready?.()
+  }
+
   #refusal(method: string, said: JsonText): OperatingError {
     const message = `server ${this.#options.server} answered ${method} with error ${String(errorCodeOf(said))}`
     return new OperatingError('server-failed', message, { said })

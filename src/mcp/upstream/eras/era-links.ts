@@ -185,6 +185,10 @@ class EraLink implements Link {
     return this.#emulator === null ? this.#legacy.listen() : Promise.resolve()
   }
 
+  ready(): void {
+    this.#legacy.ready?.()
+  }
+
   get volumeContent(): VolumeContent | undefined {
     return this.#legacy.volumeContent
   }

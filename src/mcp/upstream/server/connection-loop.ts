@@ -375,6 +375,7 @@ export class ConnectionLoop {
     }
     if (attempt !== this.#attempt) return attempt.opened.resolve(this.#failure(attempt))
     attempt.isReady = true
+    connection.ready()
     this.#handle({ kind: 'connected' })
     attempt.monitor = health && new HealthMonitor({ ...this.#options, ...health, connection })
     announce()

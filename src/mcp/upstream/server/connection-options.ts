@@ -47,7 +47,7 @@ export function connectionOptions(
       stderr.forEach((tail) => tail.add(text, host.clock.now(), mask, isOwnAccount || owner !== undefined || isPrivate))
     const start = (filled: typeof link): LinkSource =>
       programs.stdio({ ...common, server: own, link: filled, onStderr })
-    return withVolume(server, link, volume && (() => volume(owner)), start, programs)
+    return withVolume(own, link, volume && (() => volume(owner)), start, programs)
   }
   const remote: ApiLinks = apiLinks ?? ((options) => programs.http(options))
   const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? remote({ ...common, link }) : given

@@ -1,9 +1,6 @@
 /**
  * A volume is a server's directory of files that the cluster stores. This link attaches it before each process of a
  * stdio server starts, detaches it afterwards, and tells it which writing calls are running.
- *
- * A writing call is never cancelled at the server. A server does not answer a cancelled request, although its tool may
- * go on, so nothing would show when the files are consistent again.
  */
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
@@ -39,6 +36,8 @@ export type AttachedVolume = {
   /** Set only for a user's volume. */
   readonly content?: VolumeContent
   processStarted(pid: number): void
+  /** Nothing that a process writes is stored unless it gets this far. */
+  processReady(): void
   /** Called before the process can see a call of the tool. Null if the tool is read-only. */
   callSent(tool: string): SentCall | null
   /** Called before the calls in flight learn that the process is ending. */
@@ -48,8 +47,8 @@ export type AttachedVolume = {
 }
 
 export type SentCall = {
-  /** Its client has given up, and the process may still be working on it. */
-  abandoned(): void
+  /** It is cancelled, and the process may still be working on it. `expired` is called if no answer is awaited any more. */
+  abandoned(expired: () => void): void
   /** The process has answered it, or never received it. */
   answered(): void
 }
@@ -58,12 +57,13 @@ type StdioDefinition = Extract<ConfiguredServer['link'], { kind: 'stdio' }>
 
 /** `linksOf` gets the definition with the volume's directory filled in. */
 export function withVolume(
-  { name, sandbox, volume: settings }: ConfiguredServer,
+  server: ConfiguredServer,
   link: StdioDefinition,
   volumeOf: (() => ProcessVolume) | undefined,
   linksOf: (link: StdioDefinition) => LinkSource,
-  programs: Pick<Programs, 'launcherHome'>,
+  programs: Pick<Programs, 'launcherHome' | 'linkCache'>,
 ): LinkSource {
+  const { name, sandbox, volume: settings } = server
   if (volumeOf === undefined) return linksOf(link)
   const open = (events: LinkEvents): Link => {
     const { directory, attach } = volumeOf()
@@ -77,10 +77,16 @@ export function withVolume(
       env: { ...home, ...env, [volumeVariable]: directory },
       cwd: link.cwd && fill(link.cwd),
     })
-    return new VolumeLink(name, attach, links, events)
+    const prepare = (): void => {
+      if (home) programs.linkCache(server, directory)
+    }
+    return new VolumeLink(name, { attach, prepare }, links, events)
   }
   return { open, close: () => Promise.resolve() }
 }
+
+/** `prepare` runs between `attach` and the start of the process. */
+type VolumeSteps = Pick<ProcessVolume, 'attach'> & { readonly prepare: () => void }
 
 class VolumeLink implements Link {
   readonly hasSession = false
@@ -95,13 +101,19 @@ class VolumeLink implements Link {
   #process: Link | null = null
   readonly #ended = new LightSignal()
 
-  constructor(server: ServerName, attach: ProcessVolume['attach'], links: LinkSource, events: LinkEvents) {
+  constructor(server: ServerName, { attach, prepare }: VolumeSteps, links: LinkSource, events: LinkEvents) {
     this.#server = server
     this.#events = events
-    this.#attaching = attach(this.#ended).then(
-      (volume) => this.#start(volume, links),
-      (error: unknown) => this.#endUnstarted(`cannot get its volume: ${describeError(error)}`),
-    )
+    this.#attaching = attach(this.#ended)
+      .then((volume) => {
+        this.#volume = volume
+        prepare()
+        return volume
+      })
+      .then(
+        (volume) => this.#start(volume, links),
+        (error: unknown) => this.#endUnstarted(`cannot get its volume: ${describeError(error)}`),
+      )
   }
 
   request(id: number, text: RawMessage): void {
@@ -127,10 +139,8 @@ class VolumeLink implements Link {
 
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
     if (this.withdraw(id)) return 'withdrawn'
-    const call = this.#calls.get(id)
-    if (call === undefined) return this.#process?.abandon(id, cancelText) ?? 'withdrawn'
-    call.abandoned()
-    return 'sent'
+    this.#calls.get(id)?.abandoned(() => this.#calls.delete(id))
+    return this.#process?.abandon(id, cancelText) ?? 'withdrawn'
   }
 
   setHeld(id: number, isHeld: boolean): void {
@@ -147,6 +157,10 @@ class VolumeLink implements Link {
 
   listen(): Promise<void> {
     return this.#process?.listen() ?? Promise.resolve()
+  }
+
+  ready(): void {
+    this.#volume?.processReady()
   }
 
   get volumeContent(): VolumeContent | undefined {
@@ -166,7 +180,6 @@ class VolumeLink implements Link {
   }
 
   #start(volume: AttachedVolume, links: LinkSource): void {
-    this.#volume = volume
     if (this.#ended.aborted) return
     const events = this.#events
     this.#process = links.open({

@@ -15,6 +15,7 @@ import {
   unseenFiles,
 } from '../../../../src/features/servers/packages/stored-files.ts'
 import { exclusionOf } from '../../../../src/features/servers/volumes/core/exclusions.ts'
+import { levelOf } from '../../../../src/model/cluster/feature-level.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { directoryWith, tarOf } from './archives.ts'
@@ -37,6 +38,7 @@ export class LaunchBed {
   /** False leaves the files as releases up to 0.10.0 did, which moved no module of an upload into the volume. */
   storesModules = true
   bytesMax = bytesMax
+  featureLevel: number = levelOf.codeOutsideCheckpoints
   volume: string
   /** The directory from which the running version finds `node_modules`. */
   root: string
@@ -48,18 +50,22 @@ export class LaunchBed {
   #isExcluded = exclusionOf()
   readonly #archives = new Map<string, Buffer>()
 
-  constructor() {
+  /** With an account, the server has a volume for each user. */
+  account: string | undefined
+
+  constructor(featureLevel?: number) {
+    this.featureLevel = featureLevel ?? this.featureLevel
     this.#newNode()
   }
 
   async start(version: Version): Promise<void> {
     const { server, runnable } = this.#definitionOf(version)
-    const ports = { copies: this.#copies, volumeOf: () => this.volume, onCopied() {}, log: { warn() {} } }
+    const ports = { copies: this.#copies, volumeOf: () => this.volume, onCopied() {}, state: this, log: { warn() {} } }
     const launch = await prepareLaunch(server, runnable, ports)
     const link = { ...server.link, env: { ...server.link.env, QUORATE_VOLUME: this.volume } }
-    const located = await launch.locate({ server, link }, { hasFailed: false })
+    const located = await launch.locate({ server: { ...server, account: this.account }, link }, { hasFailed: false })
     this.#isExcluded = exclusionOf(launch.server.volume.exclude)
-    this.#terms = termsOf(server)
+    this.#terms = termsOf(server, this.featureLevel)
     this.#copy = path.dirname(located.package.directory)
     this.located = located
     this.root = version.installed ? located.package.directory : located.cwd
@@ -111,15 +117,19 @@ export class LaunchBed {
   }
 
   /** The files that the plan of an update names. */
-  forecast(version: Version): Promise<string[]> {
+  async forecast(version: Version): Promise<string[]> {
+    return (await this.plan(version)).files
+  }
+
+  plan(version: Version) {
     const { server, runnable } = this.#definitionOf(version)
-    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server) }
-    return filesLostBy(this.#copies, { copy: this.#copy, volume: this.volume }, next)
+    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server, this.featureLevel) }
+    return filesLostBy(this.#copies, { copy: this.#copy, volume: this.volume, volumes: [this.volume] }, next)
   }
 
   /** The smallest limit with which the next start takes the written files into the volume. */
-  limitThatStores({ isOfUser = false } = {}): Promise<number | null> {
-    return limitThatStores(this.#copies, { copy: this.#copy, volume: this.volume }, this.#terms, isOfUser)
+  limitThatStores(): Promise<number | null> {
+    return limitThatStores(this.#copies, { copy: this.#copy, volume: this.volume }, this.#terms)
   }
 
   /** The texts of the files that `server show` names in earlier copies. */
@@ -173,7 +183,7 @@ export class LaunchBed {
       name: 'notes',
       packageId: digest,
       package: installed || !this.storesModules ? {} : { upload: digest },
-      volume: { bytesMax: this.bytesMax },
+      volume: { bytesMax: this.bytesMax, ...(this.account && { per: 'principal' }) },
       link: { kind: 'stdio', command, args, env, cwd: null },
     }
     const build = { program: `${installed}/index.js`, directories: {} }

@@ -38,9 +38,9 @@ function copyOf(files: Files, place: string) {
   return { copy, own: { directory: '', paths: Object.keys(files), bytes: 0, isMovable: true } }
 }
 
-async function start(files: Files) {
+async function start(files: Files, { isRepair = false } = {}) {
   const { copy, own } = copyOf(files, 'own')
-  return putInVolume({ copy }, own, volume, JSON.stringify(files))
+  return putInVolume({ copy }, own, volume, JSON.stringify(files), isRepair)
 }
 
 const content = (): Files =>
@@ -70,25 +70,36 @@ it("keeps the server's file when a version brings one of that name, and through 
   expect(content()).toEqual({ main: '1', data: 'production' })
 })
 
-it("sets the server's file aside if both have changed it", async () => {
-  await start({ settings: '1' })
-  write(main, { settings: 'mine' })
-  const [{ savedAs }] = await start({ settings: '2' })
-  expect(content()).toEqual({ settings: '2', [savedAs]: 'mine' })
+it("keeps the server's file if both have changed it, also after a version that ships the same content", async () => {
+  await start({ notes: '1' })
+  write(main, { notes: 'mine' })
+  expect(await start({ notes: '2' })).toEqual([{ file: 'notes' }])
+  expect(await start({ notes: 'mine' })).toEqual([])
+  for (const version of [{ notes: '3' }, { other: '' }, { notes: '1' }]) await start(version)
+  expect(content()).toEqual({ notes: 'mine' })
 })
 
-it('gives each version the file that it last had, and so undoes an update that has failed', async () => {
+it('does not bring back a shipped file that the server has deleted, except for a repair', async () => {
+  await start({ main: '1', job: '1' })
+  fs.rmSync(`${main}/job`)
+  await start({ main: '2', job: '2' })
+  expect(content()).toEqual({ main: '2' })
+  await start({ main: '2', job: '2' }, { isRepair: true })
+  expect(content()).toEqual({ main: '2', job: '2' })
+})
+
+it('gives back a file that release 0.12.0 has renamed, with a rollback', async () => {
+  const stamp = () => JSON.parse(fs.readFileSync(`${main}/../code.json`, 'utf8'))
   await start({ notes: '1' })
-  write(main, { notes: 'under 1' })
+  const [[, over]] = stamp().shipped
   await start({ notes: '2' })
+  const savedAs = 'notes.replaced-0123abcd'
+  write(main, {
+    [savedAs]: 'mine',
+    '../code.json': JSON.stringify({ ...stamp(), setAside: [{ file: 'notes', savedAs, over }] }),
+  })
   await start({ notes: '1' })
-  expect(content()).toEqual({ notes: 'under 1' })
-  await start({ notes: '2' })
-  write(main, { notes: 'under 2' })
-  const [{ savedAs }] = await start({ notes: '1' })
-  expect(content()).toEqual({ notes: 'under 1', [savedAs]: 'under 2' })
-  await start({ notes: '2' })
-  expect(content().notes).toBe('under 2')
+  expect(content()).toEqual({ notes: 'mine' })
 })
 
 it.each([

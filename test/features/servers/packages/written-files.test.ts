@@ -83,7 +83,7 @@ describe('a generated history', () => {
         return { ...next, dependencies: upgraded && { ...next.dependencies, ...upgraded }, env: pick([{}, told]) }
       }
 
-      const bed = new LaunchBed()
+      const bed = new LaunchBed(pick([12, 13, 13]))
       bed.storesModules = pick([false, true, true])
       const versions = [pick([plain, plain, plain, nextVersion(0)])]
       const written = new Map<string, string>()
@@ -108,7 +108,7 @@ describe('a generated history', () => {
         history.push(`${event}: ${Object.keys(next.files).slice(5).join()} ${next.env?.CACHE_DIR ?? ''}`)
         const planned = await bed.forecast(next)
         if (event === 'move') bed.move()
-        if (event === 'upgrade') bed.storesModules = true
+        if (event === 'upgrade') Object.assign(bed, { storesModules: true, featureLevel: 13 })
         await bed.start(next)
         if (event === 'failed update') await bed.start(current)
         else versions.push(next)
@@ -117,8 +117,9 @@ describe('a generated history', () => {
         // Nothing may change if the same version runs on the same node again.
         const mayLose = ['move', 'update', 'rollback'].includes(event)
         // The size and the links of a package are known only once it is installed.
+        const directories = setAside.filter((name) => /data\.replaced/.test(name))
         const names = mayLose
-          ? [...stray, ...planned, ...setAside, ...(next.installed || next.dependencies ? hidden : [])]
+          ? [...stray, ...planned, ...directories, ...(next.installed || next.dependencies ? hidden : [])]
           : []
         expect(
           lost().filter((file) => !isNamed(file, names)),
@@ -247,11 +248,24 @@ describe('an update of a server whose data is beside its code', () => {
     expect((await bed.warnings()).hidden).toEqual(['.package/main/notes.db'])
   })
 
+  it('keeps a shipped file that the server has changed, and says so before and after', async () => {
+    const bed = new LaunchBed()
+    await bed.start(withFiles(script, { 'notes.db': 'seed' }))
+    bed.write('notes.db', 'mine')
+    expect((await bed.plan(withFiles(script, { 'notes.db': 'seed', 'new.js': '' }))).kept).toEqual([])
+    const next = withFiles(script, { 'notes.db': 'test data' })
+    expect(await bed.plan(next)).toEqual({ files: [], kept: ['.package/main/notes.db'] })
+    await bed.start(next)
+    expect([bed.read('notes.db'), (await bed.warnings()).kept]).toEqual(['mine', ['.package/main/notes.db']])
+    await bed.start(script)
+    expect([bed.read('notes.db'), (await bed.warnings()).kept]).toEqual(['mine', undefined])
+  })
+
   it('promises no rollback for a file that an earlier release has renamed', async () => {
     const bed = new LaunchBed()
-    await bed.start(withFiles(script, { 'notes.db': 'seed 1' }))
+    await bed.start(script)
     bed.write('notes.db', 'mine')
-    await bed.start(withFiles(script, { 'notes.db': 'seed 2' }))
+    await bed.start(withFiles(script, { 'notes.db/index.js': 'code' }))
     expect((await bed.warnings()).renamed).toBeUndefined()
     bed.downgradeStamp()
     expect((await bed.warnings()).renamed).toEqual([expect.stringContaining('notes.db.replaced-')])
@@ -303,7 +317,7 @@ describe('an update of a server whose data is beside its code', () => {
   })
 })
 
-describe('a higher limit for a server whose code is too large for its volume', () => {
+describe('a higher limit for a server whose code is too large for its volume at feature level 12', () => {
   const bundle = 'x'.repeat(bytesMax * 0.6)
   const large = withFiles(script, { bundle })
   const inModule = { [`${memory}/bundle`]: bundle }
@@ -321,7 +335,7 @@ describe('a higher limit for a server whose code is too large for its volume', (
       [-1, null],
       [0, 'mine'],
     ] as const) {
-      const bed = new LaunchBed()
+      const bed = new LaunchBed(12)
       await bed.start(version)
       bed.write(file, 'mine')
       bed.bytesMax = (await bed.limitThatStores()) + offset
@@ -334,7 +348,7 @@ describe('a higher limit for a server whose code is too large for its volume', (
     ['an upload', large, 'notes.db'],
     ['a module', withFiles(published, inModule), `${memory}/notes.db`],
   ])('keeps the files of %s if a larger version runs first and is rolled back', async (_, version, file) => {
-    const bed = new LaunchBed()
+    const bed = new LaunchBed(12)
     await bed.start(version)
     bed.write(file, 'mine')
     bed.bytesMax = await bed.limitThatStores()
@@ -345,7 +359,7 @@ describe('a higher limit for a server whose code is too large for its volume', (
   })
 
   it('is advised for a module that was unpacked by release 0.10.0', async () => {
-    const bed = new LaunchBed()
+    const bed = new LaunchBed(12)
     for (const storesModules of [false, true]) {
       bed.storesModules = storesModules
       await bed.start(withFiles(published, inModule))
@@ -354,33 +368,37 @@ describe('a higher limit for a server whose code is too large for its volume', (
   })
 
   it("is advised and predicted for a module in a user's layer, also while the user's volume is not in use", async () => {
-    const bed = new LaunchBed()
+    const bed = new LaunchBed(12)
     await bed.start(withFiles(published, inModule))
     const unstored = bed.unstoredCode()
     bed.addLayer()
     bed.write(`${memory}/notes.db`, 'mine')
     expect(bed.unstoredCode()).toEqual(unstored)
-    expect(await bed.limitThatStores({ isOfUser: true })).toBe(4 * unstored.bytes)
+    expect(await bed.limitThatStores()).toBe(4 * unstored.bytes)
     fs.rmSync(bed.volume, { recursive: true })
-    expect(await bed.limitThatStores({ isOfUser: true })).toBe(4 * unstored.bytes)
+    expect(await bed.limitThatStores()).toBe(4 * unstored.bytes)
   })
 
-  it("promises nothing for the root if the volume is a user's", async () => {
-    const bed = new LaunchBed()
+  it.each([undefined, 'ada'])('is not needed once the level has risen (user: %s)', async (account) => {
+    const bed = Object.assign(new LaunchBed(12), { account })
     await bed.start(large)
     bed.write('notes.db', 'mine')
-    expect(await bed.limitThatStores({ isOfUser: true })).toBeNull()
+    bed.featureLevel = 13
+    await bed.start(large)
+    bed.move()
+    await bed.start(large)
+    expect(bed.read('notes.db')).toBe('mine')
   })
 
   it('promises nothing if a dependency has written a file too', async () => {
-    const bed = new LaunchBed()
+    const bed = new LaunchBed(12)
     await bed.start(large)
     for (const file of ['notes.db', 'node_modules/store/store.db']) bed.write(file, 'mine')
     expect(await bed.limitThatStores()).toBeNull()
   })
 
   it('promises nothing if the volume has older files of the same directory', async () => {
-    const bed = new LaunchBed()
+    const bed = new LaunchBed(12)
     for (const [limit, text] of [
       [10 * bytesMax, 'older'],
       [bytesMax, 'newer'],

@@ -21,10 +21,8 @@ describe('a call whose client has given up', () => {
     const server = await start()
     await server.write('a', 'old')
     await server.call(() => (fs.writeFileSync(server.file('a'), 'ha'), timedOut))
-    for (let round = 0; round < 10; round++) {
-      clock.advance(checkpointIntervalMs)
-      expect(await server.call(() => undefined)).toBe(result)
-    }
+    clock.advance(checkpointIntervalMs)
+    expect(await server.call(() => undefined)).toBe(result)
     expect([record().sequence, server.restart.mock.calls.length]).toEqual([1, 0])
     fs.writeFileSync(server.file('a'), 'whole')
     server.sent.answered()
@@ -32,21 +30,19 @@ describe('a call whose client has given up', () => {
     expect((await moved()).a).toMatch(/ whole$/)
   })
 
-  it('is ended by a restart once it has held up another write for long', async () => {
-    const { start, until, clock } = setUp()
+  it('holds up another write only for a while, and does not end the process', async () => {
+    const { start, until, clock, moved } = setUp()
     const server = await start()
-    await server.write('a', 'old')
-    await server.call(() => (fs.writeFileSync(server.file('a'), 'ha'), timedOut))
-    const other = server.write('b', '1')
-    await until(() => expect(server.restart).toHaveBeenCalledOnce())
-    expect(clock.monotonic()).toBeGreaterThanOrEqual(abandonedMs.blocking)
-    await server.end()
-    expect((await other).kind).toBe('unknown')
-    await server.attach()
-    expect(fs.readFileSync(server.file('a'), 'utf8')).toBe('old')
+    await server.call(() => (fs.writeFileSync(server.file('a'), 'late'), timedOut))
+    const answered = vi.fn<() => void>()
+    void server.write('b', '1').then(answered)
+    await until(() => expect(answered).toHaveBeenCalledWith(result))
+    expect(clock.monotonic()).toBeGreaterThanOrEqual(abandonedMs)
+    expect(server.restart).not.toHaveBeenCalled()
+    expect(Object.keys(await moved())).toEqual(['a', 'b'])
   })
 
-  it('is not cancelled at the server, so that its answer shows when it has ended', async () => {
+  it('is cancelled at the server, whose answer still shows when it has ended', async () => {
     const sent = { abandoned: vi.fn<() => void>(), answered: vi.fn<() => void>() }
     const attached = { callSent: (tool) => (tool === 'write' ? sent : null) }
     const inner = { request() {}, withdraw: () => false, abandon: vi.fn<(id: number) => string>(() => 'sent') }
@@ -65,7 +61,10 @@ describe('a call whose client has given up', () => {
       link.request(id + 1, JSON.stringify({ id: id + 1, method: 'tools/call', params: { name } }))
       expect(link.abandon(id + 1, 'cancel')).toBe('sent')
     }
-    expect(inner.abandon.mock.calls).toEqual([[2, 'cancel']])
+    expect(inner.abandon.mock.calls).toEqual([
+      [1, 'cancel'],
+      [2, 'cancel'],
+    ])
     events.message('{"jsonrpc":"2.0","id":1,"method":"ping"}', null)
     expect([sent.abandoned.mock.calls.length, sent.answered.mock.calls.length]).toEqual([1, 0])
     events.message('{"jsonrpc":"2.0","id":1,"result":{}}', null)

@@ -39,12 +39,13 @@ export function setUp() {
       dir,
       restart,
       file: (name) => path.join(dir, name),
-      async attach(settings = {}, seed?) {
+      async attach(settings = {}, seed?, { becomesReady = true } = {}) {
         server.attached = await server.volume.attach(
           { bytesMax: 64 * MiB, ...settings },
           new LightSignal(),
           seed && ((to) => to.copyFrom(seed)),
         )
+        if (becomesReady) server.attached.processReady()
         return server
       },
       /** If `work` returns an outcome, the server has not answered, and `server.sent` is the call. */
@@ -54,7 +55,7 @@ export function setUp() {
             const sent = server.attached.callSent('write')
             const outcome = await work()
             if (outcome === undefined) sent.answered()
-            else (server.sent = sent).abandoned()
+            else (server.sent = sent).abandoned(() => undefined)
             return outcome ?? result
           },
           tool: 'write',

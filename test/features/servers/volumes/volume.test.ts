@@ -6,8 +6,8 @@ import { buffer } from 'node:stream/consumers'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { Header } from 'tar'
-import { describe, expect, it, vi } from 'vitest'
-import { chunkBytes } from '../../../../src/features/servers/volumes/core/image.ts'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { chunkBytes, limits } from '../../../../src/features/servers/volumes/core/image.ts'
 import { checkpointIntervalMs } from '../../../../src/features/servers/volumes/session.ts'
 import { sizeText } from '../../../../src/std/text/bytes.ts'
 import { contentOf, MiB, result, setUp } from './volume-harness.ts'
@@ -40,6 +40,22 @@ describe('a volume', () => {
     })
     expect(outcome).toBe(result)
     expect(await moved()).toEqual(contentOf(server.dir))
+  })
+
+  it('names the limit on entries, and inspects none of them until they fit again', async () => {
+    const { start, moved } = setUp()
+    const server = await start()
+    const { entries } = limits
+    onTestFinished(() => void (limits.entries = entries))
+    limits.entries = 5
+    const write = () => server.call(() => [...'abcdef'].forEach((name) => fs.writeFileSync(server.file(name), name)))
+    const refusal = /more than 5 files, directories and links, which is the limit; .* in volume\.exclude$/
+    expect((await write()).error.message).toMatch(refusal)
+    const scan = vi.spyOn(server.directory, 'scan')
+    expect((await write()).error.message).toMatch(refusal)
+    expect(scan).not.toHaveBeenCalled()
+    expect(await server.call(() => fs.rmSync(server.file('f')))).toBe(result)
+    expect(Object.keys(await moved())).toEqual([...'abcde'])
   })
 
   it('notices every change that keeps the size and the modification time', async () => {

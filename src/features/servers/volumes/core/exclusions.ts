@@ -21,7 +21,11 @@ export function exclusionOf(patterns: readonly string[] = []): Exclusion {
       .split('/')
     return [...names, '**']
   })
+  // A scan asks for every path, and most begin with a name that no pattern allows.
+  const firstNames = parsed.map(([first = '']) => first)
+  const prefixes = firstNames.some((name) => /[*?]/.test(name)) ? [''] : [...new Set(firstNames)]
   return (path) => {
+    if (!prefixes.some((prefix) => path.startsWith(prefix))) return false
     const names = path.split('/')
     const applies = ([first]: readonly string[]): boolean => names[0] !== packageDirectory || first === packageDirectory
     return parsed.some((pattern) => applies(pattern) && matches(pattern, names, '**', matchesName))

@@ -13,6 +13,8 @@ export const spanBytes = 16 * chunkBytes
 export const holeHash = '3i8lYGSgr3l3R8K5dQXcC5898N5PSJ6scxwjrpypzDE'
 
 export const limits = {
+  /** The highest `volume.bytesMax`. */
+  bytes: 16 * 2 ** 30,
   /** Files, directories and links. */
   entries: 100_000,
   /** The length of one file, with its holes. */
@@ -145,9 +147,37 @@ export function pathProblem(path: string, whole = 'volume'): string | null {
 export const quotedPath = (path: string): string =>
   JSON.stringify(path.length > 200 ? `${path.slice(0, 200)}...` : path)
 
+export class VolumeFull extends OperatingError {
+  readonly usage: Usage
+
+  constructor(reason: string, usage: Usage) {
+    super('too-large', `the volume is full: ${reason}`)
+    this.usage = usage
+  }
+}
+
+/** `volume` is `SERVER`, or `SERVER/OWNER` for a user's. */
+export function refusalOf(volume: string, usage: Usage, bytesMax: number): VolumeFull {
+  const remedy =
+    usage.entries > limits.entries || usage.bytes > limits.bytes
+      ? 'list a folder that need not be stored in volume.exclude'
+      : `run ${raiseCommand(serverOf(volume), 'bytesMax', Math.min(2 * usage.bytes, limits.bytes))}`
+  return new VolumeFull(
+    `${overflowOf(usage, bytesMax)}; delete files through the server, or ask an admin to ${remedy}`,
+    usage,
+  )
+}
+
+export function raiseCommand(server: string, key: 'bytesMax' | 'totalBytesMax', bytes: number): string {
+  return `\`quorate server update ${server} --set volume.${key}=${Math.ceil(bytes / 2 ** 20)}MiB\``
+}
+
+export const serverOf = (volume: string): string => volume.replace(/\/.*/s, '')
+
 /** Why the usage does not fit, or null. */
 export function overflowOf({ bytes, entries }: Usage, bytesMax: number): string | null {
-  if (entries > limits.entries) return `it has more than ${limits.entries} files, directories and links`
+  if (entries > limits.entries)
+    return `it has more than ${limits.entries} files, directories and links, which is the limit`
   return bytes > bytesMax ? `its files take ${sizeText(bytes)}, and volume.bytesMax is ${sizeText(bytesMax)}` : null
 }
 

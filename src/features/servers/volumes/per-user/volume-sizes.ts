@@ -1,5 +1,6 @@
 /** Follows the records of users' volumes, and enforces `volume.totalBytesMax` on their sum for each server. */
 import { sizeText } from '../../../../std/text/bytes.ts'
+import { raiseCommand } from '../core/image.ts'
 import { readUserVolumeKey } from './state.ts'
 import type { UserVolumesOptions } from './user-volumes.ts'
 
@@ -34,6 +35,6 @@ export class VolumeSizes {
     const { totalBytesMax = Infinity } = this.#options.definitionOf(server)?.volume ?? {}
     const others = (this.#bytesByServer.get(server) ?? 0) - (this.#records.get(name)?.bytes ?? 0)
     if (others + bytes <= totalBytesMax) return null
-    return `the volumes of all users of server ${server} would exceed ${sizeText(totalBytesMax)}; delete files through the server, or ask an admin to raise volume.totalBytesMax`
+    return `the volumes of all users of server ${server} would exceed ${sizeText(totalBytesMax)}; delete files through the server, or ask an admin to run ${raiseCommand(server, 'totalBytesMax', 2 * (others + bytes))}`
   }
 }
