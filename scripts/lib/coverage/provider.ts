@@ -5,6 +5,7 @@
  * that each bundle is mapped to the source only once. Vitest's own result then decides which statements, functions and
  * branches exist, and the bundles only add to their counts (`add-counts.ts`).
  */
+import { readFileSync, writeFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import type { Profiler } from 'node:inspector'
 import path from 'node:path'
@@ -28,7 +29,12 @@ export class SimulatorCoverageProvider extends V8CoverageProvider {
   }
 
   override onAfterSuiteRun(run: AfterSuiteRunMeta): void {
-    super.onAfterSuiteRun({ ...run, coverage: run.coverage && this.#takeBundles(run.coverage as RawCoverage) })
+    // A worker reports the name of the file that holds its counts.
+    if (typeof run.coverage === 'string') {
+      const counts = JSON.parse(readFileSync(run.coverage, 'utf8')) as RawCoverage
+      writeFileSync(run.coverage, JSON.stringify(this.#takeBundles(counts)))
+    }
+    super.onAfterSuiteRun(run)
   }
 
   override async generateCoverage(): ReturnType<V8CoverageProvider['generateCoverage']> {

@@ -1,4 +1,5 @@
 import { execFile, spawn } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -142,12 +143,13 @@ async function runTests(copy: string, file: string): Promise<Failure | null> {
     const built = await node(copy, ['scripts/build.ts'])
     if (built.code !== 0) throw new Error(`the build has failed:\n${built.output.slice(-2000)}`)
   }
-  const command = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--reporter', 'json']
+  const reportFile = path.join(copy, 'report.json')
+  await rm(reportFile, { force: true })
+  const command = ['node_modules/vitest/vitest.mjs', 'run', '--bail=1', '--reporter=json', `--outputFile=${reportFile}`]
   const [testFile, name = '.'] = file.split('#')
   const { code, output } = await node(copy, [...command, testFile, '--testNamePattern', name])
-  const line = output.split('\n').findLast((each) => each.startsWith('{'))
-  if (line === undefined) throw new Error(`${file} ended with ${code}:\n${output.slice(-2000)}`)
-  const report = JSON.parse(line) as { testResults: { assertionResults: TestResult[] }[] }
+  if (!existsSync(reportFile)) throw new Error(`${file} ended with ${code}:\n${output.slice(-2000)}`)
+  const report = JSON.parse(await readFile(reportFile, 'utf8')) as { testResults: { assertionResults: TestResult[] }[] }
   const results = report.testResults.flatMap(({ assertionResults }) => assertionResults)
   if (results.every(({ status }) => status === 'skipped'))
     throw new Error(`${file} ran no test:\n${output.slice(-2000)}`)
