@@ -112,7 +112,7 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand }: Contex
     const now = applies(name, typed, isCommand) ? typed[name] : wasHidden ? shown[name] : cleared
     if (now === shown[name]) continue
     const value = now === 'upload' && name === 'package' ? true : codecs[name].toValue(now)
-    // `volume.home: false` is the default, and older nodes do not know the key.
+    // `volume.home: false` is the default, so it is left out.
     entry = withValue(entry, name.split('.'), name === 'volume.home' ? value || undefined : value)
   }
   if (isObject(entry['tls']) && Object.keys(entry['tls']).length === 0) entry = withValue(entry, ['tls'], undefined)

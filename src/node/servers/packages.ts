@@ -7,7 +7,6 @@ import { handleUploads } from '../../features/servers/packages/upload/handlers.t
 import {
   readFilesBesideCode,
   readFilesLostBy,
-  readOversize,
   readUnstoredCode,
   readProgress,
   readPythons,
@@ -61,10 +60,6 @@ export function wirePackages(
   peers.rpc.handle(readUnseenFiles, async ({ server }) => (await load()).machine.unseenFiles(server))
   peers.rpc.handle(readFilesLostBy, async (query) => (await load()).machine.filesLostBy(query))
   peers.rpc.handle(readUnstoredCode, async ({ server }) => (await load()).machine.unstoredCode(server))
-  peers.rpc.handle(readOversize, async ({ server }) => {
-    const code = (await load()).machine.unstoredCode(server)
-    return code?.obstacle === 'bytes' ? code.bytes : null
-  })
   revocations.onRevoked(async (hasEnded) =>
     (await loading)?.machine.removeCopiesOf((key) => hasEnded(key) && !parts.dataOwners.isKept(key)),
   )

@@ -3,7 +3,7 @@
  * So only the CLI gives it to a new server by default, and if it fails, tries the command as the user wrote it.
  * If that fails too, the install is switched on again. Otherwise the user's next upload would silently lack it.
  */
-import { serverUpdate, serves, type serverShow } from '../../../features/servers/management/operations.ts'
+import { serverUpdate, type serverShow } from '../../../features/servers/management/operations.ts'
 import type { InstallView } from '../../../features/servers/packages/operations.ts'
 import { leavesInstallOpen, uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -67,7 +67,7 @@ export async function startWithoutInstall(
     throw error
   })
   // One that is still starting may have a large download.
-  if (!serves(server) && server.status !== 'starting') {
+  if (!server.isServing && server.status !== 'starting') {
     await setInstall(true)
     const [replica] = server.replicas
     say(terminal, oneLine(`that has not started either (${replica?.reason ?? server.status}), so the install stays on`))

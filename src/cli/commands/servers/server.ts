@@ -3,7 +3,6 @@ import { Option, type Command } from 'commander'
 import type { View } from '../../../operations/operation.ts'
 import { serverHeadroom } from '../../../features/servers/placement/operations.ts'
 import {
-  serves,
   serverAllow,
   serverRemove,
   serverRestart,
@@ -200,7 +199,6 @@ async function update(invocation: ServerInvocation): Promise<void> {
   const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
   if ('api' in input) await confirmLiftedRules(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
   const changed = await client.call(serverUpdate, change)
-  // An older node's answer has no `rolloutId`.
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
   for (const warning of changed.warnings) warn(terminal, warning)
@@ -315,7 +313,7 @@ export async function awaitStart(
   }
   await pause(pollMs, { signal: terminal.interrupted })
   let server = failed === null ? await settled(invocation) : installed
-  if (hasDefaultInstall(invocation) && !serves(server) && server.install?.error)
+  if (hasDefaultInstall(invocation) && !server.isServing && server.install?.error)
     server = await startWithoutInstall(invocation, server, server.install)
   server = await declineUntriedInstall(invocation, server)
   invocation.report(server, () => printServers(terminal, [server]))
@@ -328,7 +326,7 @@ export async function awaitStart(
   // A version that had a rollout is older than this command.
   if (['updated', 'stored'].includes(state) && server.rollout?.status === 'none')
     await sayToolsOfVersion(invocation, server)
-  if (serves(server)) return
+  if (server.isServing) return
   if (server.install?.error) throw installFailure(invocation, server.install, 'it cannot start')
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
   const isInstalled = hasDefaultInstall(invocation) && server.package?.dependencies

@@ -453,8 +453,3 @@ export const serverMatrix = defineOperation({
 export function isSettled({ replicas, pending }: ServerView): boolean {
   return pending?.blocked !== false && replicas.every(({ status }) => status !== 'starting')
 }
-
-/** Reads `isServing` of a server or replica. A node up to 0.3.0 reports only a status. */
-export function serves({ isServing, status }: { readonly isServing?: unknown; readonly status?: unknown }): boolean {
-  return typeof isServing === 'boolean' ? isServing : status === 'ready' || status === 'sleeping'
-}

@@ -203,9 +203,6 @@ export const readUnstoredCode: RpcMethod<{ server: ServerName }, UnstoredCode | 
   name: 'packages.unstored-code',
 }
 
-/** What releases up to 0.10.0 ask instead: the size, if that is the obstacle. */
-export const readOversize: RpcMethod<{ server: ServerName }, number | null> = { name: 'packages.oversize' }
-
 /**
  * A new `volume.bytesMax` applies to a running server, but gives it a new copy of its package at its next start. These
  * are the limits with which it still finds the files of its present copy.
