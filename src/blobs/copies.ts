@@ -18,7 +18,6 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
 import type { Clock } from '../std/clock.ts'
 import { pause } from '../std/pause.ts'
-import { LightSignal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
 import { counted } from '../std/text/plural.ts'
 import type { BlobKey, StoredBlob } from './keys.ts'
@@ -232,7 +231,7 @@ export class BlobCopies {
           () => undefined,
         )
       })
-      await within(fetching, { clock, ms: fetchMs, cancelled: new LightSignal() })
+      await within(fetching, { clock, ms: fetchMs, cancelled: new AbortController().signal })
       isLate = true
     }
     return [...lacking].map(({ key }) => key)

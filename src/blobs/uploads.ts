@@ -7,7 +7,6 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
 import type { Clock } from '../std/clock.ts'
 import { pause } from '../std/pause.ts'
-import { LightSignal } from '../std/signal.ts'
 import { partBytes } from './files.ts'
 import type { BlobKey, StoredBlob } from './keys.ts'
 
@@ -75,18 +74,18 @@ export class Uploads {
 
   async #request<Input>(peer: NodeId, method: RpcMethod<Input, null>, input: Input, idleMs: number): Promise<void> {
     const clock = this.#clock
-    const signal = new LightSignal()
+    const controller = new AbortController()
     const check = (): void => {
       const leftMs = (this.#progressAt.get(peer) ?? -Infinity) + idleMs - clock.monotonic()
       if (leftMs > 0) timer = clock.after(Math.ceil(leftMs), check)
-      else signal.abort()
+      else controller.abort()
     }
     let timer = clock.after(idleMs, check)
     try {
-      await this.#rpc.request(peer, method, input, { timeoutMs: copyMsMax, signal })
+      await this.#rpc.request(peer, method, input, { timeoutMs: copyMsMax, signal: controller.signal })
       this.#progressAt.set(peer, clock.monotonic())
     } catch (error) {
-      throw signal.aborted
+      throw controller.signal.aborted
         ? new OperatingError('timeout', `it has taken no data for ${Math.round(idleMs / 1000)} s`)
         : error
     } finally {

@@ -5,7 +5,6 @@
  */
 import type { ActiveUser, Users } from '../mcp/upstream/server/connections.ts'
 import type { OperatingError } from '../model/operating-error.ts'
-import { LightSignal } from '../std/signal.ts'
 
 /** Several accounts are tried, because one account's failure may be its own fault. */
 export const accountsTriedMax = 3
@@ -22,7 +21,7 @@ export type TrialUsers = {
  */
 export async function tryAccounts(server: string, users: TrialUsers, next: Users): Promise<string | null> {
   let verdict = await verdictOf(users.own, async (user) => {
-    const failure = await next.start(user, new LightSignal())
+    const failure = await next.start(user, new AbortController().signal)
     // A node that has no capacity to keep the process must still try the version.
     return failure?.code === 'overloaded' && next.tryAccount ? next.tryAccount(user) : failure
   })

@@ -10,7 +10,6 @@ import type { ServerName } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { reasonForCallers, refusalOf } from '../model/server/replica.ts'
 import type { Clock } from '../std/clock.ts'
-import type { Signal } from '../std/signal.ts'
 import { within } from '../std/within.ts'
 import type { Instance } from './instance.ts'
 import type { Replica } from './replica.ts'
@@ -32,7 +31,7 @@ export class ReplicaCalls {
     return this.#queued > 0
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { state } = this.#replica
     const { current } = state
     const endsAt = call.timeoutMs === null ? null : this.#clock.monotonic() + call.timeoutMs
@@ -48,7 +47,7 @@ export class ReplicaCalls {
   }
 
   /** Returns null if the call is accepted, but has to wait for the server to start. */
-  #admit(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> | null {
+  #admit(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> | null {
     const { current, published, instances } = this.#replica.state
     if (current === null || published === null) return Promise.resolve(notHere(this.#replica.name))
     const refusal = refusalOf(published, 'serving')
@@ -63,7 +62,7 @@ export class ReplicaCalls {
     return instance.isConnected ? instance.traffic.call(call, listener, cancelled) : null
   }
 
-  async #queue(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #queue(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const replica = this.#replica
     const clock = this.#clock
     const { name, state } = replica

@@ -13,7 +13,6 @@ import type { ConfiguredServer } from '../model/server/configured-server.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import type { Offer } from '../model/server/offer.ts'
 import type { Mask } from '../process/child/mask.ts'
-import type { Signal } from '../std/signal.ts'
 import { notHere } from './calls.ts'
 import type { Instance } from './instance.ts'
 import type { ReplicaStatus } from './model.ts'
@@ -87,7 +86,7 @@ export class LocalReplicas {
     return [...this.#replicas.values()]
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     return this.get(call.server)?.calls.call(call, listener, cancelled) ?? Promise.resolve(notHere(call.server))
   }
 

@@ -11,7 +11,6 @@ import { isHandingOver, nextMoves } from '../process/moves.ts'
 import type { OwnerPosition, Move, NextProcess, Place, Destinations } from '../process/moves.ts'
 import type { Timer } from '../std/clock.ts'
 import { ExpiringMap } from '../std/expiring-map.ts'
-import { LightSignal, type Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import type { Replica, ReplicaOptions } from './replica.ts'
 
@@ -26,7 +25,7 @@ export type OtherNodes = {
   /** The one of these nodes that routing would choose for the key. */
   prefer(server: ServerName, route: string, nodes: readonly NodeId[]): NodeId | undefined
   /** Resolves with whether the user's process is ready there. Never rejects. */
-  start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean>
+  start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: AbortSignal): Promise<boolean>
   /** Resolves once the pin is committed or given up. */
   pin(node: NodeId, server: ServerName, route: string): Promise<unknown>
 }
@@ -35,7 +34,7 @@ type Tracked = {
   instance: Instance
   user: ActiveUser | undefined
   route: string | null
-  next: (NextProcess & { readonly cancelled: LightSignal }) | null
+  next: (NextProcess & { readonly cancelled: AbortController }) | null
   readonly refusedBy: NodeId[]
 }
 
@@ -289,11 +288,11 @@ export class Mover {
   }
 
   /** Returns a signal that aborts when the next process changes again. */
-  #setNext(tracked: Tracked, next: NextProcess | null): Signal {
-    const cancelled = new LightSignal()
+  #setNext(tracked: Tracked, next: NextProcess | null): AbortSignal {
+    const cancelled = new AbortController()
     tracked.next?.cancelled.abort()
     tracked.next = next && { ...next, cancelled }
-    return cancelled
+    return cancelled.signal
   }
 
   /** The tracked owner of the call, if a replaced instance takes its calls. */

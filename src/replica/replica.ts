@@ -19,7 +19,6 @@ import type { JsonText } from '../std/json/json-text.ts'
 import type { Log } from '../std/log/log.ts'
 import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
-import { LightSignal } from '../std/signal.ts'
 import { accountsTriedMax, tryAccounts, type TrialUsers } from './account-trial.ts'
 import { ReplicaCalls } from './calls.ts'
 import type { Instance } from './instance.ts'
@@ -142,7 +141,7 @@ export class Replica {
       const users = instance.isConnected ? instance.traffic.users : undefined
       if (users === undefined) break
       if (user.isBesideShared === true) instance.traffic.connections?.main?.keep()
-      const failure = await instance.traffic.keepAwake(users.start(user, new LightSignal()), expectsUsers)
+      const failure = await instance.traffic.keepAwake(users.start(user, new AbortController().signal), expectsUsers)
       // An update may have replaced the instance meanwhile.
       if (instance === this.state.current) return failure
     }

@@ -17,7 +17,6 @@ import { isPersonal, withCredentialValues } from '../model/server/credential-ref
 import { OperatingError } from '../model/operating-error.ts'
 import { hasUserVolumes } from '../model/server/volume.ts'
 import { assert } from '../std/assert.ts'
-import type { Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { asksForGpu } from './spec.ts'
 import { hasDocument, type ApiDocument } from '../model/server/http-api.ts'
@@ -62,7 +61,7 @@ export type StartProviders = {
 
 export type PackageProvider = {
   /** Resolves once this node has the server's package. It stays pending if the instance stops first. */
-  prepare(server: ConfiguredServer, stopped: Signal): Promise<Pick<Launch, 'server' | 'locate'>>
+  prepare(server: ConfiguredServer, stopped: AbortSignal): Promise<Pick<Launch, 'server' | 'locate'>>
 }
 
 /** Runs the steps. The result is a promise only if a step had to wait. */
@@ -83,7 +82,7 @@ function packaged(launch: Launch, context: StartContext): Launch | Promise<Launc
     if (server.package.upload === undefined) return launch
     throw new OperatingError('bad-config', 'an uploaded package runs only on a node')
   }
-  const preparing = context.packages.prepare(server, context.instance.traffic.stopped)
+  const preparing = context.packages.prepare(server, context.instance.traffic.stopped.signal)
   return context.fetching('its package', preparing).then((prepared) => ({ ...launch, ...prepared }))
 }
 
@@ -144,7 +143,7 @@ function devices(launch: Launch, context: StartContext): Launch | Promise<Launch
           ...(names['gpu'] && { gpus: names['gpu'] }),
         })
       : launch
-  const held = context.units.holdForReplica(name, amounts, context.instance.traffic.stopped)
+  const held = context.units.holdForReplica(name, amounts, context.instance.traffic.stopped.signal)
   if (!(held instanceof Promise)) return told(held)
   return context.fetching(`its ${Object.keys(amounts).join(' and ')}, which others still hold`, held).then(told)
 }

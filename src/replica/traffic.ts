@@ -14,7 +14,6 @@ import { RefusalRecord } from '../process/sandbox/refusal-record.ts'
 import type { SessionId } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Clock } from '../std/clock.ts'
-import { LightSignal, type Signal } from '../std/signal.ts'
 import type { Instance } from './instance.ts'
 import { eventStreamsMax, isEventStream } from '../mcp/calls/event-streams.ts'
 import { Budget } from '../std/budget.ts'
@@ -40,13 +39,13 @@ export class Traffic {
   /** The live sessions that have used the instance. */
   readonly sessions = new Set<SessionId>()
   /** Aborts once the instance has stopped and its processes are gone. */
-  readonly stopped = new LightSignal()
+  readonly stopped = new AbortController()
   /** Whether the server has refused its credential, and has given no result since. */
   isLockedOut = false
   readonly #instance: Instance
   readonly #options: TrafficOptions
   /** Each signal ends one event stream. */
-  readonly #streams = new Set<LightSignal>()
+  readonly #streams = new Set<AbortController>()
   readonly #streamSlots = new Budget(eventStreamsMax)
   #inFlight = 0
   #startsInAdvance = 0
@@ -94,7 +93,7 @@ export class Traffic {
     })
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     assert(this.connections !== null, 'only a connected instance takes calls')
     if (isEventStream(call)) return this.#stream(this.connections, call, listener, cancelled)
     if (call.origin !== null) this.sessions.add(call.origin.session)
@@ -128,19 +127,24 @@ export class Traffic {
   }
 
   /** A stream keeps the instance awake, but does not delay its stop. */
-  async #stream(connections: Connections, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #stream(
+    connections: Connections,
+    call: Call,
+    listener: CallListener,
+    cancelled: AbortSignal,
+  ): Promise<Outcome> {
     if (cancelled.aborted) return { kind: 'cancelled' }
     const holder = quotaOwnerOf(call.context)
     const what = `event streams open to server ${call.server}`
     const error = refusalOfSlot(this.#streamSlots, holder, { limit: 'eventStreams', what })
     if (error !== undefined) return { kind: 'rejected', error }
-    const ended = new LightSignal()
+    const ended = new AbortController()
     const cancel = (): void => ended.abort(cancelled.reason)
     cancelled.addEventListener('abort', cancel)
     this.#streams.add(ended)
     this.#streamSlots.charge(holder)
     try {
-      const outcome = await connections.call(call, listener, ended)
+      const outcome = await connections.call(call, listener, ended.signal)
       return outcome.kind === 'cancelled' && !cancelled.aborted ? emptyResult : outcome
     } finally {
       cancelled.removeEventListener('abort', cancel)

@@ -1,6 +1,5 @@
 import type { Clock } from '../std/clock.ts'
 import { pause } from '../std/pause.ts'
-import { LightSignal } from '../std/signal.ts'
 import type { Random } from '../std/random.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Tagged } from './machine/command-codec.ts'
@@ -15,7 +14,7 @@ import { ReconcileLoop } from './reconcile-loop.ts'
 export class CommandReconciler<Command extends Tagged = Tagged> {
   readonly #options: CommandReconcilerOptions<Command>
   readonly #loop: ReconcileLoop
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
   #isDiskFull = false
 
   constructor(options: CommandReconcilerOptions<Command>) {
@@ -42,12 +41,12 @@ export class CommandReconciler<Command extends Tagged = Tagged> {
     const { differences, batchMax = 1, restMs, clock } = this.#options
     const commands = differences()
     let isComplete = true
-    for (let at = 0; isComplete && at < commands.length && !this.#stopped.aborted; at += batchMax) {
+    for (let at = 0; isComplete && at < commands.length && !this.#stopped.signal.aborted; at += batchMax) {
       const batch = commands.slice(at, at + batchMax)
       isComplete = !(await Promise.all(batch.map((command) => this.#publish(command)))).includes(false)
     }
     const ms = Math.floor(restMs?.() ?? 0)
-    if (ms > 0) await pause(ms, { clock, signal: this.#stopped })
+    if (ms > 0) await pause(ms, { clock, signal: this.#stopped.signal })
     return isComplete
   }
 

@@ -1,11 +1,10 @@
 import { realClock } from './clock.ts'
 import type { Clock } from './clock.ts'
-import type { Signal } from './signal.ts'
 
 /** Waits for `ms`, or until the signal aborts. */
 export function pause(
   ms: number,
-  { signal, clock = realClock }: { readonly signal?: Signal; readonly clock?: Pick<Clock, 'after'> },
+  { signal, clock = realClock }: { readonly signal?: AbortSignal; readonly clock?: Pick<Clock, 'after'> },
 ): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve()
   return new Promise((resolve) => {

@@ -1,10 +1,13 @@
 import type { Clock } from './clock.ts'
-import type { Signal } from './signal.ts'
 
 /** Resolves to the promise's value, or to `late` on timeout or cancellation. A later rejection is ignored. */
 export async function within<Value>(
   promise: Promise<Value>,
-  { clock, ms, cancelled }: { readonly clock: Pick<Clock, 'after'>; readonly ms: number; readonly cancelled: Signal },
+  {
+    clock,
+    ms,
+    cancelled,
+  }: { readonly clock: Pick<Clock, 'after'>; readonly ms: number; readonly cancelled: AbortSignal },
 ): Promise<Value | 'late'> {
   const late = Promise.withResolvers<'late'>()
   const giveUp = (): void => late.resolve('late')

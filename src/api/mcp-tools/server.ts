@@ -9,7 +9,6 @@ import type { Replica } from '../../model/server/replica.ts'
 import type { Clock } from '../../std/clock.ts'
 import { jsonAt, jsonScalarAt, sliceJson, toJsonText, withJsonMember, type JsonText } from '../../std/json/json-text.ts'
 import type { Log } from '../../std/log/log.ts'
-import type { Signal } from '../../std/signal.ts'
 import { within } from '../../std/within.ts'
 import type { McpCaller, Operation, OperationContext, View } from '../../operations/operation.ts'
 import { operationContext, type OperationRegistry } from '../../operations/registry.ts'
@@ -86,7 +85,7 @@ export class BuiltinServer implements Upstreams {
     }
   }
 
-  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     if (call.method !== 'tools/call')
       return { kind: 'error', error: rpcError(rpcCodes.methodNotFound, 'Method not found') }
     const name = String(jsonScalarAt(call.params, 'name'))

@@ -20,7 +20,6 @@ import { realClock } from '../../std/clock.ts'
 import { toJsonText, type JsonText } from '../../std/json/json-text.ts'
 import type { Log } from '../../std/log/log.ts'
 import { Random } from '../../std/random.ts'
-import { LightSignal } from '../../std/signal.ts'
 import type { JsonObject } from '../content.ts'
 import { packageVersion } from '../version.ts'
 import { localNode, ServerSet, type ServerSetOptions } from './server-set.ts'
@@ -97,7 +96,7 @@ export class DirectCalls {
       envelope,
       context,
       receiver = peer,
-      signal = new LightSignal(),
+      signal = new AbortController().signal,
       timeoutMs = null,
     } = request
     if (signal.aborted) return { kind: 'cancelled' }

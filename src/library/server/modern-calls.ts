@@ -8,7 +8,6 @@ import { SuspendedCalls } from '../../mcp/upstream/eras/suspended-calls.ts'
 import type { CallId, NodeId, ServerName } from '../../model/ids.ts'
 import { realClock, type Clock } from '../../std/clock.ts'
 import { toJsonText, type JsonText } from '../../std/json/json-text.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { JsonObject } from '../content.ts'
 import { UserError } from '../errors.ts'
 import { clientInfoOf, type ClientInfo } from '../session.ts'
@@ -63,7 +62,7 @@ export class ModernCalls {
     return [...this.#handlers.keys()]
   }
 
-  call(request: ModernCall, notify: (message: JsonText) => void, signal: Signal): Promise<Outcome> {
+  call(request: ModernCall, notify: (message: JsonText) => void, signal: AbortSignal): Promise<Outcome> {
     const call = {
       ...request,
       id: randomUUID() as CallId,
@@ -78,7 +77,7 @@ export class ModernCalls {
     this.#suspended.stop()
   }
 
-  async #run(call: Call & ModernCall, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #run(call: Call & ModernCall, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const controller = new AbortController()
     cancelled.addEventListener('abort', () => controller.abort())
     const params = JSON.parse(call.params) as Request['params']

@@ -4,7 +4,6 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/server/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
 import { jsonAt, toJsonText } from '../../std/json/json-text.ts'
-import type { Signal } from '../../std/signal.ts'
 import { withMeta } from '../protocol/modern.ts'
 import { resultSize } from '../protocol/results.ts'
 import { AdmissionQueue, type AdmissionClaim, type Waiter } from '../routing/admission-queue.ts'
@@ -44,7 +43,7 @@ export class Admission {
   readonly admit: Stage<Execute> = (next) => (call, listener, cancelled) =>
     isWork(call.method) ? this.#run(next, call, listener, cancelled) : next(call, listener, cancelled)
 
-  async #run(next: Execute, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #run(next: Execute, call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { clock, policyOf } = this.#options
     const policy = policyOf(call.server)
     const tool = calledToolPolicy(policy, call)
@@ -97,7 +96,7 @@ export class Admission {
   }
 
   /** Resolves with null once it is the call's turn, or with an outcome if it is cancelled or times out first. */
-  #awaitTurn(call: Call, turn: Turn, untilMs: number, cancelled: Signal): Promise<Outcome | null> {
+  #awaitTurn(call: Call, turn: Turn, untilMs: number, cancelled: AbortSignal): Promise<Outcome | null> {
     if (cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const { clock } = this.#options
     return new Promise((resolve) => {
@@ -134,7 +133,7 @@ export class Admission {
    * Holds the call's resources, but no slot, until the returned function is called. It serves work that spans several
    * calls; those calls must override the amounts with 0. Any other result is the refusal.
    */
-  async reserve(call: Call, cancelled: Signal): Promise<(() => void) | Outcome> {
+  async reserve(call: Call, cancelled: AbortSignal): Promise<(() => void) | Outcome> {
     const policy = this.#options.policyOf(call.server)
     const demand = demandOf(call, calledToolPolicy(policy, call))
     const units = this.#unitsFor(call, demand)
@@ -196,7 +195,7 @@ export class Admission {
   }
 
   /** Resolves with null once the call holds its claim. */
-  #wait(call: Call, claim: CallClaim, policy: RoutingPolicy, cancelled: Signal): Promise<Outcome | null> {
+  #wait(call: Call, claim: CallClaim, policy: RoutingPolicy, cancelled: AbortSignal): Promise<Outcome | null> {
     if (cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const refusal = this.#refusal(call, claim)
     if (refusal !== null) return Promise.resolve(refusal)

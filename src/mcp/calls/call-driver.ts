@@ -6,7 +6,6 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
 import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
-import type { Signal } from '../../std/signal.ts'
 import { isSubscriptionMethod } from '../protocol/events.ts'
 import { fixedReasons } from '../routing/reasons.ts'
 import type { NodeTarget, Router } from '../routing/router.ts'
@@ -272,7 +271,7 @@ class CallDriver {
     if (isFirst) this.#timeoutStartedAt = nowMs
   }
 
-  async #afterWait(node: NodeId, end: PeerWaitEnd | PinWaitEnd, signal: Signal): Promise<RoundEnd> {
+  async #afterWait(node: NodeId, end: PeerWaitEnd | PinWaitEnd, signal: AbortSignal): Promise<RoundEnd> {
     const attempts = this.#attempts
     if (end instanceof OperatingError) return answerAfterWait(attempts, notSent(end))
     if (end === 'timed-out') return answerAfterWait(attempts, notSent(silentPeerError(node)))
@@ -304,7 +303,7 @@ class CallDriver {
   }
 
   /** Runs `wait` with a signal that aborts if the client cancels the call. */
-  #wait<T>(wait: (signal: Signal) => Promise<T>): Promise<T> {
+  #wait<T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
     return this.#context.options.waiting.beforeAttempt(this.#call, this.#caller, wait)
   }
 }

@@ -2,7 +2,6 @@ import type { CallId, NodeId, ServerRequestId, ServerName, SessionId } from '../
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/identity/principal.ts'
 import type { JsonText } from '../../std/json/json-text.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { MirrorHeaders } from '../protocol/modern-headers.ts'
 import type { ClientEnvelope } from '../protocol/modern.ts'
 import type { Continuation, StreamAddress } from './stateless.ts'
@@ -123,9 +122,9 @@ export type Caller = {
   /** Gets a sentence for each attempt when the call has ended, if the caller may read the call's record. */
   readonly onRoute?: ((route: readonly string[]) => void) | undefined
   /** Aborts when the client cancels. The reason holds the client's params (see `cancellationOf`). */
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   /** Aborts when the client disconnects. The call continues and can be resumed. Null if the caller cannot detach. */
-  readonly left: Signal | null
+  readonly left: AbortSignal | null
   /** For a call made on a client's behalf: false while that client is disconnected. */
   isAttached?(): boolean
   /** It asks several servers for a resource, and expects all but one to refuse. */
@@ -160,7 +159,7 @@ export type Outcome =
  * described for `CallEvent`, and none after the promise has settled.
  */
 export type Upstreams = {
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome>
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome>
 }
 
 export type CallListener = {

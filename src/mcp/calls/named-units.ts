@@ -9,7 +9,6 @@
  *   while one of them survives.
  */
 import type { Amounts } from '../../model/server/routing-policy.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { UnitClaim } from '../routing/admission-queue.ts'
 
 /** The names of units, by resource. */
@@ -44,7 +43,7 @@ export class NamedUnits {
   readonly #units: ReadonlyMap<string, readonly Unit[]>
   readonly #waiting = new Set<Request>()
   /** The units of each replica, by its `stopped` signal. A start that is retried gets the same units again. */
-  readonly #granted = new WeakMap<Signal, UnitNames>()
+  readonly #granted = new WeakMap<AbortSignal, UnitNames>()
 
   constructor(options: NamedUnitsOptions) {
     this.#options = options
@@ -62,7 +61,7 @@ export class NamedUnits {
    * Holds units for a replica until `stopped`. The result is a promise if it has to wait, and never settles after
    * `stopped`.
    */
-  holdForReplica(server: string, amounts: Amounts, stopped: Signal): UnitNames | Promise<UnitNames> {
+  holdForReplica(server: string, amounts: Amounts, stopped: AbortSignal): UnitNames | Promise<UnitNames> {
     const granted = this.#granted.get(stopped)
     if (granted !== undefined) return granted
     if (this.#options.hasLeftovers()) throw new Error(leftoverText)

@@ -1,7 +1,6 @@
 /** How calls and workflow steps wait, unsent, for a peer that has fallen silent. See `net/flow/link-responsiveness.ts`. */
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Signal } from '../../std/signal.ts'
 
 export type PeerResponsiveness = {
   isUnresponsive(peer: NodeId): boolean
@@ -16,7 +15,7 @@ export type PeerResponsiveness = {
 
 export type PeerWait = {
   readonly limitMs: number
-  readonly signal?: Signal
+  readonly signal?: AbortSignal
   /** Other peers that would do as well. The wait also ends when one of them answers again. */
   readonly alternatives?: readonly NodeId[]
   /** How long to wait for a new link if this one closes. Default: as long as a call in flight. */

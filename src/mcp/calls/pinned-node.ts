@@ -8,7 +8,6 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock } from '../../std/clock.ts'
 import { pause } from '../../std/pause.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { View } from '../routing/view.ts'
 import { isOfTask, type AffinityPorts, type CallAffinity } from './affinity.ts'
 import type { Call, Outcome } from './call.ts'
@@ -31,7 +30,7 @@ export type PinWait = {
   /** When the call arrived, on the monotonic clock. */
   readonly startedAt: number
   readonly limitMs: number
-  readonly signal: Signal
+  readonly signal: AbortSignal
   currentAffinity(): CallAffinity | null
 }
 

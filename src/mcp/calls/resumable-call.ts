@@ -1,6 +1,4 @@
 import { detachJson, type JsonText } from '../../std/json/json-text.ts'
-import { LightSignal } from '../../std/signal.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { CallId } from '../../model/ids.ts'
 import type { CallEvent, Caller, CallListener, CallOrigin, Flow, Outcome } from './call.ts'
 import { cancellationOf } from './cancellation.ts'
@@ -20,7 +18,7 @@ export class ResumableCall implements CallListener {
   /** Monotonic time. */
   readonly startedAtMs: number
   readonly #owner: ResumableCallOwner
-  readonly #cancelled = new LightSignal()
+  readonly #cancelled = new AbortController()
   #events: CallEvent[] = []
   #lastSeq = 0
   #droppedSeq = 0
@@ -43,8 +41,8 @@ export class ResumableCall implements CallListener {
   }
 
   /** The signal to pass to the upstream. */
-  get cancelled(): Signal {
-    return this.#cancelled
+  get cancelled(): AbortSignal {
+    return this.#cancelled.signal
   }
 
   get isEnded(): boolean {

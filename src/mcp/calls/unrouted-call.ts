@@ -1,6 +1,5 @@
 import type { CallId, ServerName, SessionId } from '../../model/ids.ts'
 import type { RequestContext } from '../../model/identity/principal.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { Call, Outcome } from './call.ts'
 
 /** A request that has failed before it entered the call pipeline, such as a call of an unknown tool. */
@@ -16,6 +15,6 @@ export type UnroutedCall = {
   readonly name?: string | undefined
   /** What the client was told, or `denied` if its roles forbid the name, whether or not that name exists. */
   readonly outcome: Outcome | 'denied'
-  readonly cancelled?: Signal
+  readonly cancelled?: AbortSignal
   readonly durationMs?: number
 }

@@ -1,6 +1,5 @@
 import type { SessionId } from '../../model/ids.ts'
 import type { JsonText } from '../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../std/signal.ts'
 import type { Call, Caller } from './call.ts'
 import type { CancellableCalls } from './control-messages.ts'
 
@@ -9,29 +8,29 @@ import type { CancellableCalls } from './control-messages.ts'
  * a cancellation that the client sent to another node has to find them here.
  */
 export class WaitingCalls implements CancellableCalls {
-  readonly #calls = new Map<LightSignal, Call>()
+  readonly #calls = new Map<AbortController, Call>()
 
   /** Runs `wait` with a signal that aborts when the client cancels the call through any node. */
   async during<T>(
     call: Call,
     { cancelled }: Pick<Caller, 'cancelled'>,
-    wait: (signal: Signal) => Promise<T>,
+    wait: (signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
-    const signal = new LightSignal()
-    const abort = (): void => signal.abort(cancelled.reason)
+    const controller = new AbortController()
+    const abort = (): void => controller.abort(cancelled.reason)
     if (cancelled.aborted) abort()
     cancelled.addEventListener('abort', abort)
-    this.#calls.set(signal, call)
+    this.#calls.set(controller, call)
     try {
-      return await wait(signal)
+      return await wait(controller.signal)
     } finally {
-      this.#calls.delete(signal)
+      this.#calls.delete(controller)
       cancelled.removeEventListener('abort', abort)
     }
   }
 
   /** Like `during`, for a wait in which nothing can execute the call. */
-  async beforeAttempt<T>(call: Call, caller: Caller, wait: (signal: Signal) => Promise<T>): Promise<T> {
+  async beforeAttempt<T>(call: Call, caller: Caller, wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
     caller.delayedCall = call.id
     try {
       return await this.during(call, caller, wait)
@@ -41,7 +40,7 @@ export class WaitingCalls implements CancellableCalls {
   }
 
   cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
-    for (const [signal, { origin }] of this.#calls)
-      if (origin?.session === session && origin.requestId === requestId) signal.abort(params)
+    for (const [controller, { origin }] of this.#calls)
+      if (origin?.session === session && origin.requestId === requestId) controller.abort(params)
   }
 }

@@ -3,7 +3,6 @@ import { lossNotice } from '../calls/loss-notice.ts'
 import type { Log } from '../../std/log/log.ts'
 import { InvariantError } from '../../std/assert.ts'
 import type { JsonText } from '../../std/json/json-text.ts'
-import { LightSignal } from '../../std/signal.ts'
 import type { CallId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { encodeCallMessage, frameBytes, type CallFrame } from './call-codec.ts'
@@ -137,8 +136,8 @@ export class InboundCalls {
     const { id, ref, bytes } = request
     const each: Served = {
       ref,
-      cancelled: new LightSignal(),
-      left: ref === null ? null : new LightSignal(),
+      cancelled: new AbortController(),
+      left: ref === null ? null : new AbortController(),
       isSilent: false,
       isBehind: false,
       sentChars: 0,
@@ -152,8 +151,8 @@ export class InboundCalls {
         this.#send(peer, request, { each, event })
         this.#pace(each, flow)
       },
-      cancelled: each.cancelled,
-      left: each.left,
+      cancelled: each.cancelled.signal,
+      left: each.left?.signal ?? null,
     }
     void this.#outcomeOf(request, () => begin(caller)).then((outcome) => {
       if (served.get(id) === each && !each.isBehind) served.delete(id)
@@ -209,9 +208,9 @@ export class InboundCalls {
   /** A call that is behind has no caller attached, so cancelling it requires resuming it first. */
   #cancelBehind({ ref }: Served, params: JsonText | null): void {
     if (ref === null) return
-    const cancelled = new LightSignal()
+    const cancelled = new AbortController()
     cancelled.abort(params)
-    const caller: Caller = { onEvent: () => undefined, cancelled, left: null }
+    const caller: Caller = { onEvent: () => undefined, cancelled: cancelled.signal, left: null }
     void this.#options.serve.resume({ ...ref, after: Number.MAX_SAFE_INTEGER }, caller)
   }
 
@@ -271,8 +270,8 @@ type InboundRequest = {
 type Served = {
   /** Null if the call cannot be resumed. */
   readonly ref: Omit<CallRef, 'after'> | null
-  readonly cancelled: LightSignal
-  readonly left: LightSignal | null
+  readonly cancelled: AbortController
+  readonly left: AbortController | null
   /** Whether no more frames may be sent for the call. */
   isSilent: boolean
   /** Whether the peer has been told to resume the call. */

@@ -9,7 +9,6 @@ import { callsLane } from '../../net/peers/lane-sender.ts'
 import { LinkResponsiveness } from '../../net/flow/link-responsiveness.ts'
 import type { Transport } from '../../net/transport/transport.ts'
 import type { Clock } from '../../std/clock.ts'
-import { LightSignal } from '../../std/signal.ts'
 import type { PeerResponsiveness, PeerWait, PeerWaitEnd } from '../calls/peer-responsiveness.ts'
 import { LinkWaits, type LinkWaitsOptions } from './link-waits.ts'
 
@@ -22,7 +21,7 @@ export type ResponsivenessTrackerOptions = LinkWaitsOptions & {
   readonly isFar?: (peer: NodeId) => boolean
 }
 
-type Waiter = PeerWait & { readonly peer: NodeId; readonly ended: LightSignal; end(how: PeerWaitEnd): void }
+type Waiter = PeerWait & { readonly peer: NodeId; readonly ended: AbortController; end(how: PeerWaitEnd): void }
 
 const allowanceMinMs = 25
 const remeasureMs = 1000
@@ -77,7 +76,7 @@ export class ResponsivenessTracker implements PeerResponsiveness {
         resolve(how)
       }
       const cancel = (): void => end('cancelled')
-      const waiter: Waiter = { ...wait, peer, ended: new LightSignal(), end }
+      const waiter: Waiter = { ...wait, peer, ended: new AbortController(), end }
       const timer = this.#options.clock.after(Math.max(0, Math.min(limitMs, waitMaxMs)), () => end('timed-out'))
       signal?.addEventListener('abort', cancel)
       this.#waiters.add(waiter)
@@ -117,7 +116,7 @@ export class ResponsivenessTracker implements PeerResponsiveness {
   async #awaitReconnect(waiter: Waiter): Promise<void> {
     const { peer, ended, reconnectMs } = waiter
     const limitMs = (): number => reconnectMs ?? this.#options.linkWaitMs(peer)
-    await this.#reconnects.wait(peer, { cancelled: ended, left: null }, limitMs)
+    await this.#reconnects.wait(peer, { cancelled: ended.signal, left: null }, limitMs)
     waiter.end('given-up')
   }
 

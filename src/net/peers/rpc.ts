@@ -2,8 +2,6 @@ import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
-import { LightSignal } from '../../std/signal.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { LaneSender } from './lane-sender.ts'
 import { decodeRpcMessage, encodeRpcMessage } from './rpc-codec.ts'
 import type { RpcMessage } from './rpc-codec.ts'
@@ -37,17 +35,17 @@ export type RpcMethod<Input, Output> = { readonly name: string; readonly types?:
 /** `signal` aborts when the requester cancels, times out or disconnects. */
 export type RpcHandler<Input, Output> = (
   input: Input,
-  request: { readonly from: NodeId; readonly signal: Signal },
+  request: { readonly from: NodeId; readonly signal: AbortSignal },
 ) => Output | Promise<Output>
 
-export type RpcOptions = { readonly timeoutMs?: number; readonly signal?: Signal }
+export type RpcOptions = { readonly timeoutMs?: number; readonly signal?: AbortSignal }
 
 export type PeerRpcOptions = {
   readonly node: NodeId
   readonly sender: LaneSender
   readonly supportsRpc?: (peer: NodeId) => boolean
   /** Resolves within `limitMs`, whether or not the link has opened. Null if there is no link to wait for. */
-  readonly awaitLink?: (peer: NodeId, limitMs: number, signal: Signal) => Promise<void> | null
+  readonly awaitLink?: (peer: NodeId, limitMs: number, signal: AbortSignal) => Promise<void> | null
   /** Called when a request has been sent. */
   readonly requested?: (node: NodeId) => void
   readonly clock: Clock
@@ -65,7 +63,7 @@ export class PeerRpc implements Rpc {
   readonly #options: PeerRpcOptions
   readonly #handlers = new Map<string, RpcHandler<never, unknown>>()
   readonly #pending = new Map<number, Pending>()
-  readonly #serving = new Map<NodeId, Map<number, LightSignal>>()
+  readonly #serving = new Map<NodeId, Map<number, AbortController>>()
   #awaitingLinks = 0
   #lastId = 0
   #isStopped = false
@@ -82,7 +80,7 @@ export class PeerRpc implements Rpc {
     node: NodeId,
     { name }: RpcMethod<Input, Output>,
     input: Input,
-    { timeoutMs = defaultTimeoutMs, signal = new LightSignal() }: RpcOptions = {},
+    { timeoutMs = defaultTimeoutMs, signal = new AbortController().signal }: RpcOptions = {},
   ): Promise<Output> {
     const { awaitLink, clock } = this.#options
     const opening = this.#awaitingLinks < pendingMax ? awaitLink?.(node, timeoutMs / 2, signal) : null
@@ -145,7 +143,7 @@ export class PeerRpc implements Rpc {
       const error = new OperatingError('outcome-unknown', `the link to node ${peer} closed before it answered`)
       pending.settle({ kind: 'rpc-error', id, error })
     }
-    for (const signal of this.#serving.get(peer)?.values() ?? []) signal.abort()
+    for (const controller of this.#serving.get(peer)?.values() ?? []) controller.abort()
     this.#serving.delete(peer)
   }
 
@@ -164,16 +162,21 @@ export class PeerRpc implements Rpc {
 
   async #serve(from: NodeId, { id, method, value }: RpcMessage & { kind: 'rpc-request' }): Promise<void> {
     const { node, log } = this.#options
-    const signal = new LightSignal()
-    const serving = this.#serving.get(from) ?? new Map<number, LightSignal>()
-    this.#serving.set(from, serving.set(id, signal))
+    const controller = new AbortController()
+    const serving = this.#serving.get(from) ?? new Map<number, AbortController>()
+    this.#serving.set(from, serving.set(id, controller))
     // After a disconnect the id may belong to a request of the peer's next process.
-    const respond = (response: Response): OperatingError | null => (signal.aborted ? null : this.#send(from, response))
+    const respond = (response: Response): OperatingError | null =>
+      controller.signal.aborted ? null : this.#send(from, response)
     try {
       const handler = this.#isStopped ? undefined : this.#handlers.get(method)
       if (handler === undefined)
         throw new OperatingError('server-unavailable', `node ${node} is not serving ${method}`, retrySoon)
-      const failure = respond({ kind: 'rpc-result', id, value: await handler(value as never, { from, signal }) })
+      const failure = respond({
+        kind: 'rpc-result',
+        id,
+        value: await handler(value as never, { from, signal: controller.signal }),
+      })
       if (failure !== null)
         throw new OperatingError('outcome-unknown', `cannot return the result of ${method}: ${failure.message}`)
     } catch (cause) {

@@ -3,7 +3,6 @@ import { Deduplicator } from '../../features/clients/idempotency/deduplicator.ts
 import { callKeysState } from '../../features/clients/idempotency/state.ts'
 import { RunOnceClaims } from '../../features/clients/run-once/claims.ts'
 import type { Router } from '../../mcp/routing/router.ts'
-import { LightSignal } from '../../std/signal.ts'
 import type { Parts } from '../parts.ts'
 
 /** Wires the deduplication of calls by idempotency key. */
@@ -16,20 +15,26 @@ export function wireDeduplicator(
   const ttlMs = config.orchestration.idempotencyTtlMs
   const state = cluster.module(callKeysState)
   const { sealer } = parts.consensus
-  const stopped = new LightSignal()
+  const stopped = new AbortController()
   stops.add('keyed-calls', () => stopped.abort())
   return new Deduplicator({
     node,
     state,
     answers: new AnswerStore({ node, rpc, blobs: parts.blobs, state, sealer, log }),
-    claims: new RunOnceClaims({ during: (work) => traffic.during(work), stopped, clock, random: parts.random, log }),
+    claims: new RunOnceClaims({
+      during: (work) => traffic.during(work),
+      stopped: stopped.signal,
+      clock,
+      random: parts.random,
+      log,
+    }),
     rpc,
     resumableCalls: servers.resumableCalls,
     policyOf: (server) => router.of(server).policy,
     nextCallId,
     ttlMs,
     storedLimits: parts.storedLimits,
-    stopped,
+    stopped: stopped.signal,
     clock,
   })
 }

@@ -7,7 +7,6 @@ import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RpcMethod } from '../../net/peers/rpc.ts'
 import type { View } from '../../operations/operation.ts'
-import { LightSignal } from '../../std/signal.ts'
 import { memberIds } from '../observability/history.ts'
 import type { Parts } from '../parts.ts'
 
@@ -59,9 +58,13 @@ export function startReload({
     watchFailedServers(servers.upstreams, clock, (names) => reloader.setFailedServers(names)),
   )
   if (!config.node.watchConfig || reloader.file === undefined) return
-  const signal = new LightSignal()
-  stops.add('config-watch', () => signal.abort())
-  void watchFile(reloader.file, () => reloader.reloadUnattended(), { files: disk.files, clock, signal })
+  const controller = new AbortController()
+  stops.add('config-watch', () => controller.abort())
+  void watchFile(reloader.file, () => reloader.reloadUnattended(), {
+    files: disk.files,
+    clock,
+    signal: controller.signal,
+  })
 }
 
 /** The members whose file is not in force. */

@@ -31,7 +31,6 @@ import type { View } from '../../operations/operation.ts'
 import type { ModuleHandle } from '../../state/module-handle.ts'
 import type { Clock } from '../../std/clock.ts'
 import { toJsonText } from '../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../std/signal.ts'
 import type { Parts } from '../parts.ts'
 import { accessTo, contextOf, whyUnknown } from '../../features/security/policies/visibility.ts'
 import { ApiLookup } from '../../features/security/policies/api-lookup.ts'
@@ -149,14 +148,14 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
   const { isLeader, nextCallId, stops, clock, log } = parts
   const { sealer } = consensus
   const { rpc } = parts.peers
-  const stopped = new LightSignal()
+  const stopped = new AbortController()
   if (stops.isRunning) stopped.abort()
   else stops.add('approvals', () => stopped.abort())
-  const isDraining = (): boolean => stopped.aborted || draining.phase !== 'serving'
+  const isDraining = (): boolean => stopped.signal.aborted || draining.phase !== 'serving'
   const answers = new ApprovalAnswers({ sealer, blobs, log })
   const claims = new RunOnceClaims({
     during: (work) => traffic.during(work),
-    stopped,
+    stopped: stopped.signal,
     clock,
     random: parts.random,
     log,
@@ -164,7 +163,7 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
   const isRevoked = revocationTest(parts)
   const runner = new Runner({ node, state, claims, answers, isRevoked, log })
   rpc.handle(holdsClaim, ({ token }) => runner.holds(token))
-  const waiters = new Waiters({ state, open, waiting, stopped, clock })
+  const waiters = new Waiters({ state, open, waiting, stopped: stopped.signal, clock })
   rpc.handle(awaitedApprovals, () => waiters.awaited)
   const sender = new Sender({
     calls,
@@ -172,16 +171,16 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
     hasSession: (session) => sessions.find(session) !== undefined,
     refresh: (principal) => parts.access.policies.current.refresh(principal),
     timeoutOf: (server) => calls.router.of(server).policy.timeoutMs,
-    finishTask: taskFinisher(stopped, clock),
+    finishTask: taskFinisher(stopped.signal, clock),
     nextCallId,
-    stopped,
+    stopped: stopped.signal,
   })
   const { unfinished, tasks } = parts.cluster.module(workflowState).tables
   const hasStepEnded = (run: string, step: string): boolean =>
     !unfinished.has(run) || ['cancelled', 'failed', 'skipped'].includes(tasks.get(`${run}/${step}`)?.status ?? '')
   const mayRun = (): boolean => !isDraining() && !sealer.isLocked
   const common = { state, open, runner, sender, clock }
-  void new Sweeper({ ...common, rpc, isLeader, mayRun, hasStepEnded, isRevoked, stopped, log }).run()
+  void new Sweeper({ ...common, rpc, isLeader, mayRun, hasStepEnded, isRevoked, stopped: stopped.signal, log }).run()
   const hasLeader = (): boolean => (consensus.status().raft?.leader ?? null) !== null
   return new HeldCalls({ ...common, answers, sealer, waiting, waiters, isDraining, hasLeader, random: parts.random })
 }
@@ -215,7 +214,7 @@ function revocationTest({
 }
 
 /** Follows a server's task as a workflow step does. */
-function taskFinisher(cancelled: Signal, clock: Clock): SenderOptions['finishTask'] {
+function taskFinisher(cancelled: AbortSignal, clock: Clock): SenderOptions['finishTask'] {
   const observer = { progress: () => undefined, taskStarted: () => undefined, isFollowedElsewhere: () => false }
   return (outcome, send) => {
     const task = createdTask(outcome)

@@ -3,7 +3,6 @@ import type { WorkflowServices } from '../../features/workflows/service/index.ts
 import { workflowState } from '../../features/workflows/state/module.ts'
 import { handleWebhooks } from '../../features/workflows/service/webhooks/handlers.ts'
 import { RecentDeliveries } from '../../features/workflows/service/webhooks/recent-deliveries.ts'
-import { LightSignal } from '../../std/signal.ts'
 import { memberIds } from '../observability/history.ts'
 import type { Parts } from '../parts.ts'
 import { runBoundsOf } from '../security/run-bounds.ts'
@@ -14,7 +13,7 @@ export function wireWebhooks(
 ): void {
   const { node, access, metrics, traffic, clock, random } = parts
   const state = parts.cluster.module(workflowState)
-  const stopped = new LightSignal()
+  const stopped = new AbortController()
   parts.stops.add('webhooks', () => stopped.abort())
   handleWebhooks(parts.operations, {
     state,
@@ -27,7 +26,7 @@ export function wireWebhooks(
     rpc: parts.peers.rpc,
     members: () => memberIds(parts),
     traffic,
-    stopped,
+    stopped: stopped.signal,
     clock,
     random,
   })

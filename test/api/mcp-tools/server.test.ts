@@ -8,7 +8,6 @@ import { handleWorkflows } from '../../../src/features/workflows/handlers.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 import { serverAdd } from '../../../src/features/servers/management/operations.ts'
 import { toolCall } from '../../../src/features/clients/tools/operations.ts'
 
@@ -30,7 +29,7 @@ function use(operations, name, input) {
     clock: realClock,
     log: silentLog,
   })
-  return server.call(callOf(name, input), { onEvent() {} }, new LightSignal())
+  return server.call(callOf(name, input), { onEvent() {} }, new AbortController().signal)
 }
 
 // An idempotency key keeps a result or a JSON-RPC error. A refusal releases it, so that the call can run again.

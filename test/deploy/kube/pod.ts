@@ -7,7 +7,6 @@ import { once } from 'node:events'
 import fs from 'node:fs'
 import { get } from 'node:https'
 import path from 'node:path'
-import { LightSignal } from '../../../src/std/signal.ts'
 import { pause } from '../../../src/std/pause.ts'
 import type { Kube } from './kube.ts'
 import type { PodNetwork } from './network.ts'
@@ -23,7 +22,7 @@ export class Pod {
   readonly ended: Promise<number | null>
   readonly #kube: Kube
   readonly #dir: string
-  readonly #deleted = new LightSignal()
+  readonly #deleted = new AbortController()
   #network!: PodNetwork
   #container: ChildProcess | null = null
 
@@ -89,19 +88,19 @@ export class Pod {
     for (let starts = 0; !this.isTerminating; starts += 1) {
       this.restarts = starts
       this.#container = this.#exec([process.execPath, '/opt/quorate/dist/cli/main.js', ...this.#spec.args])
-      const exited = new LightSignal()
-      void this.#probe(exited)
+      const exited = new AbortController()
+      void this.#probe(exited.signal)
       ;[code] = await once(this.#container, 'exit')
       exited.abort()
       this.#container = null
       this.isReady = false
-      await pause(1000, { signal: this.#deleted })
+      await pause(1000, { signal: this.#deleted.signal })
     }
     this.#network.close()
     return code
   }
 
-  async #probe(exited: LightSignal): Promise<void> {
+  async #probe(exited: AbortSignal): Promise<void> {
     const watch = async (probe, report: (isUp: boolean) => boolean | void): Promise<void> => {
       const { periodSeconds = 10, timeoutSeconds = 1, failureThreshold = 3, httpGet } = probe
       const { containerPort } = this.#spec.ports.find(({ name }) => name === httpGet.port)

@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest'
 import { Committer } from '../../../src/features/workflows/owner/committer.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 
 /** `commands` has the time and the size of each proposal. */
@@ -18,7 +17,7 @@ function committerWith(commitMs: number) {
     traffic: { begin() {}, end() {} },
     defer: (run) => void sleep(0).then(run),
   }
-  const committer = new Committer(options, new LightSignal())
+  const committer = new Committer(options, new AbortController().signal)
   return {
     committer,
     commands,

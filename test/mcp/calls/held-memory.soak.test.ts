@@ -6,7 +6,6 @@ import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.t
 import { readBody } from '../../../src/mcp/protocol/client-messages.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { asJsonText, type JsonText } from '../../../src/std/json/json-text.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { collectGarbage } from '../../collect-garbage.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
@@ -36,7 +35,7 @@ function storeWith(at: number, makeOutcome: () => Outcome): ResumableCalls {
     log: silentLog,
   })
   const what = { server: 'files' as ServerName, method: 'tools/call', params: asJsonText('{}'), timeoutMs: null }
-  const caller = { onEvent: () => undefined, cancelled: new LightSignal(), left: null }
+  const caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
   void kept.call({ id: `c${at}` as CallId, origin, ...what }, caller)
   return kept
 }

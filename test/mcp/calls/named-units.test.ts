@@ -4,7 +4,6 @@ import { Admission } from '../../../src/mcp/calls/admission.ts'
 import { NamedUnits, unitVariables } from '../../../src/mcp/calls/named-units.ts'
 import { defaultRoutingPolicy } from '../../../src/model/server/routing-policy.ts'
 import { Random } from '../../../src/std/random.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 
 function makeNode(reserved = {}) {
   const node = { calls: [], hasLeftovers: false }
@@ -36,12 +35,12 @@ function makeNode(reserved = {}) {
     ...more,
   })
   return Object.assign(node, {
-    call: (...call) => execute(callOf(...call), {}, new LightSignal()),
-    reserve: (...call) => admission.reserve(callOf(...call), new LightSignal()),
+    call: (...call) => execute(callOf(...call), {}, new AbortController().signal),
+    reserve: (...call) => admission.reserve(callOf(...call), new AbortController().signal),
     held: () => node.calls.map(({ held }) => held?.join('')),
     end: (at = 0) => (node.calls.splice(at, 1)[0]?.end(), settle()),
     start(server) {
-      const replica = { server, stopped: new LightSignal(), held: [] }
+      const replica = { server, stopped: new AbortController().signal, held: [] }
       const granted = units.holdForReplica(server, reserved[server], replica.stopped)
       void Promise.resolve(granted).then(({ gpu }) => (replica.held = gpu))
       return replica

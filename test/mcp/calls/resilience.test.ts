@@ -14,7 +14,6 @@ import { defaultRoutingPolicy } from '../../../src/model/server/routing-policy.t
 import { realClock } from '../../../src/std/clock.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { Random } from '../../../src/std/random.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 import { indexed, member, replica } from '../routing/replicas.ts'
 import { routingOver } from '../routing/router-under-test.ts'
 import { guarding, observing } from '../../../src/mcp/calls/stages.ts'
@@ -24,7 +23,7 @@ const ok = { kind: 'result', result: '{}' }
 const internal = { kind: 'error', error: '{"code":-32603}' }
 const unknown = { kind: 'unknown', error: new OperatingError('outcome-unknown', 'lost') }
 const notSent = { kind: 'not-sent', error: new OperatingError('server-unavailable', 'down') }
-const caller = { onEvent: () => undefined, cancelled: new LightSignal(), left: null }
+const caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 const callOf = (tool, more = {}) => ({
   id: 'c',
   server: 's',
@@ -393,8 +392,8 @@ it('holds a reservation until it is released, and drops a cancelled call from th
   const execute = admission.admit(() => Promise.resolve(ok))
   const call = callOf('write', { resources: { gpu: 1 } })
   const release = await admission.reserve(call, caller.cancelled)
-  const cancelled = new LightSignal()
-  const waiting = [cancelled, caller.cancelled].map((signal) => execute(call, caller, signal))
+  const cancelled = new AbortController()
+  const waiting = [cancelled.signal, caller.cancelled].map((signal) => execute(call, caller, signal))
   cancelled.abort()
   expect(admission.usage()).toMatchObject({ inUse: { gpu: 1 }, queued: 1 })
   release()
@@ -412,7 +411,7 @@ it('holds queued calls to a lowered concurrencyMax', async () => {
     clock: { monotonic: () => 0, after: () => ({ cancel() {} }) },
   })
   const execute = admission.admit(() => new Promise((resolve) => answers.push(resolve)))
-  const calls = [1, 2, 3].map(() => execute(callOf('write'), caller, new LightSignal()))
+  const calls = [1, 2, 3].map(() => execute(callOf('write'), caller, new AbortController().signal))
   concurrencyMax = 1
   admission.policiesChanged()
   for (const [at, queued] of [1, 0].entries()) {

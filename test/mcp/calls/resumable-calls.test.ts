@@ -6,7 +6,6 @@ import { ResumableCalls } from '../../../src/mcp/calls/resumable-calls.ts'
 import type { ResumableCallsLimits } from '../../../src/mcp/calls/resumable-calls.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
-import type { Signal } from '../../../src/std/signal.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
@@ -21,7 +20,7 @@ const keptMs = 300_000
 type Work = {
   readonly onEvent: (message: string) => void
   readonly end: (outcome: Outcome) => void
-  cancelled: Signal
+  cancelled: AbortSignal
 }
 
 /** A node whose upstreams the test controls by call id. */

@@ -6,7 +6,6 @@ import { silentLog } from '../../../src/std/log/log.ts'
 import type { CallsLaneOptions } from '../../../src/mcp/forwarding/calls-lane.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
-import type { Signal } from '../../../src/std/signal.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { callWindowChars } from '../../../src/net/wire/limits.ts'
 import { RecordedFlow } from '../calls/recorded-flow.ts'
@@ -20,7 +19,7 @@ afterEach(stopNodes)
 type Work = {
   onEvent(text: string): void
   end(outcome: Outcome): void
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly flow: RecordedFlow
 }
 

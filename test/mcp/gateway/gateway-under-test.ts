@@ -22,7 +22,6 @@ import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
 import type { Replica } from '../../../src/model/server/replica.ts'
 import { asJsonText, toJsonText } from '../../../src/std/json/json-text.ts'
 import type { JsonText } from '../../../src/std/json/json-text.ts'
-import type { Signal } from '../../../src/std/signal.ts'
 import type { NodeId, SessionId } from '../../../src/model/ids.ts'
 import { RecordedFlow } from '../calls/recorded-flow.ts'
 import { countingClock } from '../../counting-clock.ts'
@@ -57,7 +56,7 @@ export type PerformedCall = {
   readonly caller: Caller
   readonly flow: RecordedFlow
   /** The call's cancellation signal. */
-  readonly signal: Signal
+  readonly signal: AbortSignal
   /** Emits the call's next event. */
   readonly onEvent: (message: string) => void
   readonly notify: (inbox: { readonly method: string; readonly params: JsonText }) => void

@@ -1,7 +1,6 @@
 import { expect, it } from 'vitest'
 import { HealthProbe } from '../../../src/mcp/upstream/server/health-probe.ts'
 import { realClock } from '../../../src/std/clock.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 
 it.each([
   [{ kind: 'result', result: '{"resources":[]}' }, null],
@@ -17,7 +16,7 @@ it.each([
     policy: { method: 'resources', timeoutMs: 60_000 },
     ping: {},
     clock: realClock,
-    stopped: new LightSignal(),
+    stopped: new AbortController().signal,
   })
   expect([await probe.check(), asked]).toEqual([failure, ['resources/list']])
 })

@@ -5,7 +5,6 @@ import { McpConnection } from '../../../src/mcp/upstream/connection/mcp-connecti
 import { defaultLimits } from '../../../src/mcp/upstream/limits.ts'
 import { makeMask } from '../../../src/mcp/upstream/mask.ts'
 import { realClock } from '../../../src/std/clock.ts'
-import { LightSignal } from '../../../src/std/signal.ts'
 
 const project = '0f8fad5b-d9cb-469f-a165-70867728950e'
 const env = { DB_PASSWORD: 'postgres', API_KEY: 'top-secret', REGION: 'eu-central-1', PROJECT: project }
@@ -56,6 +55,6 @@ it("masks an OAuth token in instructions and completions, and a caller's header 
   const forwardedHeaders = { authorization: 'Bearer own-token', 'x-tenant': 'tenant-one' }
   const call = { method: 'tools/call', params: '{}', origin: null, forwardedHeaders }
   const time = { leftMs: 60_000, timeoutMs: 60_000, leftMaxMs: 60_000 }
-  const { error } = await connection.call(call, time, { ...call, listener: {} }, new LightSignal())
+  const { error } = await connection.call(call, time, { ...call, listener: {} }, new AbortController().signal)
   expect(error).toContain('[redacted] is not of tenant-one')
 })

@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
-import type { Signal } from '../../../src/std/signal.ts'
 import { pair, startNode, stopNodes } from '../../mcp/forwarding/lane-rig.ts'
 import { waitFor } from '../../wait.ts'
 
@@ -41,7 +40,7 @@ describe('peer RPC', () => {
     ['disconnect', 'outcome-unknown'],
   ])('aborts the handler on %s', async (how, code) => {
     const [a, b] = await pair()
-    const signals: Signal[] = []
+    const signals: AbortSignal[] = []
     b.lane.rpc.handle(method, (_, { signal }) => new Promise(() => signals.push(signal)))
     const controller = new AbortController()
     const options = { signal: controller.signal, timeoutMs: how === 'timeout' ? 20 : 600_000 }

@@ -10,7 +10,6 @@ import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { unknown } from '../run-once/answers.ts'
 import type { RunOnceClaims } from '../run-once/claims.ts'
@@ -219,7 +218,7 @@ export class Deduplicator {
     return state.tables.keys.has(key) ? null : refusal()
   }
 
-  #send({ call, listener, run }: RequestWithKey, cancelled: Signal): Promise<Outcome> {
+  #send({ call, listener, run }: RequestWithKey, cancelled: AbortSignal): Promise<Outcome> {
     const id = this.#options.nextCallId()
     // Under its own request id, the client's cancellation does not reach the call.
     const origin = call.origin && { ...call.origin, requestId: toJsonText(`keyed:${id}`) }
@@ -239,14 +238,14 @@ export type DeduplicatorOptions = {
   readonly nextCallId: () => CallId
   readonly ttlMs: number
   readonly storedLimits: StoredLimits
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
   readonly clock: Clock
 }
 
 type RequestWithKey = CallKey & {
   readonly call: Call
   readonly listener: CallListener
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly run: Calls['call']
   /** Whether the tool is `call_tool`. */
   readonly isRelay: boolean

@@ -10,7 +10,6 @@ import type { ChosenCall, TurnReply, TurnRequest } from '../../../model/language
 import { OperatingError } from '../../../model/operating-error.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { asJsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { QueryPorts } from './answer.ts'
 import {
@@ -35,7 +34,7 @@ export type TurnPorts = Pick<QueryPorts, 'model' | 'llm' | 'policyOf' | 'clock' 
   /** The step's tools, in the order of its list. */
   readonly entries: readonly ListingEntry[]
   readonly timeoutMs: number | null
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
 }
 
 /** Only a `workflow` step can wait for a run and undo it, so the model gets none of the workflows in its list. */

@@ -1,6 +1,5 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { TimeSlice } from '../../../std/time-slice.ts'
 import type { Activity } from './activity.ts'
 import { Entities, type Work } from './core/entities.ts'
@@ -23,7 +22,7 @@ export function searchEntities<Result>(
 export async function runSliced<Result>(
   work: Work<Result>,
   clock: Clock,
-  signal: Pick<Signal, 'aborted'>,
+  signal: Pick<AbortSignal, 'aborted'>,
 ): Promise<Result> {
   const slice = new TimeSlice(clock)
   while (!signal.aborted) {

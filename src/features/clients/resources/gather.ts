@@ -4,7 +4,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
@@ -102,12 +101,12 @@ async function readServer(
     if (node instanceof OperatingError) throw new OperatingError('connection-failed', node.message)
     return { resources: [], bytes: 0 }
   }
-  const signal = new LightSignal()
+  const controller = new AbortController()
   const reader = new ServerReader({
     ...ports,
     ...ports.config().gather,
     server,
-    signal,
+    signal: controller.signal,
     hold,
     context: request,
     concurrency: Math.min(readsAtOnce, concurrencyMax),
@@ -118,6 +117,6 @@ async function readServer(
     if (resources !== 'late') return { resources, bytes: reader.bytes }
     throw new OperatingError('fetch-failed', `timed out after ${timeoutMs} ms; see gather.timeoutMs`)
   } finally {
-    signal.abort()
+    controller.abort()
   }
 }

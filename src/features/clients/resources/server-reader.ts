@@ -9,7 +9,6 @@ import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { doubledDelay } from '../../../std/backoff.ts'
 import { listedResource, resourceContents, type GatheredResource } from './operations.ts'
@@ -110,7 +109,7 @@ type ReaderOptions = ReaderPorts & {
   readonly maxAttempts: number
   readonly bytesMax: number
   readonly hold: (bytes: number) => void
-  readonly signal: Signal
+  readonly signal: AbortSignal
 }
 
 export function sizeExceeded(bytesMax: number): OperatingError {

@@ -14,7 +14,6 @@ import { OperatingError, operatingErrorOf } from '../../../model/operating-error
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Random } from '../../../std/random.ts'
 import { acrossElection } from '../../../state/across-election.ts'
@@ -36,7 +35,7 @@ export type Unclaimed = { readonly kind: 'unclaimed'; readonly error?: Operating
 export type ClaimsOptions = {
   /** Makes a drain wait for the work. */
   readonly during: <Value>(work: () => Promise<Value>) => Promise<Value>
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

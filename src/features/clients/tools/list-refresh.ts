@@ -9,7 +9,6 @@ import type { CallId, ServerName } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 
 /**
@@ -41,7 +40,7 @@ async function refreshHere(options: ListRefreshOptions, { server, list }: Refres
   const { upstreams, catalog, nextCallId, clock } = options
   // An in-process server may have announced a change in this very event loop tick.
   await nextTurn()
-  const cancelled = new LightSignal()
+  const cancelled = new AbortController()
   const call = {
     id: nextCallId(),
     server,
@@ -50,7 +49,7 @@ async function refreshHere(options: ListRefreshOptions, { server, list }: Refres
     timeoutMs,
     origin: null,
   }
-  const outcome = await upstreams.call(call, { onEvent: () => undefined, hasCaller: true }, cancelled)
+  const outcome = await upstreams.call(call, { onEvent: () => undefined, hasCaller: true }, cancelled.signal)
   const offer = upstreams.statuses().get(server)?.offer
   if (outcome.kind !== 'result' || !offer) return
   // An earlier fetch may have found the change, which is then still being committed.
@@ -64,7 +63,7 @@ async function refreshHere(options: ListRefreshOptions, { server, list }: Refres
   const unsubscribe = catalog.onChanged(() => {
     if (isCommitted()) committed.resolve()
   })
-  await within(committed.promise, { clock, ms: timeoutMs, cancelled })
+  await within(committed.promise, { clock, ms: timeoutMs, cancelled: cancelled.signal })
   unsubscribe()
 }
 

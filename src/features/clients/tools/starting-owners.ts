@@ -8,7 +8,6 @@ import type { ServerName } from '../../../model/ids.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 
 export type StartingOwnersPorts = {
   readonly catalog: () => Catalog
@@ -22,7 +21,7 @@ export type StartingOwnersPorts = {
   readonly clock: Clock
 }
 
-export type WaitLimits = { readonly timeoutMs?: number | null; readonly signal?: Signal }
+export type WaitLimits = { readonly timeoutMs?: number | null; readonly signal?: AbortSignal }
 
 const pollMs = 50
 

@@ -1,7 +1,6 @@
 import type { Clock } from '../../../std/clock.ts'
 import type { Files } from '../../../std/os/files.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 
 /**
  * Calls `changed` once the file has changed and then stayed the same for one interval, so that a file is not read while
@@ -11,7 +10,7 @@ import type { Signal } from '../../../std/signal.ts'
 export async function watchFile(
   file: string,
   changed: () => void,
-  { files, clock, signal }: { readonly files: Files; readonly clock: Clock; readonly signal: Signal },
+  { files, clock, signal }: { readonly files: Files; readonly clock: Clock; readonly signal: AbortSignal },
 ): Promise<void> {
   // The first check counts as a change, because the file may have been edited while the node was starting.
   let reported: string | null = null

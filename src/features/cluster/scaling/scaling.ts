@@ -6,7 +6,6 @@ import { ordinalOf } from '../../../model/cluster/pod-names.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { admit, admitPod, stepMs, type AdmissionOptions } from './admission.ts'
 import { foundersOf, heirsOf, isSurplus, type Scale } from './core/rules.ts'
 
@@ -27,7 +26,7 @@ import { foundersOf, heirsOf, isSurplus, type Scale } from './core/rules.ts'
  */
 export class Scaling {
   readonly #options: ScalingOptions
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
   /** What does not work at present, by task. */
   readonly #problems = new Map<string, string>()
   #readAt = -Infinity
@@ -74,9 +73,9 @@ export class Scaling {
   }
 
   async #repeat(pass: () => Promise<void>, goesOn = (): boolean => true): Promise<void> {
-    while (!this.#stopped.aborted && goesOn()) {
+    while (!this.#stopped.signal.aborted && goesOn()) {
       await pass()
-      await pause(intervalMs, { clock: this.#options.clock, signal: this.#stopped })
+      await pause(intervalMs, { clock: this.#options.clock, signal: this.#stopped.signal })
     }
   }
 
@@ -97,7 +96,7 @@ export class Scaling {
     const { clusterId, promised } = status()
     const applicant = { generation, directory, isEmpty: clusterId === null && promised === null }
     await this.#attempt('admission', `${peer} has not admitted this node`, () =>
-      rpc.request(peer, admitPod, applicant, { timeoutMs: 2 * stepMs, signal: this.#stopped }),
+      rpc.request(peer, admitPod, applicant, { timeoutMs: 2 * stepMs, signal: this.#stopped.signal }),
     )
   }
 
@@ -155,9 +154,9 @@ export class Scaling {
         return await this.#read()
       } catch (error) {
         const isFinal = error instanceof OperatingError && error.code !== 'connection-failed'
-        if (isFinal || this.#stopped.aborted || clock.monotonic() >= untilMs) return null
+        if (isFinal || this.#stopped.signal.aborted || clock.monotonic() >= untilMs) return null
       }
-      await pause(intervalMs, { clock, signal: this.#stopped })
+      await pause(intervalMs, { clock, signal: this.#stopped.signal })
     }
   }
 
@@ -188,7 +187,7 @@ export class Scaling {
   #report(task: string, what: string, error: unknown): void {
     const isNew = !this.#problems.has(task)
     this.#problems.set(task, `${what}: ${describeError(error)}`)
-    if (isNew && !this.#stopped.aborted) this.#options.log.warn('scaling-deferred', { task, error })
+    if (isNew && !this.#stopped.signal.aborted) this.#options.log.warn('scaling-deferred', { task, error })
   }
 }
 

@@ -17,7 +17,6 @@ import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { redact } from '../../../std/log/redactor.ts'
 import type { Payload } from './operations.ts'
 import { cancellationOf } from '../../../mcp/calls/cancellation.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { wholeParams } from '../../../mcp/calls/large-params.ts'
 
 export const errorLengthMax = 2000
@@ -48,7 +47,7 @@ export function codeOf(outcome: Outcome): string | null {
 }
 
 /** What the caller of a failed call was told. The connection to the server has already masked the server's secrets. */
-export function errorTextOf(outcome: Outcome, cancelled?: Signal): string {
+export function errorTextOf(outcome: Outcome, cancelled?: AbortSignal): string {
   if (outcome.kind === 'cancelled') return cancellationText(cancelled)
   if (outcome.kind === 'left') return 'the client disconnected; the call continued without it'
   if (outcome.kind === 'result') return toolErrorText(outcome.result)
@@ -57,7 +56,7 @@ export function errorTextOf(outcome: Outcome, cancelled?: Signal): string {
   return said === undefined ? message : `${message}: ${rpcErrorText(said)}`
 }
 
-function cancellationText(cancelled: Signal | undefined): string {
+function cancellationText(cancelled: AbortSignal | undefined): string {
   const params = cancelled && cancellationOf(cancelled)
   const reason = params && jsonScalarAt(params, 'reason')
   return typeof reason === 'string' && reason !== ''

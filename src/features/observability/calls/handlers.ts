@@ -16,7 +16,6 @@ import { callList, callShow, callWatch, type CallDetail, type CallFilter, type G
 import type { RecentCalls } from './recent-calls.ts'
 import { selectRecent, shareOf, type Position, type Reader, type Share, type ShareQuery } from './share.ts'
 import { Budget } from '../../../std/budget.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { cancelledCountMax, describeGaps, gapTexts, overlaps, type Gap } from './gaps.ts'
 import { Selection } from './selection.ts'
 
@@ -25,7 +24,7 @@ export type CallsParts = {
   readonly generation: number
   readonly recent: RecentCalls
   /** This node's share from memory and disk. */
-  readonly search: (query: ShareQuery, signal: Signal) => Promise<Share>
+  readonly search: (query: ShareQuery, signal: AbortSignal) => Promise<Share>
   /** The nodes that were removed or replaced within `calls.keepMs`, and had records. */
   readonly departures: () => readonly { readonly node: string; readonly removedAt: number }[]
   readonly rpc: Rpc

@@ -24,7 +24,6 @@ import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { keyReused } from '../../clients/idempotency/key.ts'
 import { unknown } from '../../clients/run-once/answers.ts'
@@ -72,7 +71,7 @@ export type Hold = {
 type Waiter = {
   readonly call: Call
   readonly caller: Caller
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   /** Undefined for a caller that merely awaits a task, and so never runs the call. */
   readonly only?: NodeId | null
   /** The monotonic time at which the caller gets `approval-pending`. */
@@ -129,14 +128,18 @@ export class HeldCalls {
       const deadlineMs = approval.step === null ? deadlineOf(call, delivery.startedAt, clock.monotonic()) : Infinity
       const outcome = await this.#wait(approval.id, { call, caller, cancelled, only: delivery.only, deadlineMs })
       if (withdraws(approval, cancelled))
-        await within(waiters.withdraw(approval), { clock, ms: withdrawalWaitMs, cancelled: new LightSignal() })
+        await within(waiters.withdraw(approval), {
+          clock,
+          ms: withdrawalWaitMs,
+          cancelled: new AbortController().signal,
+        })
       else if (outcome.kind === 'left') void waiters.disconnected(approval, call)
       return outcome
     })
   }
 
   /** For a request that was cancelled before it reached `hold`: it may be the retry of a held call. */
-  withdrawEarlier(call: Call, tool: string, delivery: Pick<Delivery, 'only'>, cancelled: Signal): void {
+  withdrawEarlier(call: Call, tool: string, delivery: Pick<Delivery, 'only'>, cancelled: AbortSignal): void {
     const identities = identitiesOf(call, tool, delivery)
     if (identities instanceof OperatingError) return
     for (const approval of this.#finderOf(null, this.#choose(identities, call), call)())
@@ -219,14 +222,14 @@ export class HeldCalls {
 
   async #wait(id: string, waiter: Waiter): Promise<Outcome> {
     const { caller, cancelled } = waiter
-    const ended = new LightSignal()
+    const ended = new AbortController()
     const end = (): void => ended.abort()
     const leave = this.#options.waiters.arrived(id, caller)
     // There is nothing to resume: a client that was disconnected repeats the call.
     for (const signal of [cancelled, caller.left]) signal?.addEventListener('abort', end)
     if (cancelled.aborted || caller.left?.aborted) end()
     try {
-      return await this.#follow(id, waiter, ended)
+      return await this.#follow(id, waiter, ended.signal)
     } finally {
       for (const signal of [cancelled, caller.left]) signal?.removeEventListener('abort', end)
       leave()
@@ -238,7 +241,7 @@ export class HeldCalls {
    * Waits until the approval has an outcome, the deadline passes or the request ends. It reports progress meanwhile,
    * and runs the call itself once that is approved, unless the caller only awaits a task.
    */
-  async #follow(id: string, waiter: Waiter, ended: Signal): Promise<Outcome> {
+  async #follow(id: string, waiter: Waiter, ended: AbortSignal): Promise<Outcome> {
     const { state, open, runner, sender, isDraining, hasLeader, clock } = this.#options
     const { call, caller, cancelled, only } = waiter
     let { deadlineMs } = waiter
@@ -320,7 +323,7 @@ export class HeldCalls {
     const found = state.tables.approvals.get(id)
     if (!found?.tool.startsWith(`${server}__`) || !belongsTo(sealer, found, callerOf(call))) return taskNotFound
     if (method === 'tasks/result') {
-      const wait = (cancelled: Signal): Promise<Outcome> =>
+      const wait = (cancelled: AbortSignal): Promise<Outcome> =>
         this.#wait(id, { call, caller, cancelled, deadlineMs: Infinity })
       return taskResult(found, await waiting.during(call, caller, wait))
     }

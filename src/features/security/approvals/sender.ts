@@ -8,14 +8,13 @@ import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.t
 import type { Principal } from '../../../model/identity/principal.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { toJsonText, type JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Approval } from './core/approval.ts'
 import { openCall, type StoredCall } from './stored-call.ts'
 
 /** Sends a request about the task that a call has created. */
 export type TaskRequest = (
   request: Pick<Call, 'method' | 'params' | 'timeoutMs' | 'continuation'>,
-  signal: Signal,
+  signal: AbortSignal,
 ) => Promise<Outcome>
 
 export type SenderOptions = {
@@ -28,14 +27,14 @@ export type SenderOptions = {
   /** If the outcome announces a task, waits for that task's outcome. */
   readonly finishTask: (outcome: Outcome, request: TaskRequest) => Promise<Outcome>
   readonly nextCallId: () => CallId
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
 }
 
 /** A caller that waits for the approved call. */
 export type Attached = {
   readonly call: Call
   readonly onEvent: Caller['onEvent']
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly only: NodeId | null
 }
 

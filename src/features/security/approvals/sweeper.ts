@@ -9,7 +9,6 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { leaderStep, silenceMaxMs, type Approval, type LeaderStep } from './core/approval.ts'
 import type { OpenApprovals } from './open-approvals.ts'
 import type { Runner } from './runner.ts'
@@ -29,7 +28,7 @@ export type SweeperOptions = {
   readonly mayRun: () => boolean
   readonly hasStepEnded: (run: string, step: string) => boolean
   readonly isRevoked: (approval: Approval) => boolean
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
   readonly clock: Clock
   readonly log: Log
 }

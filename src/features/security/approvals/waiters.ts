@@ -9,7 +9,6 @@ import type { RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { awaitsInput, isOpen, type Approval } from './core/approval.ts'
 import type { OpenApprovals } from './open-approvals.ts'
@@ -22,7 +21,7 @@ export type WaitersOptions = {
   readonly state: ModuleHandle<typeof approvalsState>
   readonly open: Pick<OpenApprovals, 'changed'>
   readonly waiting: WaitingCalls
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
   readonly clock: Clock
 }
 
@@ -43,7 +42,7 @@ const recheckMs = 3_600_000
  * Whether this cancellation withdraws the approval. A stateless client also closes its request when it times out or
  * exits. If it has sent an idempotency key, it is expected to come back, so the approval stays.
  */
-export function withdraws(approval: Approval, cancelled: Signal): boolean {
+export function withdraws(approval: Approval, cancelled: AbortSignal): boolean {
   if (approval.step !== null || (approval.key !== null && cancelled.reason === closedByClient)) return false
   return isExplicitCancellation(cancelled)
 }
@@ -54,7 +53,7 @@ export class Waiters {
   /** Monotonic time by approval, oldest first. */
   readonly #polled = new Map<string, number>()
   /** By approval. Aborting one stops listening for the cancellation of a disconnected request. */
-  readonly #disconnected = new Map<string, LightSignal>()
+  readonly #disconnected = new Map<string, AbortController>()
   readonly #withdrawals = new Map<string, Promise<void>>()
 
   constructor(options: WaitersOptions) {
@@ -88,10 +87,10 @@ export class Waiters {
   async disconnected(approval: Approval, call: Call): Promise<void> {
     const { open, waiting, stopped, clock } = this.#options
     const { id } = approval
-    const replaced = new LightSignal()
+    const replaced = new AbortController()
     this.#disconnected.get(id)?.abort()
     this.#disconnected.set(id, replaced)
-    const isWithdrawn = await waiting.during(call, { cancelled: replaced }, async (cancelled) => {
+    const isWithdrawn = await waiting.during(call, { cancelled: replaced.signal }, async (cancelled) => {
       while (!cancelled.aborted && !stopped.aborted && this.#withdrawable(id) !== undefined)
         await within(open.changed(id), { clock, ms: recheckMs, cancelled })
       return withdraws(approval, cancelled)

@@ -2,7 +2,6 @@
 import type { Link } from './core/chain.ts'
 import type { AuditFiles } from './files.ts'
 import type { AuditFilter, AuditRecord } from './operations.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { matchesWildcard } from '../../../std/text/wildcard.ts'
 
 /** A scan of one node's log, from the newest record below the sequence number `before`. */
@@ -12,7 +11,7 @@ export type Search = { readonly filter: AuditFilter; readonly before: number; re
 export async function search(
   files: AuditFiles,
   { filter, before, limit }: Search,
-  signal: Signal,
+  signal: AbortSignal,
   start: Link,
 ): Promise<AuditRecord[]> {
   const { from = 0, to = Infinity, ...fields } = filter

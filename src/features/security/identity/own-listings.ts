@@ -30,7 +30,6 @@ import type { Clock } from '../../../std/clock.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { asJsonText, jsonMembers, toJsonText } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { forwardable, inboundOf } from './inbound.ts'
 
 export type OwnListingsOptions = {
@@ -78,7 +77,7 @@ export class OwnListings implements OwnListingsPort {
     const asks = client !== undefined && this.#asks(client)
     await Promise.all(
       asked.flatMap((each): Promise<unknown>[] => {
-        if (this.#needsHeaders(each.server)) return [this.#connect(each.server, context, new LightSignal())]
+        if (this.#needsHeaders(each.server)) return [this.#connect(each.server, context, new AbortController().signal)]
         const node = this.#holderOf(each, context, asks) ?? (asks ? this.#listerOf(each, context) : undefined)
         // A connection that is too busy to answer keeps what it listed before.
         return node === undefined ? [] : [ignoreRefusal(this.#ask(node, each.server, list, context))]
@@ -92,7 +91,7 @@ export class OwnListings implements OwnListingsPort {
   }
 
   /** Loads the listings for a call that must not run without them. Resolves to that call's refusal, or to null. */
-  async require(call: Pick<Call, 'server' | 'context'>, cancelled: Signal): Promise<Outcome | null> {
+  async require(call: Pick<Call, 'server' | 'context'>, cancelled: AbortSignal): Promise<Outcome | null> {
     const outcome = await this.#connect(call.server, call.context ?? { principal: null }, cancelled)
     if (!this.lacks(call)) return null
     if (outcome.kind === 'rejected' || outcome.kind === 'not-sent' || outcome.kind === 'cancelled') return outcome
@@ -146,7 +145,7 @@ export class OwnListings implements OwnListingsPort {
   }
 
   /** The ping passes the pipeline, which adds the caller's headers. */
-  async #connect(server: ServerName, context: RequestContext, cancelled: Signal): Promise<Outcome> {
+  async #connect(server: ServerName, context: RequestContext, cancelled: AbortSignal): Promise<Outcome> {
     const { calls, nextCallId, policyOf } = this.#options
     for (const name of forwardedNames(policyOf(server)?.forwardHeaders)) this.#headers.add(name)
     const call = {
@@ -197,7 +196,11 @@ export class OwnListings implements OwnListingsPort {
       context,
       ...(!isSession && client !== null && { client }),
     }
-    const outcome = await upstreams.call(call, { onEvent: () => undefined, hasCaller: true }, new LightSignal())
+    const outcome = await upstreams.call(
+      call,
+      { onEvent: () => undefined, hasCaller: true },
+      new AbortController().signal,
+    )
     return (outcome.kind === 'result' ? textAt(outcome.result, list) : undefined) ?? null
   }
 }

@@ -6,7 +6,6 @@ import { hasDocument, type OperationTable } from '../../../model/server/http-api
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import { apiFactsOf, encodingsIn, type ApiFacts, type OperationEncoding } from './core/api-facts.ts'
@@ -42,7 +41,10 @@ export class ApiLookup {
   }
 
   /** Resolves to null once the server's documents are known, or else to an error for the call. */
-  async readDocuments(server: string, cancelled: Signal = new LightSignal()): Promise<OperatingError | null> {
+  async readDocuments(
+    server: string,
+    cancelled: AbortSignal = new AbortController().signal,
+  ): Promise<OperatingError | null> {
     const unavailable = (why: string): OperatingError =>
       new OperatingError(
         'server-unavailable',

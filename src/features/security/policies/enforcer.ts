@@ -15,7 +15,6 @@ import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isGuardCall } from '../../../model/identity/principal.ts'
 import { jsonMembersNamed, jsonScalar } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { HeldCalls } from '../approvals/held-calls.ts'
 import type { ListingLoader } from '../credentials/personal/listing-loader.ts'
 import { foldCase } from './core/ambiguity.ts'
@@ -54,7 +53,7 @@ type Evaluated = { readonly call: Call; readonly rules: ToolRules; readonly find
 
 const allowed: GuardVerdict = { decision: 'allow' }
 const largeLength = 64 * 1024
-const neverCancelled = new LightSignal()
+const neverCancelled = new AbortController().signal
 const isNameMember = (name: string): boolean => name.length === 4 && foldCase(name) === 'name'
 
 export class Enforcer {
@@ -96,7 +95,7 @@ export class Enforcer {
     )
   }
 
-  async #evaluateOffThread(call: Call, rules: ToolRules, signal: Signal): Promise<Evaluated | Outcome> {
+  async #evaluateOffThread(call: Call, rules: ToolRules, signal: AbortSignal): Promise<Evaluated | Outcome> {
     const findings = await this.#options.threads.evaluate(rules, call.params, call.context?.principal, signal)
     if (findings === 'cancelled') return { kind: 'cancelled' }
     return findings instanceof OperatingError ? { kind: 'rejected', error: findings } : { call, rules, findings }
@@ -200,7 +199,12 @@ export class Enforcer {
   }
 
   /** Cancelling the retry of a held call withdraws that call, even if the retry has not found its record yet. */
-  #waitBeforeHold<T>(call: Call, caller: Caller, delivery: Delivery, wait: (signal: Signal) => Promise<T>): Promise<T> {
+  #waitBeforeHold<T>(
+    call: Call,
+    caller: Caller,
+    delivery: Delivery,
+    wait: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     const { held, waiting } = this.#options
     const mayBeRetry = call.approval === undefined && call.fallbackFor === undefined
     return waiting.during(call, caller, async (signal) => {
@@ -214,7 +218,7 @@ export class Enforcer {
   }
 
   /** The policies may have changed while the call was held. */
-  async #resultChecksNow(call: Call, signal: Signal): Promise<PolicyConfig[]> {
+  async #resultChecksNow(call: Call, signal: AbortSignal): Promise<PolicyConfig[]> {
     const rules = this.#rulesOf(call)
     if (rules instanceof OperatingError) return []
     const evaluated = evaluatedBriefly(call, rules) ?? (await this.#evaluateOffThread(call, rules, signal))
@@ -225,7 +229,7 @@ export class Enforcer {
   }
 
   /** A redaction changes what the server will receive, so every policy evaluates the call again. */
-  async #checkArguments(first: Evaluated, signal: Signal): Promise<Evaluated | Outcome> {
+  async #checkArguments(first: Evaluated, signal: AbortSignal): Promise<Evaluated | Outcome> {
     const asked = new Set<PolicyConfig>()
     for (let evaluated = first; ;) {
       const { call, rules, findings } = evaluated
@@ -291,7 +295,12 @@ export class Enforcer {
     })
   }
 
-  #checkResult(checked: Checked, outcome: Outcome, checks: readonly PolicyConfig[], signal: Signal): Promise<Outcome> {
+  #checkResult(
+    checked: Checked,
+    outcome: Outcome,
+    checks: readonly PolicyConfig[],
+    signal: AbortSignal,
+  ): Promise<Outcome> {
     if (checks.length === 0) return Promise.resolve(outcome)
     return checkOutcome(checked.call, outcome, checks, (policy, result) =>
       this.#ask(policy, { ...checked, result }, signal),
@@ -299,7 +308,7 @@ export class Enforcer {
   }
 
   /** The call does not wait for a guard that only reports. */
-  #ask(policy: PolicyConfig, checked: Checked, signal: Signal): Promise<GuardVerdict> {
+  #ask(policy: PolicyConfig, checked: Checked, signal: AbortSignal): Promise<GuardVerdict> {
     const { guards, onDecision } = this.#options
     const { call, tool, result } = checked
     const isEnforced = policy.mode === 'enforce'

@@ -11,7 +11,6 @@ import type { View } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { assert } from '../../../std/assert.ts'
 import { asJsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { principalOf, type KnownKey } from '../access/core/policy.ts'
 import { evaluateBriefly, type Finding } from './core/evaluate.ts'
 import { openRoutesWarning } from './core/open-routes.ts'
@@ -96,7 +95,7 @@ export async function explain(
   }
   const api = entry && apiOf?.(entry.server, entry.own)
   const call = [{ ...rules, api }, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal] as const
-  const findings = evaluateBriefly(...call) ?? (await threads.evaluate(...call, new LightSignal()))
+  const findings = evaluateBriefly(...call) ?? (await threads.evaluate(...call, new AbortController().signal))
   assert(findings !== 'cancelled', 'nothing cancels a test')
   if (findings instanceof OperatingError) throw findings
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>

@@ -21,7 +21,6 @@ import {
   type JsonText,
 } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { principalVariable } from '../../../expressions/principal.ts'
 
@@ -53,7 +52,7 @@ export class Guards {
     this.#options = options
   }
 
-  async ask(policy: PolicyConfig, checked: Checked, cancelled: Signal): Promise<GuardVerdict> {
+  async ask(policy: PolicyConfig, checked: Checked, cancelled: AbortSignal): Promise<GuardVerdict> {
     const { name, check, mode } = policy
     if (check === null) return { decision: 'allow' }
     const { calls, catalog, nextCallId, clock, log } = this.#options
@@ -75,10 +74,10 @@ export class Guards {
       origin: null,
       context: { principal: guardPrincipal, ...(context?.traceparent && { traceparent: context.traceparent }) },
     }
-    const abandoned = new LightSignal()
+    const abandoned = new AbortController()
     this.#active[mode] += 1
     try {
-      const asked = calls.call(call, { onEvent: () => undefined, cancelled: abandoned, left: null })
+      const asked = calls.call(call, { onEvent: () => undefined, cancelled: abandoned.signal, left: null })
       const outcome = await within(asked, { clock, ms: check.timeoutMs, cancelled })
       if (outcome !== 'late') return verdictOf(outcome, check.on, failed)
       abandoned.abort()

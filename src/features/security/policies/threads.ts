@@ -6,7 +6,6 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import type { Principal } from '../../../model/identity/principal.ts'
 import { JobThread } from '../../../std/job-thread.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Finding } from './core/evaluate.ts'
 import { policyJobOf, runPolicyJob, type PolicyJob } from './core/policy-job.ts'
 import type { ToolRules } from './core/policy-set.ts'
@@ -28,7 +27,7 @@ export class PolicyThreads {
     rules: ToolRules,
     params: JsonText,
     principal: Principal | null | undefined,
-    cancelled: Signal,
+    cancelled: AbortSignal,
   ): Promise<Finding[] | OperatingError | 'cancelled'> {
     if (cancelled.aborted) return 'cancelled'
     const { thread, queues } = params.length > largeLength ? this.#forLarge : this.#forSmall

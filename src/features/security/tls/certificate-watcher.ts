@@ -4,7 +4,6 @@ import { assert } from '../../../std/assert.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Files } from '../../../std/os/files.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { watchFile } from '../../cluster/reload/watch-file.ts'
 import { chainEnds } from './chain.ts'
 import type { CertificateEnd } from './expiry.ts'
@@ -13,7 +12,7 @@ import type { CertificateEnd } from './expiry.ts'
 export class CertificateWatcher {
   readonly #options: CertificateWatcherOptions
   #current: ServerCertificate
-  #watching = new LightSignal()
+  #watching = new AbortController()
 
   constructor(files: Config['tls'], current: ServerCertificate, options: CertificateWatcherOptions) {
     this.#options = options
@@ -50,8 +49,8 @@ export class CertificateWatcher {
 
   #watch(files: Config['tls']): void {
     this.stop()
-    this.#watching = new LightSignal()
-    const options = { ...this.#options, signal: this.#watching }
+    this.#watching = new AbortController()
+    const options = { ...this.#options, signal: this.#watching.signal }
     for (const file of new Set([files.certFile, files.keyFile]))
       if (file !== null) void watchFile(file, () => this.#reload(files), options)
   }

@@ -7,7 +7,6 @@
  */
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal } from '../../../std/signal.ts'
 
 export type LateMovesOptions = {
   readonly clock: Clock
@@ -29,7 +28,7 @@ const movesMax = 100_000
 export class LateMoves {
   readonly #options: LateMovesOptions
   readonly #uncommitted = new Map<string, Move>()
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
 
   constructor(options: LateMovesOptions) {
     this.#options = options
@@ -62,8 +61,8 @@ export class LateMoves {
   async #confirm({ former, generation }: Move, repeatNotification: () => void): Promise<void> {
     const { clock, linkedGeneration } = this.#options
     for (let waitedMs = 0; waitedMs < relinkMs && linkedGeneration(former) === undefined; waitedMs += pollMs)
-      await pause(pollMs, { clock, signal: this.#stopped })
+      await pause(pollMs, { clock, signal: this.#stopped.signal })
     const hasLasted = generation !== undefined && linkedGeneration(former) === generation
-    if (!hasLasted && !this.#stopped.aborted) repeatNotification()
+    if (!hasLasted && !this.#stopped.signal.aborted) repeatNotification()
   }
 }

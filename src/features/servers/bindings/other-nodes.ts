@@ -24,7 +24,6 @@ import type { OtherNodes } from '../../../replica/mover.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { awaitsTurn } from '../registry/during-update.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PinTable } from './pins.ts'
@@ -74,7 +73,7 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
     }
   }
 
-  async function start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: Signal): Promise<boolean> {
+  async function start(node: NodeId, server: ServerName, user: ActiveUser, cancelled: AbortSignal): Promise<boolean> {
     if (cancelled.aborted) return false
     // The other node times the start, which may wait for its turn there. If that node dies, its link closes.
     const timeoutMs =

@@ -15,7 +15,6 @@ import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import type { PackageProvider } from '../../../replica/start-steps.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Log } from '../../../std/log/log.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
 import { isBase, type Archive, type Copy } from './copies.ts'
@@ -143,7 +142,7 @@ export class LocalMachine implements Machine, PackageProvider {
     }
   }
 
-  async prepare(server: ConfiguredServer, stopped: Signal): ReturnType<PackageProvider['prepare']> {
+  async prepare(server: ConfiguredServer, stopped: AbortSignal): ReturnType<PackageProvider['prepare']> {
     // The runner replaces an instance without a package as soon as there is one.
     if (!server.packageId) return new Promise(() => undefined)
     for (;;) {
@@ -465,7 +464,7 @@ export class LocalMachine implements Machine, PackageProvider {
     return { key: uploadKey(digest), bytes: upload.bytes, own: '' }
   }
 
-  #nextChange(stopped: Signal): { readonly promise: Promise<void>; cancel(): void } {
+  #nextChange(stopped: AbortSignal): { readonly promise: Promise<void>; cancel(): void } {
     let cancel = (): void => undefined
     const promise = new Promise<void>((resolve) => {
       const unwatch = this.#ports.state.watch(() => {

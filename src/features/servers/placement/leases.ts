@@ -2,7 +2,6 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { Freshness } from '../../../state/freshness.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { isCounted, type Assignment } from './core/model.ts'
 import type { placementState } from './state.ts'
@@ -55,7 +54,7 @@ export class Leases {
   /**
    * Waits for a renewal, as during an election. Resolves to false if there is none in time, or if the server has moved.
    */
-  async awaitReadLease(server: string, timeoutMs: number, cancelled: Signal): Promise<boolean> {
+  async awaitReadLease(server: string, timeoutMs: number, cancelled: AbortSignal): Promise<boolean> {
     const { clock } = this.#options
     const arrivedAt = clock.monotonic()
     for (;;) {

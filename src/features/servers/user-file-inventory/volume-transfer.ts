@@ -5,7 +5,6 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { databaseOf } from '../../../std/os/move-files.ts'
 import type { Random } from '../../../std/random.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { Registry } from '../registry/registry.ts'
 import { isBelowAny, overflowOf, usageOf, type Entry, type Image } from '../volumes/core/image.ts'
 import { awaitHandOver, type HandOverParts } from '../volumes/hand-over.ts'
@@ -62,7 +61,7 @@ export async function transferVolume(
 async function endProcess(ports: HandOverParts, volume: Named | undefined): Promise<void> {
   if (!volume?.node) return
   const request = { name: volume.name, epoch: volume.epoch + 1 }
-  const patience = { busyMs: 30_000, silentMs: 3000, cancelled: new LightSignal() }
+  const patience = { busyMs: 30_000, silentMs: 3000, cancelled: new AbortController().signal }
   await awaitHandOver(ports, { method: releaseUserVolume, from: volume.node as NodeId, request }, patience)
 }
 

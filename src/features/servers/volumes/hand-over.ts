@@ -7,7 +7,6 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 
 export type HandOverParts = {
@@ -23,7 +22,7 @@ type Patience = {
   readonly busyMs: number
   /** How long a node that is linked may leave requests unanswered. */
   readonly silentMs: number
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
 }
 
 const answerMs = 200
@@ -41,7 +40,9 @@ export function serveHandOver<Request>(
     const key = JSON.stringify(request)
     const stored = running.get(key) ?? store(request).finally(() => running.delete(key))
     running.set(key, stored)
-    return (await within(stored, { clock, ms: answerMs, cancelled: new LightSignal() })) === 'late' ? 'busy' : 'done'
+    return (await within(stored, { clock, ms: answerMs, cancelled: new AbortController().signal })) === 'late'
+      ? 'busy'
+      : 'done'
   })
 }
 

@@ -10,7 +10,6 @@ import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Files } from '../../../std/os/files.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { placementState } from '../placement/state.ts'
 import { awaitHandOver, serveHandOver, type HandOverMethod, type HandOverParts } from './hand-over.ts'
 import { mayBeCommitted, volumeOfGroup } from './state.ts'
@@ -81,7 +80,7 @@ export class LocalVolumes {
   async attach(
     server: ServerName,
     settings: VolumeSettings,
-    cancelled: Signal,
+    cancelled: AbortSignal,
     home?: string,
   ): Promise<AttachedVolume> {
     this.#present.add(server)
@@ -121,7 +120,7 @@ export class LocalVolumes {
     })
   }
 
-  async #claim(name: ServerName, cancelled: Signal): Promise<number> {
+  async #claim(name: ServerName, cancelled: AbortSignal): Promise<number> {
     const { state, node, clock } = this.#options
     const from = (state.tables.volumes.get(name)?.node ?? node) as NodeId
     if (from !== node)

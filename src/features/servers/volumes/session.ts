@@ -8,7 +8,6 @@ import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { idlePollMs } from './change-tracker.ts'
 import { limits, VolumeFull } from './core/image.ts'
@@ -60,7 +59,7 @@ export class Session {
   readonly #gate: WriteGate
   /** Runs checkpoints and merges one at a time. */
   readonly #serially = pLimit(1)
-  readonly #ending = new LightSignal()
+  readonly #ending = new AbortController()
   readonly #ended = Promise.withResolvers<void>()
   readonly #openCalls = new Set<OpenCall>()
   /** The checkpoint that has not begun to read yet, which later calls can share. */
@@ -103,7 +102,7 @@ export class Session {
   }
 
   get isRunning(): boolean {
-    return !this.#ending.aborted
+    return !this.#ending.signal.aborted
   }
 
   /** Whether the last checkpoint failed for a reason that lies in the directory, such as its size. */
@@ -159,7 +158,7 @@ export class Session {
 
   #beginWaitFor(queued: Promise<void>): PromiseWithResolvers<void> {
     const wait = Promise.withResolvers<void>()
-    const limit = { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending }
+    const limit = { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending.signal }
     void within(queued, limit).then(() => wait.resolve())
     return wait
   }
@@ -265,7 +264,7 @@ export class Session {
     if (this.#waitForQueued !== null) await this.#waitForQueued.promise
     for (let ms = slowCallMs; this.isRunning; ms *= 2) {
       gate.close()
-      if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#ending })
+      if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#ending.signal })
       if (!gate.hasWriters) break
       gate.open()
       await Promise.race([gate.passed(), this.#ended.promise])

@@ -13,7 +13,6 @@ import type { PolicyLookup, ServerPolicy } from '../../../model/server/server-po
 import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/server/volume.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Leases } from '../placement/leases.ts'
 import type { LocalVolumes } from './local-volumes.ts'
@@ -103,7 +102,7 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
   }
 }
 
-function mayHaveMoved({ server }: Call, cancelled: Signal): Outcome {
+function mayHaveMoved({ server }: Call, cancelled: AbortSignal): Outcome {
   if (cancelled.aborted) return { kind: 'cancelled' }
   const message = `server ${server} may have moved: its node cannot confirm that its volume is current, usually because it reaches no majority of the voters`
   return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }

@@ -16,7 +16,6 @@ import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { exclusionOf } from './core/exclusions.ts'
 import { serverOf } from './core/image.ts'
@@ -41,7 +40,7 @@ export type VolumeOptions = SessionOptions & {
   /**
    * Takes the volume from the node that used it last. Returns the writer's token, or null if it must be tried again.
    */
-  readonly claim: (cancelled: Signal) => Promise<number | null>
+  readonly claim: (cancelled: AbortSignal) => Promise<number | null>
 }
 
 /** Copies files into the directory of a new volume. Returns whether there were any. */
@@ -53,7 +52,7 @@ export type GatedCall = {
   readonly tool: string | null
   /** Limits the wait before the call, and again the wait for its checkpoint. */
   readonly timeoutMs: number
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   /** Set if the server takes few calls at a time. The queued ones then run before the checkpoint, and share it. */
   readonly freeSlot?: FreeSlot | undefined
 }
@@ -87,7 +86,7 @@ export class Volume {
     return this.#session?.isRunning === true
   }
 
-  async attach(settings: VolumeSettings, cancelled: Signal, seed?: Seed): Promise<AttachedVolume> {
+  async attach(settings: VolumeSettings, cancelled: AbortSignal, seed?: Seed): Promise<AttachedVolume> {
     const released = await this.#acquire()
     try {
       const session = new Session(this.#options, await this.#claim(settings, cancelled, seed), this.#gate)
@@ -262,7 +261,7 @@ export class Volume {
   }
 
   /** The claim precedes the restore, so the directory includes everything that any earlier process will ever commit. */
-  async #claim(settings: VolumeSettings, cancelled: Signal, seed?: Seed): Promise<ClaimedVolume> {
+  async #claim(settings: VolumeSettings, cancelled: AbortSignal, seed?: Seed): Promise<ClaimedVolume> {
     for (;;) {
       if (this.#record?.node !== this.#options.node) this.#withdrawNote()
       const writer = await this.#options.claim(cancelled)

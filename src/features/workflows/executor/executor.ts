@@ -19,7 +19,6 @@ import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { pollTag, type RunBlobs } from '../runtime/run-blobs.ts'
 import type { AttemptOutcome, AttemptReport, Timing } from '../core/ports.ts'
 import { Workspaces } from './files/workspaces.ts'
@@ -46,7 +45,7 @@ import { holdsCallsBack, withdrawn } from '../runtime/withdrawal.ts'
 type Execution = {
   readonly id: string
   readonly index: number
-  readonly cancelled: LightSignal
+  readonly cancelled: AbortController
   readonly outcome: Promise<AttemptOutcome>
   readonly reports: CallReports
   /** Null while the call is running. */
@@ -104,7 +103,7 @@ export class Executor {
     if (known !== undefined) return answerOf(known, request)
     if (this.#isSuperseded(key, request)) return lost('the attempt was superseded')
 
-    const cancelled = new LightSignal()
+    const cancelled = new AbortController()
     const reports = new CallReports(this.#options.state.tables, key)
     const outcome =
       call === null ? Promise.resolve(this.#notStarted()) : this.#execute(request, call, from, cancelled, reports)
@@ -175,7 +174,7 @@ export class Executor {
     request: AttemptRequest,
     call: ToolCall,
     owner: NodeId,
-    cancelled: LightSignal,
+    cancelled: AbortController,
     reports: CallReports,
   ): Promise<AttemptOutcome> {
     const { run, task, id, index } = request
@@ -186,9 +185,9 @@ export class Executor {
     try {
       const key = `${run}/${task}`
       if (call.isPolled && !this.#reservations.has(key)) {
-        const reservation = await tools.reserve(call, cancelled)
+        const reservation = await tools.reserve(call, cancelled.signal)
         if (reservation.kind !== 'reserved') return await toAttemptOutcome(reservation, 0, { run }, this.#blobs)
-        if (cancelled.aborted || this.#reservations.has(key)) reservation.release()
+        if (cancelled.signal.aborted || this.#reservations.has(key)) reservation.release()
         else this.#reservations.set(key, reservation)
       }
       const send = (argumentsText: string, stepFiles?: StepFiles): Promise<AttemptOutcome> =>
@@ -196,7 +195,7 @@ export class Executor {
       const { files, isPolled, context: caller } = call
       if (files === undefined) return await send(text)
       return await this.workspaces.execute(
-        { run, task, index, caller, files, isPolled, cancelled, argumentsText: text },
+        { run, task, index, caller, files, isPolled, cancelled: cancelled.signal, argumentsText: text },
         send,
       )
     } catch (error) {
@@ -232,15 +231,15 @@ export class Executor {
     // Nothing may wait between this check and the call.
     const hasLease = this.#lease.isFresh || (await this.#renewLease())
     if (!hasLease) return this.#notStarted()
-    if (cancelled.aborted || this.#isSuperseded(`${run}/${task}`, sending)) return this.#notStarted()
+    if (cancelled.signal.aborted || this.#isSuperseded(`${run}/${task}`, sending)) return this.#notStarted()
     const waitLeftMs = this.#waits.isEmpty ? 0 : this.#waits.leftMs(run, this.#serverOf(call), sending.index)
     if (waitLeftMs > 0) return { ...withdrawn(), withheldMs: Math.min(waitLeftMs, ownerHearsMs) }
 
     const startedAt = clock.monotonic()
     slot?.sent()
     const outcome = await (call.model === undefined
-      ? tools.call(call, argumentsText, cancelled, reports, sending.stepFiles)
-      : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled))
+      ? tools.call(call, argumentsText, cancelled.signal, reports, sending.stepFiles)
+      : takeModelTurn({ ...this.#options, blobs: this.#blobs }, { run, task, call }, cancelled.signal))
     const ms = Math.round(clock.monotonic() - startedAt)
 
     this.#lease.renewAhead()

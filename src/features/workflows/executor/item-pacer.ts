@@ -16,7 +16,6 @@
  */
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { spareAttempts } from '../core/item-queues.ts'
 import type { Pace } from '../core/ports.ts'
 import type { CallEnd, PacedTarget } from '../runtime/options.ts'
@@ -70,7 +69,7 @@ class Lane {
   #target: PacedTarget
   readonly #clock: Clock
   readonly #onEmpty: () => void
-  readonly #emptied = new LightSignal()
+  readonly #emptied = new AbortController()
   readonly #waiting: { readonly known: Pace | undefined; readonly resolve: (slot: Slot) => void }[] = []
   /** Oldest first. */
   readonly #inFlight = new Set<SentCall>()
@@ -173,7 +172,7 @@ class Lane {
     this.#isWatching = true
     while (this.#waiting.length > 0) {
       const before = this.#endedCount
-      await pause(backlogMs, { clock: this.#clock, signal: this.#emptied })
+      await pause(backlogMs, { clock: this.#clock, signal: this.#emptied.signal })
       if (this.#endedCount > before) continue
       this.#backlog = 0
       this.#handBackSurplus()
@@ -211,14 +210,14 @@ class Lane {
   async #probe(): Promise<void> {
     const { ping } = this.#target
     if (ping === null) return
-    const timing = { clock: this.#clock, signal: this.#emptied }
+    const timing = { clock: this.#clock, signal: this.#emptied.signal }
     this.#isProbing = true
     for (let pongs = 0; this.#needsProbe;) {
       const [oldest] = this.#inFlight
       await pause(settleMs, timing)
       if (oldest === undefined || !this.#inFlight.has(oldest)) continue
       this.#unansweredSince = Math.min(this.#unansweredSince, this.#clock.monotonic())
-      const end = await ping(this.#emptied)
+      const end = await ping(this.#emptied.signal)
       if (end === 'put-off') this.#throttle()
       const isAnswered = end === 'answered'
       if (isAnswered) this.#unansweredSince = Infinity

@@ -8,7 +8,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { parseExact } from '../../../std/json/exact-json.ts'
 import { normalizedJson } from '../../../std/json/json-normalize.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { RunBlobs } from '../runtime/run-blobs.ts'
 import type { TurnInput } from '../core/model-task.ts'
 import type { Payload, Task } from '../state/records.ts'
@@ -21,7 +20,7 @@ type ToolChoice = Extract<ChosenCall, { tool: string }>
 type Conversation = { readonly request: TurnRequest; readonly withheldWrites: readonly ToolChoice[] }
 
 /** The reply has the form of a tool's result. An error with the code `generation-failed` counts toward `retry`. */
-export async function takeModelTurn(ports: Ports, turn: Turn, cancelled: Signal): Promise<Outcome> {
+export async function takeModelTurn(ports: Ports, turn: Turn, cancelled: AbortSignal): Promise<Outcome> {
   const { context, timeoutMs } = turn.call
   try {
     const { request, withheldWrites } = await conversationOf(ports, turn)

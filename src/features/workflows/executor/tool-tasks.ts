@@ -11,7 +11,6 @@ import { questionLimit } from '../../../model/server/questions.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { limits } from '../base/limits.ts'
 import type { ToolTask } from '../state/records.ts'
 import type { CallObserver } from '../runtime/options.ts'
@@ -19,9 +18,9 @@ import { timingOf } from '../runtime/outcomes.ts'
 import type { CallEffect } from '../../../model/call-effect.ts'
 
 export type TaskPorts = {
-  readonly request: (method: string, timeoutMs: number, signal: Signal) => Promise<Outcome>
+  readonly request: (method: string, timeoutMs: number, signal: AbortSignal) => Promise<Outcome>
   readonly observer: CallObserver
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly clock: Clock
 }
 
@@ -54,7 +53,7 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
   const limitMs = timeoutMs ?? limits.toolTaskMs
   const deadline = clock.monotonic() + limitMs
   const leftMs = (): number => Math.max(1, Math.ceil(deadline - clock.monotonic()))
-  const cancel = (): Promise<Outcome> => request('tasks/cancel', requestTimeoutMs, new LightSignal())
+  const cancel = (): Promise<Outcome> => request('tasks/cancel', requestTimeoutMs, new AbortController().signal)
   let answeredAt = clock.monotonic()
   let intervalMs = pollMs.default
 

@@ -18,7 +18,6 @@ import { hasDocument } from '../../../model/server/http-api.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asJsonText, jsonScalarAt, toJsonText, mayContain } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, StepCall } from '../core/ports.ts'
 import { limits } from '../base/limits.ts'
 import type { ToolTask } from '../state/records.ts'
@@ -81,7 +80,7 @@ export function makeTools(options: ToolsOptions): Tools {
     return undefined
   }
 
-  async function reserve(step: ToolCall, signal: Signal): Promise<Reservation | Outcome> {
+  async function reserve(step: ToolCall, signal: AbortSignal): Promise<Reservation | Outcome> {
     const call = callOf(step)
     const release =
       call === null ? notListedHere(step) : await admission.reserve({ ...call, context: step.context }, signal)
@@ -162,7 +161,7 @@ export function makeTools(options: ToolsOptions): Tools {
       if (task === null) {
         if (cancelled.aborted) return { kind: 'cancelled' }
         // This call cannot be cancelled, because only its answer has the id with which the task can be stopped.
-        const outcome = await callTool(step, { ...attempt, cancelled: new LightSignal() }, era)
+        const outcome = await callTool(step, { ...attempt, cancelled: new AbortController().signal }, era)
         task = createdTask(outcome)
         if (task === null) return outcome
         // Only a remote server's task can be followed from another node. A local server's tasks end with their node.
@@ -261,7 +260,7 @@ export function makeTools(options: ToolsOptions): Tools {
 
 type Attempt = {
   readonly argumentsText: string
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly observer: CallObserver
   readonly stepFiles: StepFiles | undefined
 }

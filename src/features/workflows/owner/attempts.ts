@@ -8,7 +8,6 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { blobOf, type RunBlobs } from '../runtime/run-blobs.ts'
 import { depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, AttemptReport, Effect, StepCall } from '../core/ports.ts'
@@ -22,7 +21,7 @@ import { holdsCallsBack, withdrawn } from '../runtime/withdrawal.ts'
 export type FollowedAttempt = {
   readonly spec: RunSpec
   readonly effect: Extract<Effect, { kind: 'attempt' }>
-  readonly stopped: Pick<Signal, 'aborted'>
+  readonly stopped: Pick<AbortSignal, 'aborted'>
   /** Called twice if the node is given up on and then answers after all. Other reports precede the outcome. */
   readonly report: (outcome: AttemptReport) => void
 }

@@ -9,7 +9,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { RunUpdate } from '../state/records.ts'
 import type { RuntimeOptions } from '../runtime/options.ts'
 import { repeatedSoon } from '../../../state/module-handle.ts'
@@ -31,7 +30,7 @@ const enoughShare = 0.9
 
 export class Committer {
   readonly #options: RuntimeOptions
-  readonly #stopped: Signal
+  readonly #stopped: AbortSignal
   readonly #queue: Pending[] = []
   #queuedWeight = 0
   #backlogCleared: PromiseWithResolvers<void> | undefined
@@ -40,7 +39,7 @@ export class Committer {
   #pause: { readonly timer: Timer; readonly endsAtQueueLength: number } | undefined
   #nextCommand: { readonly timer: Timer; readonly sent: PromiseWithResolvers<void> } | undefined
 
-  constructor(options: RuntimeOptions, stopped: Signal) {
+  constructor(options: RuntimeOptions, stopped: AbortSignal) {
     this.#options = options
     this.#stopped = stopped
   }

@@ -17,7 +17,6 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { atWallTime } from '../../../std/wall-timer.ts'
 import type { RunBlobs } from '../runtime/run-blobs.ts'
 import { hasUnknownOutcome } from '../core/compensation.ts'
@@ -101,7 +100,7 @@ export class OwnedRun {
   /** What the run held when this owner got it. */
   readonly #adoptedBytes: number
   #turnTime = 0
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
   readonly #timers = new Map<string, Timer>()
   #engine: RunEngine | undefined
   #wake: (() => void) | undefined
@@ -228,7 +227,7 @@ export class OwnedRun {
       this.#clock.entryApplied()
       this.#services.options.committed(this.#spec, update)
     }
-    if (!this.#stopped.aborted) for (const effect of effects) this.#perform(effect)
+    if (!this.#stopped.signal.aborted) for (const effect of effects) this.#perform(effect)
   }
 
   /** The committed record has changed. */
@@ -273,7 +272,7 @@ export class OwnedRun {
 
   #current(): Run | undefined {
     const run = this.#services.tables.runs.get(this.#spec.id)
-    return this.#stopped.aborted || run?.epoch !== this.epoch || isFinished(run) ? undefined : run
+    return this.#stopped.signal.aborted || run?.epoch !== this.epoch || isFinished(run) ? undefined : run
   }
 
   #needsMask({ recalled }: Run): boolean {
@@ -438,7 +437,7 @@ export class OwnedRun {
     if (effect.kind === 'attempt') {
       const report = (outcome: AttemptReport): void =>
         this.#push({ kind: 'attempt', task, id: effect.attempt.id, outcome })
-      void attempts.follow({ spec: this.#spec, effect, stopped: this.#stopped, report })
+      void attempts.follow({ spec: this.#spec, effect, stopped: this.#stopped.signal, report })
     } else if (effect.kind === 'child') {
       // After an error the run is loaded afresh.
       this.#childOutcome(effect.run).then(
@@ -456,7 +455,7 @@ export class OwnedRun {
 
   async #childOutcome(id: string): Promise<ChildOutcome> {
     const { watchers, tables, blobs, definitions } = this.#services
-    await watchers.until(id, isFinished, this.#stopped)
+    await watchers.until(id, isFinished, this.#stopped.signal)
     const child = tables.runs.get(id)
     if (child === undefined) return null
     const { status, outputs = 'null', error } = child.progress

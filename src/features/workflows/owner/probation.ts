@@ -5,7 +5,6 @@
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { hasAbandonedProbe, type ProbeCommand, type ProbeTarget } from '../state/probation.ts'
 import type { Run } from '../state/records.ts'
 import { Blame } from './blame.ts'
@@ -27,7 +26,7 @@ const hearingMs = { total: 60_000, afterReturn: 15_000 }
 export class Probation {
   readonly #options: RuntimeOptions
   readonly #pacer: TurnPacer
-  readonly #stopped: Signal
+  readonly #stopped: AbortSignal
   readonly #blame: Blame
   readonly #undecided = new Set<string>()
   #waiting: Waiting[] = []
@@ -35,7 +34,7 @@ export class Probation {
   #round = 0
   #isBusy = false
 
-  constructor(options: RuntimeOptions, pacer: TurnPacer, stopped: Signal) {
+  constructor(options: RuntimeOptions, pacer: TurnPacer, stopped: AbortSignal) {
     this.#pacer = pacer
     this.#options = options
     this.#stopped = stopped

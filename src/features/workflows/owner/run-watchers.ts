@@ -1,6 +1,5 @@
 /** Lets code on this node wait for changes of single runs. */
 import { ChurningMap } from '../../../std/churning-map.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Run, WorkflowTables } from '../state/records.ts'
 
 export class RunWatchers {
@@ -16,7 +15,7 @@ export class RunWatchers {
    * Also resolves if the run does not exist, the signal aborts or the node stops. `changed` is the id of the run or
    * descendant that has just changed.
    */
-  until(id: string, isReached: (run: Run, changed: string) => boolean, signal: Signal): Promise<void> {
+  until(id: string, isReached: (run: Run, changed: string) => boolean, signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const listeners = this.#listeners.get(id) ?? new Set()
       const onAbort = (): void => check(id)

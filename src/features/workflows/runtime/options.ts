@@ -18,7 +18,6 @@ import type { Clock } from '../../../std/clock.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Random } from '../../../std/random.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, EnginePorts, MaskingPorts, StepCall } from '../core/ports.ts'
 import type { StepDirectories } from './files/directory.ts'
 import type { WorkflowState } from '../state/module.ts'
@@ -46,7 +45,7 @@ export type RuntimeOptions = {
   /** Rejects with an OperatingError. */
   readonly askModel: (
     request: TurnRequest,
-    attempt: Pick<ToolCall, 'context' | 'timeoutMs'> & { readonly cancelled: Signal },
+    attempt: Pick<ToolCall, 'context' | 'timeoutMs'> & { readonly cancelled: AbortSignal },
   ) => Promise<TurnReply>
   /** Ends this node's processes of a finished run with `ownSession`. */
   readonly endSession: (spec: RunSpec) => void
@@ -129,7 +128,7 @@ export type PacedTarget = {
   /** Further calls would wait in the node's admission queue. */
   readonly callsMax: number
   /** Null: the server cannot be pinged. */
-  readonly ping: ((cancelled: Signal) => Promise<CallEnd>) | null
+  readonly ping: ((cancelled: AbortSignal) => Promise<CallEnd>) | null
 }
 
 /** `put-off`: the server has asked to wait. */
@@ -159,12 +158,12 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   hasResponsiveReplica(step: ToolCall, run: string): boolean
   /** Null: the call needs no pacing. */
   pacedTarget(call: ToolCall): PacedTarget | null
-  reserve(call: ToolCall, signal: Signal): Promise<Reservation | Outcome>
+  reserve(call: ToolCall, signal: AbortSignal): Promise<Reservation | Outcome>
   /** Calls this node's replica once. A polled call takes no resources beyond its reservation. */
   call(
     call: ToolCall,
     argumentsText: string,
-    signal: Signal,
+    signal: AbortSignal,
     observer: CallObserver,
     files?: StepFiles,
   ): Promise<Outcome>

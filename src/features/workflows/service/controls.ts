@@ -5,7 +5,6 @@
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { InputAction } from '../definition/step.ts'
 import { prepareRetry } from '../owner/retries.ts'
@@ -207,9 +206,9 @@ export class RunControls {
   /** Returns without an error when the request's timeout has passed. */
   async #awaitRun(id: string, isReached: (run: Run) => boolean, { timeoutMs }: OperationContext): Promise<void> {
     const { options, watchers } = this.#runtime
-    const timedOut = new LightSignal()
+    const timedOut = new AbortController()
     const timer = options.clock.after(timeoutMs, () => timedOut.abort())
-    await watchers.until(id, isReached, timedOut)
+    await watchers.until(id, isReached, timedOut.signal)
     timer.cancel()
   }
 
@@ -233,9 +232,9 @@ export class RunControls {
       )
     }
     if (![...steps.keys()].some(isMeant) || !isAhead()) return
-    const givenUp = new LightSignal()
+    const givenUp = new AbortController()
     const timer = options.clock.after(approvalWaitMs, () => givenUp.abort())
-    await watchers.until(id, () => !isAhead(), givenUp)
+    await watchers.until(id, () => !isAhead(), givenUp.signal)
     timer.cancel()
     if (signal.aborted) throw new OperatingError('cancelled', `the decision on run ${id} was cancelled`)
     if (isAhead())

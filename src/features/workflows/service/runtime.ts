@@ -4,7 +4,6 @@ import { acrossElection } from '../../../state/across-election.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { heapShare } from '../../../std/heap/heap-share.ts'
 import { pause } from '../../../std/pause.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { RunBlobs } from '../runtime/run-blobs.ts'
 import { isFinished, isSameIncarnation, type RunSpec, type RunUpdate, type WorkflowTables } from '../state/records.ts'
 import type { StartResult } from '../state/runs.ts'
@@ -56,7 +55,7 @@ export class WorkflowRuntime implements RunServices {
   /** Runs whose first iteration is being committed together with their start. */
   readonly #prepared = new ChurningMap<string, OwnedRun>()
   #starting = 0
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
   readonly #unwatch: () => void
 
   constructor(options: RuntimeOptions) {
@@ -65,10 +64,10 @@ export class WorkflowRuntime implements RunServices {
     this.tables = state.tables
     this.blobs = new RunBlobs(options)
     this.definitions = new Definitions(options)
-    this.committer = new Committer(options, this.#stopped)
+    this.committer = new Committer(options, this.#stopped.signal)
     this.capacity = new RunCapacity(options)
     this.pacer = new TurnPacer(options)
-    this.probation = new Probation(options, this.pacer, this.#stopped)
+    this.probation = new Probation(options, this.pacer, this.#stopped.signal)
     this.liveness = new Liveness(options)
     this.attempts = new Attempts(options, this.blobs, this.liveness)
     this.watchers = new RunWatchers(state.tables)
@@ -131,7 +130,7 @@ export class WorkflowRuntime implements RunServices {
       this.#starting -= 1
       this.capacity.runChanged(spec.id)
       // The watcher may be told after the proposal has resolved.
-      if (this.#prepared.get(spec.id) !== undefined && !this.#stopped.aborted) this.#runChanged(spec.id)
+      if (this.#prepared.get(spec.id) !== undefined && !this.#stopped.signal.aborted) this.#runChanged(spec.id)
       this.#prepared.delete(spec.id)
     }
   }
@@ -212,7 +211,7 @@ export class WorkflowRuntime implements RunServices {
       log[error instanceof OperatingError ? 'warn' : 'error']('run-interrupted', { run: id, error })
     }
     owned.stop()
-    if (this.#owned.get(id) === owned) await pause(reloadMs, { clock, signal: this.#stopped })
+    if (this.#owned.get(id) === owned) await pause(reloadMs, { clock, signal: this.#stopped.signal })
     if (this.#owned.get(id) !== owned) return
     this.#owned.delete(id)
     this.#runChanged(id)

@@ -6,7 +6,6 @@ import { quoted } from '../../../operations/validation.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
 import { jsonIdentity } from '../../../std/json/json-identity.ts'
 import { isJson } from '../../../std/json/json-syntax.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import type { InputAction } from '../definition/step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
@@ -80,12 +79,12 @@ export class RunSignals {
   /** Waits until the run's owner has processed the signal, or the time is over. The signal is durable either way. */
   async #processed(id: string, task: string, timeoutMs: number): Promise<void> {
     const { options, watchers } = this.#runtime
-    const timedOut = new LightSignal()
+    const timedOut = new AbortController()
     const timer = options.clock.after(timeoutMs, () => timedOut.abort())
     await watchers.until(
       id,
       (run) => isQuarantined(run) || !run.controls.some((control) => 'task' in control && control.task === task),
-      timedOut,
+      timedOut.signal,
     )
     timer.cancel()
   }

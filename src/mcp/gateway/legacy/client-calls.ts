@@ -2,7 +2,6 @@ import type { Call, Caller, CallOrigin, Outcome } from '../../calls/call.ts'
 import { sessionEndedError, sessionEndedUnsentError } from '../../calls/session-end.ts'
 import { InvariantError } from '../../../std/assert.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { abandonedError, internalError, failureOf, outcomeError } from '../shared/errors.ts'
@@ -125,10 +124,10 @@ export class ClientCalls {
     const { session, id, reply } = at
     const traceId = this.#options.nextCallId()
     if (this.#refuses(at, traceId)) return
-    const cancelled = new LightSignal()
+    const cancelled = new AbortController()
     const inFlight = this.#inFlight(at, { call: traceId }, { cancelled, askToResume: () => false })
     const origin: CallOrigin = { session: session.id, requestId: id.text, isKept: false, isContinued: false }
-    const caller: Caller = { onEvent: () => undefined, cancelled, left: null }
+    const caller: Caller = { onEvent: () => undefined, cancelled: cancelled.signal, left: null }
     const callServer: CallServer = (call) =>
       this.#options.calls.call(
         { ...call, id: this.#options.nextCallId(), timeoutMs: shortCallMs, origin, context: at.context },
@@ -158,7 +157,7 @@ export class ClientCalls {
   async isWantedAfter(at: ClientRequest, ready: Promise<unknown>, request?: UnroutedCall['request']): Promise<boolean> {
     const { clock, onUnrouted } = this.#options
     const startedAt = clock.monotonic()
-    const cancelled = new LightSignal()
+    const cancelled = new AbortController()
     const inFlight = this.#inFlight(at, { call: this.#options.nextCallId() }, { cancelled, askToResume: () => false })
     at.session.begin(inFlight)
     try {
@@ -166,18 +165,18 @@ export class ClientCalls {
     } finally {
       at.session.end(inFlight)
     }
-    if (cancelled.aborted && request !== undefined) {
+    if (cancelled.signal.aborted && request !== undefined) {
       const durationMs = clock.monotonic() - startedAt
       onUnrouted?.({
         context: at.context,
         session: at.session.id,
         request,
         outcome: { kind: 'cancelled' },
-        cancelled,
+        cancelled: cancelled.signal,
         durationMs,
       })
     }
-    return !cancelled.aborted
+    return !cancelled.signal.aborted
   }
 
   /** Answers the request with an error and returns true if a limit on calls in flight is reached. */
@@ -215,8 +214,8 @@ export class ClientCalls {
   /** Runs the call that `start` makes, and passes its events and outcome to the request's reply. */
   #wait(at: ClientRequest, route: Route, start: (caller: Caller, isKept: boolean) => Promise<Outcome>): Promise<void> {
     const { session, reply } = at
-    const cancelled = new LightSignal()
-    const left = new LightSignal()
+    const cancelled = new AbortController()
+    const left = new AbortController()
     const isKept = reply.begin(route.wantsEvents, (why) => {
       if (why === 'slow') this.counters.clientsTooSlow += 1
       else this.counters.clientsLeft += 1
@@ -243,8 +242,8 @@ export class ClientCalls {
         const { call, server, result } = route
         reply.routed({ node, call, server, result })
       },
-      cancelled,
-      left,
+      cancelled: cancelled.signal,
+      left: left.signal,
     }
     const wait = async (): Promise<void> => {
       const outcome = await start(caller, isKept)
@@ -326,7 +325,7 @@ export type CallCounters = {
 }
 
 type RequestControls = {
-  readonly cancelled: LightSignal
+  readonly cancelled: AbortController
   /** Tells the client to resume on another node, and returns false if it cannot. */
   readonly askToResume: () => boolean
   /** True only if the call has certainly reached no server. */

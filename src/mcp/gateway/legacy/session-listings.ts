@@ -4,7 +4,6 @@ import { isCatalogCursor } from '../../routing/listing.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, toJsonText, withJsonMember } from '../../../std/json/json-text.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { withTrail, type Trail } from '../../protocol/cluster-trail.ts'
 
@@ -49,7 +48,7 @@ export function paramsOfPage(params: JsonText): JsonText {
 }
 
 async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: SessionList): Promise<Outcome> {
-  const cancelled = new LightSignal()
+  const cancelled = new AbortController()
   const cancel = (): void => cancelled.abort(cancellationOf(caller.cancelled))
   caller.cancelled.addEventListener('abort', cancel, { once: true })
   if (caller.cancelled.aborted) cancel()
@@ -59,7 +58,7 @@ async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: S
     isLate = true
     cancelled.abort()
   })
-  const outcome = await calls.call({ ...call, timeoutMs: withinMs }, { ...caller, cancelled })
+  const outcome = await calls.call({ ...call, timeoutMs: withinMs }, { ...caller, cancelled: cancelled.signal })
   timer.cancel()
   caller.cancelled.removeEventListener('abort', cancel)
   // Any other cancellation came from the client, through this node or another.

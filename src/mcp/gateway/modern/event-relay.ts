@@ -1,6 +1,5 @@
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { CallEvent, Caller, Flow, Outcome } from '../../calls/call.ts'
 import { lossNotice } from '../../calls/loss-notice.ts'
 import { eventNotifications, isEventNotification } from '../../protocol/events.ts'
@@ -13,7 +12,7 @@ import type { Exchange } from './exchange.ts'
  * cannot continue, it ends the stream. The client then subscribes again from its last cursor, and is authorized again.
  */
 export class EventRelay implements Caller {
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly left = null
   readonly context: RequestContext
   readonly #exchange: Exchange
@@ -53,7 +52,7 @@ export class EventRelay implements Caller {
 
   end(): void {
     this.#exchange.succeed(this.#tagged(toJsonText({ resultType: 'complete' })))
-    this.#exchange.cancelled.abort()
+    this.#exchange.cancel()
   }
 
   #translated(message: JsonText): JsonText {

@@ -3,7 +3,6 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { CallEvent, Caller, Flow } from '../../calls/call.ts'
 import { closedByClient } from '../../calls/cancellation.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
@@ -27,7 +26,8 @@ export class Exchange implements Caller {
   readonly scope: Scope
   readonly context: RequestContext
   readonly res: ServerResponse
-  readonly cancelled = new LightSignal()
+  readonly #cancellation = new AbortController()
+  readonly cancelled = this.#cancellation.signal
   readonly left = null
   readonly #options: Pick<EraOptions, 'clock' | 'limits'>
   readonly #timer: Timer
@@ -49,6 +49,10 @@ export class Exchange implements Caller {
     this.#timer = options.clock.after(options.limits.keepAliveMs, () => this.#open())
     if (res.destroyed) this.#lose()
     else res.on('close', () => this.#lose())
+  }
+
+  cancel(): void {
+    this.#cancellation.abort()
   }
 
   onEvent({ message }: CallEvent, flow: Flow): void {
@@ -94,7 +98,7 @@ export class Exchange implements Caller {
 
   #lose(): void {
     // A connection that was reset, timed out or closed by this node has no orderly end.
-    if (this.#end()) this.cancelled.abort(this.res.req.socket.readableEnded ? closedByClient : null)
+    if (this.#end()) this.#cancellation.abort(this.res.req.socket.readableEnded ? closedByClient : null)
   }
 
   #end(): boolean {

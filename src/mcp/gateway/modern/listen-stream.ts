@@ -12,7 +12,6 @@ import {
   withJsonMember,
   type JsonText,
 } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { TimeSlice } from '../../../std/time-slice.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { subscriptionLeaseMs } from '../../calls/stateless.ts'
@@ -97,7 +96,7 @@ export class ListenStream {
   /** Tells the client to listen again on another node. */
   end(): void {
     this.#exchange.succeed(this.#tagged(toJsonText({ resultType: 'complete' })))
-    this.#exchange.cancelled.abort()
+    this.#exchange.cancel()
   }
 
   #announceLists(): void {
@@ -188,7 +187,7 @@ export class ListenStream {
     const outcome = await this.#options.calls.call(call, {
       onEvent: () => undefined,
       routed: (to) => (routedTo = to),
-      cancelled: new LightSignal(),
+      cancelled: new AbortController().signal,
       left: null,
     })
     return { outcome, node: routedTo }

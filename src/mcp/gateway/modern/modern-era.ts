@@ -124,7 +124,7 @@ export class ModernEra {
     for (const stream of this.#streams.values()) stream.end()
     for (const exchange of this.#active.values()) {
       exchange.fail(outcomeError('unknown', abandonedError, this.#options.nextCallId()))
-      exchange.cancelled.abort()
+      exchange.cancel()
     }
   }
 

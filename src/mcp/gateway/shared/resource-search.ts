@@ -4,7 +4,6 @@ import { cancellationOf } from '../../calls/cancellation.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { jsonMember, sliceJson } from '../../../std/json/json-text.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { rpcCodes } from '../../protocol/json-rpc.ts'
@@ -42,8 +41,8 @@ export function searchResource(search: ResourceSearch): Promise<Outcome> {
 
 type Probe = {
   readonly candidate: Candidate
-  readonly cancelled: LightSignal
-  readonly left: LightSignal
+  readonly cancelled: AbortController
+  readonly left: AbortController
   /** The node that executes the call. */
   node: NodeId | null
   /** Buffered log messages. They do not decide the search, because a server may log before it refuses. */
@@ -90,8 +89,8 @@ class SearchRun {
     }
     this.#count += 1
     this.#next = clock.after(limits.searchNextMs, () => this.#probeNext())
-    const cancelled = new LightSignal()
-    const left = new LightSignal()
+    const cancelled = new AbortController()
+    const left = new AbortController()
     const probe: Probe = { candidate, cancelled, left, node: null, held: [], heldLength: 0 }
     this.#open.add(probe)
     const own: Caller = {
@@ -100,8 +99,8 @@ class SearchRun {
         probe.node = node
         if (this.#found === probe) caller.routed?.(node)
       },
-      cancelled,
-      left,
+      cancelled: cancelled.signal,
+      left: left.signal,
       isProbe: true,
     }
     const has = (): void => {

@@ -1,6 +1,5 @@
 /** Reads what a server sends on one connection, masks its secrets, and passes each message to its recipient. */
 import { asJsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import {
   readServerMessages,
@@ -28,7 +27,7 @@ type ConnectionParts = {
   readonly connection: McpConnection
   readonly link: Link
   readonly requests: Requests
-  readonly ended: Signal
+  readonly ended: AbortSignal
 }
 
 export class IncomingMessages {
@@ -36,7 +35,7 @@ export class IncomingMessages {
   readonly #connection: McpConnection
   readonly #link: Link
   readonly #requests: Requests
-  readonly #ended: Signal
+  readonly #ended: AbortSignal
   readonly #malformedBudget: LogBudget
   #malformedCount = 0
   #responses = 0

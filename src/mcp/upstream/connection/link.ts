@@ -1,6 +1,5 @@
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RefusalSource } from '../../../model/server/refusal.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { FetchedList } from '../listings/listings.ts'
 import type { RawMessage } from '../../../std/json/large-json.ts'
@@ -120,7 +119,7 @@ export type LinkSource = {
   /** Stands in for `tools/list`, with a list that other connections use too. */
   readonly sharedTools?: (() => Promise<FetchedList>) | undefined
   /** Requests an HTTP server's health path. Resolves with the cause of a failure, or null. */
-  check?(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null>
+  check?(path: string, timeoutMs: number, cancelled: AbortSignal): Promise<string | null>
   /** Releases the resources that the links share. Close the links first. */
   close(): Promise<void>
 }

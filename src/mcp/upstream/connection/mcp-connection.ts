@@ -4,7 +4,6 @@ import { isRootsMode } from '../../../model/server/roots.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { asJsonText, detachJson, type JsonText } from '../../../std/json/json-text.ts'
 import type { Random } from '../../../std/random.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { errorCodeOf, type ServerNotification, type ServerRequest } from '../../protocol/server-messages.ts'
@@ -101,7 +100,7 @@ export class McpConnection {
   refusal: Refusal | null = null
   /** The latest wait that the server has asked for. */
   requestedWait: RequestedWait | null = null
-  readonly #ended = new LightSignal()
+  readonly #ended = new AbortController()
   readonly #options: ConnectionOptions
   readonly #link: Link
   readonly #requests: Requests
@@ -141,7 +140,7 @@ export class McpConnection {
       connection: this,
       link: this.#link,
       requests: this.#requests,
-      ended: this.#ended,
+      ended: this.#ended.signal,
     })
     const unwatchRights = rights?.onChanged(() => this.#requests.refuseUnsent((call) => rights.recheck(call)))
     void this.closed.then(unwatchRights)
@@ -183,7 +182,7 @@ export class McpConnection {
     return this.#link.volumeContent
   }
 
-  call(call: Call, time: CallTime, party: Party, cancelled: Signal): Promise<ConnectionOutcome> {
+  call(call: Call, time: CallTime, party: Party, cancelled: AbortSignal): Promise<ConnectionOutcome> {
     const { server, limits } = this.#options
     if (this.#requests.calls >= limits.callsInFlightMax) {
       const message = `server ${server} has ${limits.callsInFlightMax} calls in flight`
@@ -215,7 +214,7 @@ export class McpConnection {
   }
 
   /** A health check. Never rejects. */
-  probe(method: string, timeoutMs: number, cancelled: Signal): Promise<ConnectionOutcome> {
+  probe(method: string, timeoutMs: number, cancelled: AbortSignal): Promise<ConnectionOutcome> {
     if (this.#end !== null) return Promise.resolve(notSent(this.#options.server, this.#end.reason))
     const time = { leftMs: timeoutMs, timeoutMs, leftMaxMs: timeoutMs }
     return this.#requests.start({ method, params: asJsonText('{}'), time, party: null, cancelled })
@@ -299,7 +298,7 @@ export class McpConnection {
         throw new OperatingError('server-failed', `server ${server} no longer recognizes the session during ${method}`)
       const delayMs = delays.next(errorStatusIn(outcome))
       if (delayMs === null) throw outcome.error
-      await pause(delayMs, { clock, signal: this.#ended })
+      await pause(delayMs, { clock, signal: this.#ended.signal })
     }
   }
 

@@ -5,7 +5,6 @@
 import type { Principal } from '../../../model/identity/principal.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'
 import { describeRequest, isWork, withProgressToken } from './call-params.ts'
@@ -19,7 +18,7 @@ export type Request = {
   /** Null for an internal request. */
   readonly party: Party | null
   /** Null if the request cannot be cancelled. */
-  readonly cancelled: Signal | null
+  readonly cancelled: AbortSignal | null
 }
 
 export type CallTime = {
@@ -83,7 +82,7 @@ export class Pending implements Flow {
   /** That message had its id, so no other response is likely to come. */
   isBroken = false
   #time: CallTime
-  readonly #cancelled: Signal | null
+  readonly #cancelled: AbortSignal | null
   readonly #options: PendingOptions
   readonly #startedAt: number
   #deadline: number

@@ -8,7 +8,6 @@ import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { headerParamsOf, paramHeaders, standardHeaders, type HeaderParam } from '../../protocol/modern-headers.ts'
@@ -70,7 +69,7 @@ export class EraBridge implements Upstreams {
     )
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { links, perform, clock, server } = this.#options
     const { client, method } = call
     if (client === undefined) {
@@ -97,7 +96,7 @@ export class EraBridge implements Upstreams {
     return this.pooled.call(legacy, client, listener, cancelled)
   }
 
-  #sendLegacy(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  #sendLegacy(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { perform } = this.#options
     return this.#needsTask(call) ? runAsTask(perform, call, listener, cancelled) : perform(call, listener, cancelled)
   }
@@ -112,7 +111,7 @@ export class EraBridge implements Upstreams {
     return origin !== null && this.#options.clients.find(origin.session)?.path.startsWith('/mcp/group/') !== true
   }
 
-  async #legacyToModern(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #legacyToModern(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { clients, seek, perform, serverRequests, clock, latest, version } = this.#options
     if (call.method.startsWith('tasks/')) return noTasks
     const session = call.origin && (clients.find(call.origin.session) ?? (await seek(call.origin.session)))

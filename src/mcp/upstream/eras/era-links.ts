@@ -1,5 +1,4 @@
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call } from '../../calls/call.ts'
 import { modernCodes } from '../../protocol/modern.ts'
@@ -95,7 +94,7 @@ class EraLink implements Link {
   #initializeResult: JsonText | null = null
   /** The refusal of `initialize` and what followed it, reported only if discovery fails too. */
   #withheld: (() => void)[] | null = null
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
 
   constructor(links: EraLinks, source: LinkSource, options: EraOptions, events: LinkEvents) {
     this.#links = links
@@ -220,13 +219,13 @@ class EraLink implements Link {
       else this.#becomeModern(discovery)
     })
     if (isFirst)
-      links.probing = within(probed, { clock, ms: probeWaitMs, cancelled: new LightSignal() }).then(
+      links.probing = within(probed, { clock, ms: probeWaitMs, cancelled: new AbortController().signal }).then(
         () => (links.probing = null),
       )
   }
 
   get #hasEnded(): boolean {
-    return this.#stopped.aborted
+    return this.#stopped.signal.aborted
   }
 
   get #isHttp(): boolean {
@@ -277,7 +276,7 @@ class EraLink implements Link {
     for (;;) {
       const outcome = await this.#internal.discover(clock, timeoutMs)
       const delayMs = delays.next(errorStatusIn(outcome))
-      if (delayMs !== null) await pause(delayMs, { clock, signal: this.#stopped })
+      if (delayMs !== null) await pause(delayMs, { clock, signal: this.#stopped.signal })
       if (delayMs === null || this.#hasEnded) return outcome
     }
   }

@@ -3,7 +3,6 @@ import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Random } from '../../../std/random.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { requestText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
@@ -34,7 +33,7 @@ export type InputRounds = {
   readonly call: Call
   readonly capabilities: JsonText
   readonly listener: CallListener
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly serverRequests: ServerRequests
   readonly clock: Clock
   readonly random: Random

@@ -4,7 +4,6 @@ import { isIsolated } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
@@ -37,7 +36,7 @@ export class PooledCalls {
     this.#options = options
   }
 
-  call(call: Call, client: ClientEnvelope, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, client: ClientEnvelope, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { clients, isolation, perform } = this.#options
     const needsSession =
       call.stream !== undefined || client.logLevel !== undefined || isolation() === 'session' || clients.asks(client)
@@ -72,7 +71,12 @@ export class PooledCalls {
     for (const profile of this.#profiles.values()) this.#end(profile)
   }
 
-  async #callPooled(call: Call, client: ClientEnvelope, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #callPooled(
+    call: Call,
+    client: ClientEnvelope,
+    listener: CallListener,
+    cancelled: AbortSignal,
+  ): Promise<Outcome> {
     const { server, isolation, perform, clock } = this.#options
     const profile = this.#profileOf(call, client)
     if (profile === undefined)
@@ -91,7 +95,12 @@ export class PooledCalls {
     }
   }
 
-  async #callLeased(call: Call, leases: SessionLeases, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #callLeased(
+    call: Call,
+    leases: SessionLeases,
+    listener: CallListener,
+    cancelled: AbortSignal,
+  ): Promise<Outcome> {
     const { server, latest, perform } = this.#options
     const leased = await leases.lease(listener, timeOf(call, latest()), cancelled)
     if (leased === null)
@@ -129,7 +138,9 @@ export class PooledCalls {
   ): Promise<Outcome> {
     const listener = { onEvent: () => undefined, hasCaller: false }
     const run = (): Promise<Outcome> =>
-      change((call) => this.#options.perform(inSession(call, profile.leases.sessions[0]), listener, new LightSignal()))
+      change((call) =>
+        this.#options.perform(inSession(call, profile.leases.sessions[0]), listener, new AbortController().signal),
+      )
     return (profile.turn = profile.turn.then(run, run))
   }
 

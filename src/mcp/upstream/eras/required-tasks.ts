@@ -1,7 +1,6 @@
 /** Runs a tool that a legacy server offers only as a task, for a caller that expects a plain result. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonMember, jsonScalarAt, toJsonText, withJsonMember, type JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'
 import { emptyObject, withMeta } from '../../protocol/modern.ts'
 
@@ -21,7 +20,7 @@ export async function runAsTask(
   perform: Upstreams['call'],
   call: Call,
   listener: CallListener,
-  cancelled: Signal,
+  cancelled: AbortSignal,
 ): Promise<Outcome> {
   const created = await perform(
     { ...call, params: withJsonMember(call.params, 'task', emptyObject) },
@@ -39,7 +38,11 @@ export async function runAsTask(
   if (outcome.kind === 'error') return outcome
   // Nobody else knows the task's id, so nobody could ever fetch its result.
   const unattended = { onEvent: () => undefined, hasCaller: false }
-  await perform({ ...about, method: 'tasks/cancel', timeoutMs: cancelTimeoutMs }, unattended, new LightSignal())
+  await perform(
+    { ...about, method: 'tasks/cancel', timeoutMs: cancelTimeoutMs },
+    unattended,
+    new AbortController().signal,
+  )
   if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected') return outcome
   // The task has started, so the call must not be tried elsewhere.
   const message = `server ${call.server} started the tool as a task, but its result cannot be fetched`

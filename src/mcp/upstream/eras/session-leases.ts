@@ -1,7 +1,6 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { CallListener } from '../../calls/call.ts'
 
 /**
@@ -22,7 +21,11 @@ export class SessionLeases {
   }
 
   /** Null if the call was cancelled or no session became free in time. */
-  lease(holder: CallListener, timeoutMs: number, cancelled: Signal): PooledSession | Promise<PooledSession | null> {
+  lease(
+    holder: CallListener,
+    timeoutMs: number,
+    cancelled: AbortSignal,
+  ): PooledSession | Promise<PooledSession | null> {
     const free = this.sessions.find((session) => session.holder === null)
     if (free !== undefined) {
       free.holder = holder

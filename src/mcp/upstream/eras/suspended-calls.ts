@@ -3,7 +3,6 @@ import { isQuestion } from '../../../model/server/questions.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Random } from '../../../std/random.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { inputTimeoutMs, withContinuationPart } from '../../calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
@@ -73,7 +72,7 @@ type SuspendedOptions = {
 type Round = {
   readonly call: Call
   readonly listener: CallListener
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   readonly resolve: (outcome: Outcome) => void
   readonly reject: (error: unknown) => void
 }
@@ -86,7 +85,7 @@ class OpenCall implements CallListener {
   readonly #options: SuspendedOptions
   readonly #registry: Map<string, OpenCall>
   readonly #call: Call
-  readonly #cancelled = new LightSignal()
+  readonly #cancelled = new AbortController()
   #inputs: Map<ServerRequestId, JsonText> | null = null
   /** The inputs that the client has not been asked for yet. */
   #unseen: Set<ServerRequestId> | null = null
@@ -109,7 +108,7 @@ class OpenCall implements CallListener {
 
   start(next: Execute, round: Round): void {
     this.#attach(round)
-    next(this.#call, this, this.#cancelled).then(
+    next(this.#call, this, this.#cancelled.signal).then(
       (outcome) => {
         this.#outcome = outcome
         if (outcome.kind === 'result' || outcome.kind === 'error') this.#redirectUnseen()
@@ -161,7 +160,7 @@ class OpenCall implements CallListener {
     const capability = capabilityFor(method)
     const isDeclared =
       capability !== undefined && objectAt(this.#call.client?.capabilities ?? emptyObject, capability) !== undefined
-    if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.aborted) {
+    if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.signal.aborted) {
       // A server takes "Method not found" for a client that can never answer, and may then act without asking.
       if (isDeclared && isQuestion(String(method))) return this.#dismiss(serverRequestId, cannotAnswerNow)
       return this.#options.respond(serverRequestId, { error: unknownMethod })

@@ -5,7 +5,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { basicAuthorization } from '../../../model/identity/url-credentials.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import type { Clock } from '../../../std/clock.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Random } from '../../../std/random.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -223,7 +222,7 @@ export class HttpServer {
    * Requests a health path. As in Kubernetes, any status below 400 passes. Resolves with the cause of a failure, or
    * null.
    */
-  async check(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null> {
+  async check(path: string, timeoutMs: number, cancelled: AbortSignal): Promise<string | null> {
     const origin = this.#origin
     const probe = new StatusProbe()
     const request = async (): Promise<string | null> => {

@@ -1,7 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { trailOf, withTrail, type Trail } from '../../protocol/cluster-trail.ts'
@@ -39,7 +38,7 @@ export class ListingTracker {
   readonly #fetching = new Map<ListKind, Promise<void>>()
   /** The next poll or retry of each list. */
   readonly #polls = new Map<ListKind, { readonly timer: Timer; readonly failures: number }>()
-  readonly #ended = new LightSignal()
+  readonly #ended = new AbortController()
   #declared: readonly ListKind[] = []
   #tracked: readonly ListKind[] = []
   #polled: readonly ListKind[] = []
@@ -68,7 +67,7 @@ export class ListingTracker {
     )
     const fetched = Promise.all(this.#tracked.map((kind) => this.#fetch(kind)))
     if (this.#declared.includes('tools')) await this.#fetching.get('tools')
-    if (this.#fetching.size > 0) await within(fetched, { clock, ms: limits.listGraceMs, cancelled: this.#ended })
+    if (this.#fetching.size > 0) await within(fetched, { clock, ms: limits.listGraceMs, cancelled: this.#ended.signal })
     const failure = this.#lists.get('tools')?.failure
     if (failure && [...this.#lists.values()].every(({ entries }) => entries.length === 0)) throw failure
     this.#offer = this.#compose(initialize)
@@ -82,7 +81,7 @@ export class ListingTracker {
   }
 
   markStale(kinds: readonly ListKind[]): void {
-    if (this.#ended.aborted) return
+    if (this.#ended.signal.aborted) return
     for (const kind of kinds)
       if (this.#tracked.includes(kind) && !this.#stale.has(kind)) this.#stale.set(kind, Promise.withResolvers())
     this.#schedule()
@@ -117,7 +116,7 @@ export class ListingTracker {
   }
 
   #schedule(): void {
-    if (this.#offer === null || this.#timer !== null || this.#ended.aborted || this.#due().length === 0) return
+    if (this.#offer === null || this.#timer !== null || this.#ended.signal.aborted || this.#due().length === 0) return
     const { clock, limits } = this.#options
     const { relistDelayMs, relistEveryMs, relistsMax } = limits
     const allowedAtMs = this.#burstAtMs - (relistsMax - 1) * relistEveryMs
@@ -136,7 +135,8 @@ export class ListingTracker {
     const shared = kind === 'tools' ? this.#options.sharedTools?.() : undefined
     void (shared ?? fetchList(source, kind)).then((list) => {
       this.#fetching.delete(kind)
-      if (!this.#ended.aborted && (list.failure === null || this.#declared.includes(kind))) this.#store(kind, list)
+      if (!this.#ended.signal.aborted && (list.failure === null || this.#declared.includes(kind)))
+        this.#store(kind, list)
       this.#schedule()
       done.resolve()
     })

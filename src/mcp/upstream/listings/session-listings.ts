@@ -9,7 +9,6 @@ import {
   type JsonText,
 } from '../../../std/json/json-text.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import type { Outcome } from '../../calls/call.ts'
 import { cancellationOf } from '../../calls/cancellation.ts'
@@ -39,7 +38,7 @@ export type SessionListingsOptions = {
   notifySession(session: SessionId, message: JsonText): void
 }
 
-export type ListCaller = { readonly session: SessionId; readonly cancelled: Signal }
+export type ListCaller = { readonly session: SessionId; readonly cancelled: AbortSignal }
 
 export class SessionListings {
   readonly #options: SessionListingsOptions

@@ -12,7 +12,6 @@ import { ProcessLifecycle, type Event, type Restart } from '../../../process/lif
 import { unreachable } from '../../../std/assert.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonMember, type JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { pause } from '../../../std/pause.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
@@ -89,7 +88,7 @@ export type Loss = {
 
 export type Sending = {
   readonly listener: CallListener
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
   /** Set if the caller must learn when its state in the server is gone. */
   readonly binding?: LostStateTracker | undefined
 }
@@ -271,7 +270,7 @@ export class ConnectionLoop {
     else if (hasCaller && call.isUnattended !== true) told()
   }
 
-  async #openFor(deadline: number, cancelled: Signal): Promise<Outcome | null> {
+  async #openFor(deadline: number, cancelled: AbortSignal): Promise<Outcome | null> {
     const { clock, server, title } = this.#options
     const wait = this.#remainingWait()
     if (wait !== null) return { kind: 'not-sent', error: refusedWith(`server ${server.name} has no ${title}`, wait) }

@@ -9,7 +9,6 @@ import type { Offer } from '../../../model/server/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Refusal } from '../connection/mcp-connection.ts'
 import type { EndpointState } from './endpoint-set.ts'
@@ -31,7 +30,7 @@ export type Connections = {
   /** Closes everything for good. Resolves when no process, socket or timer is left. */
   stop(): Promise<void>
   /** Called only while the last status is `ready`. */
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome>
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome>
   /**
    * The outcome of a call that needs no connection, such as a list, a ping or a denied tool. Null for any other call.
    */
@@ -69,7 +68,7 @@ export type Users = {
    * ready, and never rejects. The code `server-failed` suggests that the server's definition is at fault, and
    * `overloaded` means that there is no capacity.
    */
-  start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null>
+  start(user: ActiveUser, cancelled: AbortSignal): Promise<OperatingError | null>
   /**
    * Like `start`, for a personal server. It only tests that the account connects, even if the pool is full. It keeps no
    * process that has had no call.

@@ -8,7 +8,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { isBound } from '../../calls/affinity.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { verdictOf } from '../../calls/verdict.ts'
@@ -107,7 +106,7 @@ export class EndpointSet implements Connections {
     await Promise.all(this.#endpoints.map(({ upstream }) => upstream.stop()))
   }
 
-  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     if (call.method === refreshListMethod) return this.#best().upstream.call(call, listener, cancelled)
     if (call.method === ownListMethod) {
       const holder = (call.origin && this.#pins.get(call.origin.session)) ?? this.#best()

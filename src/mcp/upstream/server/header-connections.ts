@@ -12,7 +12,6 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { isSecretName } from '../../../model/secrets.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { basicAuthorization } from '../../../model/identity/url-credentials.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Accounts, ConnectionCredentials } from './accounts.ts'
 import type { Connections, ConnectionStatus } from './connections.ts'
@@ -60,7 +59,7 @@ export class HeaderConnections implements Connections {
     await Promise.all([this.#shared.stop(), this.#stopping])
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     return this.#current.call(call, listener, cancelled)
   }
 

@@ -3,7 +3,6 @@ import type { Reading } from '../../../process/resources/machine.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { Programs } from '../programs.ts'
 import { HealthProbe, type ProbeFailure, type ProbeOptions } from './health-probe.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
@@ -20,7 +19,7 @@ export class HealthMonitor {
   readonly #options: MonitorOptions
   #policy: HealthCheckPolicy
   #probe: HealthProbe
-  #stopped = new LightSignal()
+  #stopped = new AbortController()
   /** Null while a check runs. */
   #timer: Timer | null = null
   #failures = 0
@@ -53,10 +52,10 @@ export class HealthMonitor {
    */
   reconfigure(): void {
     const policy = this.#options.latest().healthCheck
-    if (this.#stopped.aborted || sameValue(policy, this.#policy)) return
+    if (this.#stopped.signal.aborted || sameValue(policy, this.#policy)) return
     this.stop()
     this.#policy = policy
-    this.#stopped = new LightSignal()
+    this.#stopped = new AbortController()
     this.#failures = 0
     this.#blockingCalls = null
     this.#silence = null
@@ -72,11 +71,11 @@ export class HealthMonitor {
 
   #start(delayMs: number): HealthProbe {
     if (this.#policy.enabled && this.#options.server.link.kind !== 'in-process') this.#schedule(delayMs)
-    return new HealthProbe({ ...this.#options, policy: this.#policy, stopped: this.#stopped })
+    return new HealthProbe({ ...this.#options, policy: this.#policy, stopped: this.#stopped.signal })
   }
 
   #schedule(ms: number): void {
-    if (!this.#stopped.aborted) this.#timer = this.#options.clock.after(ms, () => void this.#check())
+    if (!this.#stopped.signal.aborted) this.#timer = this.#options.clock.after(ms, () => void this.#check())
   }
 
   async #check(): Promise<void> {
@@ -87,7 +86,7 @@ export class HealthMonitor {
     const startedAt = clock.monotonic()
     if (this.#failures === 0) this.#responses = connection.responses
     let failure = await this.#probe.check()
-    if (stopped.aborted) return
+    if (stopped.signal.aborted) return
     // A server that works through a backlog answers the check late, but it answers something.
     if (failure?.isSilent === true && connection.responses !== this.#responses) failure = null
     this.#responses = connection.responses

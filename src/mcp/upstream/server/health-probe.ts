@@ -1,6 +1,5 @@
 import type { HealthCheckPolicy } from '../../../model/server/configured-server.ts'
 import type { Clock } from '../../../std/clock.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { rpcCodes } from '../../protocol/json-rpc.ts'
 import { errorCodeOf } from '../../protocol/server-messages.ts'
@@ -84,7 +83,7 @@ export type ProbeOptions = {
   /** Shared by all connections to a server, so that it outlives restarts. Null: not tried yet. */
   readonly ping: { isSupported: boolean | null }
   readonly clock: Clock
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
 }
 
 const unansweredMax = 16

@@ -16,7 +16,6 @@ import { reasonForCallers } from '../../../model/server/replica.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import { LightSignal } from '../../../std/signal.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { loopIn, relayedTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
@@ -54,7 +53,7 @@ export class MainConnection {
   /** Whether the process has had a call that may have left state. */
   isUsed = false
   readonly #options: MainOptions
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
   #tracker: ListingTracker | null = null
   #isOnStandby = false
   #returning: Timer | null = null
@@ -149,7 +148,7 @@ export class MainConnection {
 
   /** Another connection has ended. The delay spares a start when one client follows another. */
   returnLater(): void {
-    if (!this.#isOnStandby || this.#stopped.aborted) return
+    if (!this.#isOnStandby || this.#stopped.signal.aborted) return
     const { clock, limits } = this.#options
     this.#returning?.cancel()
     this.#returning = clock.after(limits.mainReturnMs, () => {
@@ -179,7 +178,12 @@ export class MainConnection {
     const { healthCheck } = this.#options.latest()
     if (connection === null || !healthCheck.enabled) return null
     const policy = { ...healthCheck, method: healthCheck.method === 'http' ? 'http' : 'list' } as const
-    const failure = await new HealthProbe({ ...this.#options, connection, policy, stopped: this.#stopped }).check()
+    const failure = await new HealthProbe({
+      ...this.#options,
+      connection,
+      policy,
+      stopped: this.#stopped.signal,
+    }).check()
     return failure && !this.#isOnStandby ? `health check failed: ${failure.reason}` : null
   }
 
@@ -286,7 +290,7 @@ export class MainConnection {
   }
 
   #report(change: Partial<ConnectionStatus>): void {
-    if (this.#stopped.aborted) return
+    if (this.#stopped.signal.aborted) return
     const before = this.status
     this.status = { ...before, ...change }
     if (change.status === 'failed' || !sameValue(before, this.status)) this.#options.onStatus(this.status)

@@ -20,7 +20,6 @@ import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import { withErrorStatus } from '../../../model/requested-wait.ts'
 import type { CapacityClaim, Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import { isListingPing, type Call, type CallListener, type Outcome } from '../../calls/call.ts'
 import { emptyResult } from '../../protocol/results.ts'
@@ -125,7 +124,7 @@ export class PersonalConnections implements Connections {
     return method === refreshListMethod || method === ownListMethod ? Promise.resolve(emptyResult) : null
   }
 
-  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { accounts, server, table } = this.#options
     // The refresh of a list names no principal, and each connection follows its own.
     if (call.method === refreshListMethod) return emptyResult
@@ -176,7 +175,7 @@ export class PersonalConnections implements Connections {
   }
 
   /** Connects the user's account if there is free capacity, and then starts the user's own process if there is one. */
-  async #start(user: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+  async #start(user: ActiveUser, cancelled: AbortSignal): Promise<OperatingError | null> {
     const own = await this.#connectInAdvance(user, 'free', cancelled)
     if (own instanceof OperatingError) return own
     const hasOwn = user.owner !== undefined || this.#options.server.isolation === 'principal'
@@ -185,7 +184,7 @@ export class PersonalConnections implements Connections {
 
   /** The user's own process is left out, because it would take the user's volume from the node that serves them. */
   async #tryAccount(user: ActiveUser): Promise<OperatingError | null> {
-    const own = await this.#connectInAdvance(user, 'trial', new LightSignal())
+    const own = await this.#connectInAdvance(user, 'trial', new AbortController().signal)
     if (own instanceof OperatingError) return own
     if (!own.wasCalled) void own.remove()
     return null
@@ -194,7 +193,7 @@ export class PersonalConnections implements Connections {
   async #connectInAdvance(
     user: ActiveUser,
     claim: CapacityClaim,
-    cancelled: Signal,
+    cancelled: AbortSignal,
   ): Promise<AccountProcess | OperatingError> {
     const { pool, accounts, server } = this.#options
     const own = await pool.advanceStarts.run(async () => {
@@ -216,7 +215,7 @@ export class PersonalConnections implements Connections {
     return own
   }
 
-  async #callOn(own: AccountProcess, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  async #callOn(own: AccountProcess, call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { server, latest, clock, accounts } = this.#options
     let sent = call
     if (own.offer === null) {

@@ -12,7 +12,6 @@ import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import type { CapacityClaim } from '../../../process/pool.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { notSent } from '../connection/unanswered.ts'
 import type { Mask } from '../mask.ts'
@@ -96,7 +95,7 @@ export class ProcessTable {
   }
 
   /** Starts a user's process in advance. See `Users`. */
-  start(host: Host, { key, context, owner }: ActiveUser, cancelled: Signal): Promise<OperatingError | null> {
+  start(host: Host, { key, context, owner }: ActiveUser, cancelled: AbortSignal): Promise<OperatingError | null> {
     const { server, version, pool } = host.options
     return pool.advanceStarts.run(async () => {
       const isKnown = (owner === undefined) === (server.isolation === 'principal')

@@ -18,7 +18,6 @@ import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Pool, Quota } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
-import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
 import { toolNameOf } from '../../routing/demand.ts'
@@ -256,7 +255,7 @@ export class ServerUpstreams implements Connections {
     await this.options.links.close()
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     if (this.#filters.pin?.isWaiting) {
       const error = new OperatingError('server-unavailable', this.status.reason, { retry: 'elsewhere' })
       return Promise.resolve({ kind: 'not-sent', error })

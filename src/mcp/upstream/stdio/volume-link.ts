@@ -7,7 +7,6 @@ import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { volumeReference, volumeVariable } from '../../../model/server/volume.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
@@ -29,7 +28,7 @@ export type VolumeProvider = {
 export type ProcessVolume = {
   readonly directory: string
   /** Resolves once the previous process has detached, and the directory holds the newest checkpoint. */
-  readonly attach: (cancelled: Signal) => Promise<AttachedVolume>
+  readonly attach: (cancelled: AbortSignal) => Promise<AttachedVolume>
 }
 
 export type AttachedVolume = {
@@ -99,12 +98,12 @@ class VolumeLink implements Link {
   readonly #calls = new Map<number, SentCall>()
   #volume: AttachedVolume | null = null
   #process: Link | null = null
-  readonly #ended = new LightSignal()
+  readonly #ended = new AbortController()
 
   constructor(server: ServerName, { attach, prepare }: VolumeSteps, links: LinkSource, events: LinkEvents) {
     this.#server = server
     this.#events = events
-    this.#attaching = attach(this.#ended)
+    this.#attaching = attach(this.#ended.signal)
       .then((volume) => {
         this.#volume = volume
         prepare()
@@ -118,7 +117,8 @@ class VolumeLink implements Link {
 
   request(id: number, text: RawMessage): void {
     if (this.#process !== null) this.#send(this.#process, id, text)
-    else if (this.#ended.aborted) this.#events.failed(id, notSent(this.#server, 'stopped before the call was sent'))
+    else if (this.#ended.signal.aborted)
+      this.#events.failed(id, notSent(this.#server, 'stopped before the call was sent'))
     else this.#waiting.set(id, text)
   }
 
@@ -180,7 +180,7 @@ class VolumeLink implements Link {
   }
 
   #start(volume: AttachedVolume, links: LinkSource): void {
-    if (this.#ended.aborted) return
+    if (this.#ended.signal.aborted) return
     const events = this.#events
     this.#process = links.open({
       message: (text, requestId) => {
@@ -221,7 +221,7 @@ class VolumeLink implements Link {
   }
 
   #endUnstarted(reason: string): void {
-    if (this.#ended.aborted) return
+    if (this.#ended.signal.aborted) return
     this.#ended.abort()
     this.#events.ended({ kind: 'dead', reason })
     for (const id of this.#waiting.keys()) this.#events.failed(id, notSent(this.#server, reason))

@@ -11,7 +11,6 @@ import { PeerRpc } from '../../../../src/net/peers/rpc.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 import { Random } from '../../../../src/std/random.ts'
 
@@ -36,7 +35,7 @@ function keyedNode(answers?) {
     if (name === 'claimFor' && world.loseAcknowledgement) throw new OperatingError('outcome-unknown', 'timed out')
     return result
   }
-  const [rpc, stopped] = [new PeerRpc({ node: 'n1', clock, log }), new LightSignal()]
+  const [rpc, stopped] = [new PeerRpc({ node: 'n1', clock, log }), new AbortController().signal]
   const keyed = new Deduplicator({
     storedLimits: () => 2 ** 30,
     node: 'n1',
@@ -45,7 +44,7 @@ function keyedNode(answers?) {
       answers ?? new AnswerStore({ rpc, blobs: { register: () => () => undefined }, state: handle, sealer, log }),
     claims: new RunOnceClaims({ during: (work) => work(), stopped, clock, random: new Random(1), log }),
     rpc,
-    resumableCalls: { call: (call, caller, upstreams) => upstreams.call(call, caller, new LightSignal()) },
+    resumableCalls: { call: (call, caller, upstreams) => upstreams.call(call, caller, new AbortController().signal) },
     policyOf: () => defaultRoutingPolicy,
     nextCallId: () => 'id',
     ttlMs: 1000,

@@ -8,7 +8,6 @@ import { sealCall } from '../../../../src/features/security/approvals/stored-cal
 import { Waiters } from '../../../../src/features/security/approvals/waiters.ts'
 import { WaitingCalls } from '../../../../src/mcp/calls/waiting-calls.ts'
 import { realClock } from '../../../../src/std/clock.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 import { Random } from '../../../../src/std/random.ts'
 
@@ -26,7 +25,7 @@ function setUp() {
     sealer,
     open: new OpenApprovals(state),
     waiting: new WaitingCalls(),
-    stopped: new LightSignal(),
+    stopped: new AbortController().signal,
     clock,
   }
   const held = new HeldCalls({
@@ -44,7 +43,7 @@ function setUp() {
     const got = { error: undefined, events: [] }
     const caller = {
       onEvent: ({ message }) => got.events.push(JSON.parse(message)),
-      cancelled: new LightSignal(),
+      cancelled: new AbortController().signal,
       left: null,
     }
     const hold = { call, original: call, tool: 'pay__refund', approvals, onHeld() {} }

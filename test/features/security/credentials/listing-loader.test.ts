@@ -2,7 +2,6 @@ import { expect, it } from 'vitest'
 import { ListingLoader } from '../../../../src/features/security/credentials/personal/listing-loader.ts'
 import { placeholderOffer } from '../../../../src/mcp/routing/personal-servers.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 
 /** A follower that gets the new instance's listings with the first read that a leader confirms. */
@@ -25,7 +24,7 @@ async function requireListings({ leaderAfterMs }) {
     nextCallId: () => 'call',
     clock,
   })
-  const refusal = loader.require({ server: 'mail', context: {}, timeoutMs: null }, new LightSignal())
+  const refusal = loader.require({ server: 'mail', context: {}, timeoutMs: null }, new AbortController().signal)
   await new Promise((resolve) => setImmediate(resolve))
   clock.advance(1000)
   return refusal

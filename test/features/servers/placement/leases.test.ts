@@ -4,7 +4,6 @@ import { Leases, readLeaseWaitMs } from '../../../../src/features/servers/placem
 import { placementState } from '../../../../src/features/servers/placement/state.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 
@@ -35,7 +34,7 @@ async function owner() {
     for (let passed = 0; passed < ms; passed += 10) await (clock.advance(10), settle())
   }
   await advance(100)
-  const call = () => leases.awaitReadLease('db', 30_000, new LightSignal())
+  const call = () => leases.awaitReadLease('db', 30_000, new AbortController().signal)
   const remainingMs = () => leases.remainingMs('db', state.tables.placements.get('db').assignments[0].epoch)
   return { world, leases, advance, assign, call, remainingMs }
 }

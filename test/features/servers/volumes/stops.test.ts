@@ -5,7 +5,6 @@ import path from 'node:path'
 import { expect, it, vi } from 'vitest'
 import { awaitHandOver, serveHandOver } from '../../../../src/features/servers/volumes/hand-over.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { MiB, setUp } from './volume-harness.ts'
 
 /** The server saves a file as it exits, when the other nodes have already stopped. */
@@ -131,7 +130,7 @@ it('lets an heir wait for the previous node only while that node answers', async
   const [stored, waited] = [Promise.withResolvers(), vi.fn<() => void>()]
   const store = vi.fn<() => Promise<unknown>>(() => stored.promise)
   const method = { name: 'volumes.hand-over' }
-  const patience = { busyMs: 60_000, silentMs: 0, cancelled: new LightSignal() }
+  const patience = { busyMs: 60_000, silentMs: 0, cancelled: new AbortController().signal }
   const ask = () => awaitHandOver(partsOf(nodes[1]), { method, from: 'n1', request: { server: 's' } }, patience)
   serveHandOver(partsOf(nodes[0]), method, store)
   void ask().then(waited)
@@ -154,7 +153,7 @@ it('lets an heir wait for a previous node whose answers take seconds', async () 
   void awaitHandOver(
     { rpc: { request }, clock, reachable: () => true },
     { method: { name: 'volumes.hand-over' }, from: 'n1', request: { server: 's' } },
-    { busyMs: 60_000, silentMs: 0, cancelled: new LightSignal() },
+    { busyMs: 60_000, silentMs: 0, cancelled: new AbortController().signal },
   ).then(waited)
   await until(() => expect(waited).toHaveBeenCalledOnce(), 500)
   expect(waited).toHaveBeenCalledWith(true)

@@ -14,7 +14,6 @@ import { Volume } from '../../../../src/features/servers/volumes/volume.ts'
 import { realFiles } from '../../../../src/std/os/files.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { blobCluster } from '../../../blobs/blob-cluster.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 
@@ -42,7 +41,7 @@ export function setUp() {
       async attach(settings = {}, seed?, { becomesReady = true } = {}) {
         server.attached = await server.volume.attach(
           { bytesMax: 64 * MiB, ...settings },
-          new LightSignal(),
+          new AbortController().signal,
           seed && ((to) => to.copyFrom(seed)),
         )
         if (becomesReady) server.attached.processReady()
@@ -60,7 +59,7 @@ export function setUp() {
           },
           tool: 'write',
           timeoutMs,
-          cancelled: new LightSignal(),
+          cancelled: new AbortController().signal,
         }),
       write: (name, data) => server.call(() => fs.writeFileSync(server.file(name), data)),
       end: () => (server.attached.processEnded(), server.attached.detach()),

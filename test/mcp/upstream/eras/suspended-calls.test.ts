@@ -3,7 +3,6 @@ import { ActiveWork } from '../../../../src/features/cluster/drain/traffic.ts'
 import { continuationOf, inputTimeoutMs } from '../../../../src/mcp/calls/stateless.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { SuspendedCalls } from '../../../../src/mcp/upstream/eras/suspended-calls.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 
 /** A call whose server has asked for the client's roots. */
 async function suspend() {
@@ -26,7 +25,7 @@ async function suspend() {
     execute(
       { method: 'tools/call', params: JSON.stringify(params), client: { capabilities: '{"roots":{}}' }, continuation },
       { onEvent: (text) => received.push(JSON.parse(text)) },
-      new LightSignal(),
+      new AbortController().signal,
     )
   const first = send({ _meta: { progressToken: 'first' } })
   started[0].listener.onEvent('{"id":"q","method":"roots/list"}')

@@ -5,7 +5,6 @@ import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { SharedSessions } from '../../../../src/mcp/upstream/server/shared-sessions.ts'
 import { Traffic } from '../../../../src/replica/traffic.ts'
 import { Random } from '../../../../src/std/random.ts'
-import { LightSignal } from '../../../../src/std/signal.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 
 function start() {
@@ -26,7 +25,11 @@ function start() {
   const send = (method, who) => {
     const heard = []
     const call = { server: 's', method, params: '{}', origin: null, client: {}, context: { principal: { id: who } } }
-    const outcome = traffic.call(call, { onEvent: (text) => heard.push(text), hasCaller: true }, new LightSignal())
+    const outcome = traffic.call(
+      call,
+      { onEvent: (text) => heard.push(text), hasCaller: true },
+      new AbortController().signal,
+    )
     return { heard, outcome, tag: { _meta: { 'io.modelcontextprotocol/subscriptionId': lastId } } }
   }
   const notify = (name, params = {}) =>

@@ -2,7 +2,6 @@
 import type { NodeId } from '../../../../model/ids.ts'
 import type { Clock } from '../../../../std/clock.ts'
 import type { Log } from '../../../../std/log/log.ts'
-import type { Signal } from '../../../../std/signal.ts'
 import { TimeSlice } from '../../../../std/time-slice.ts'
 import { matchesWildcard } from '../../../../std/text/wildcard.ts'
 import type { AuditLog } from '../../../security/audit/audit-log.ts'
@@ -43,7 +42,7 @@ export class CallSearch {
     this.#audit = new TimeScan(parts.auditFiles)
   }
 
-  async share(query: ShareQuery, signal: Signal): Promise<Share> {
+  async share(query: ShareQuery, signal: AbortSignal): Promise<Share> {
     const { clock } = this.#parts
     const { principal } = query.reader
     const deadline = clock.monotonic() + searchMs

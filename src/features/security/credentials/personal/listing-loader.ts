@@ -17,7 +17,6 @@ import type { Clock } from '../../../../std/clock.ts'
 import { ExpiringMap } from '../../../../std/expiring-map.ts'
 import { jsonScalarAt, toJsonText } from '../../../../std/json/json-text.ts'
 import { pause } from '../../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'
 import type { OwnListings } from '../../identity/own-listings.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
@@ -98,7 +97,7 @@ export class ListingLoader {
   }
 
   /** Loads the listings for a call that must not run without them. Resolves to that call's refusal, or to null. */
-  async require(call: Subject, cancelled: Signal, isRepeat = false): Promise<Outcome | null> {
+  async require(call: Subject, cancelled: AbortSignal, isRepeat = false): Promise<Outcome | null> {
     if (this.#ports.own.lacks(call)) return this.#ports.own.require(call, cancelled)
     const timeoutMs = call.timeoutMs ?? this.servers.find(({ name }) => name === call.server)?.timeoutMs ?? null
     const outcome = await this.#fetch({ ...call, timeoutMs }, cancelled)
@@ -136,11 +135,11 @@ export class ListingLoader {
     const { clock } = this.#ports
     const known = this.#attempts.get(key)
     if (known !== undefined) return known
-    const cancelled = new LightSignal()
-    const attempt = within(this.#fetch({ server, context, timeoutMs: null }, cancelled), {
+    const cancelled = new AbortController()
+    const attempt = within(this.#fetch({ server, context, timeoutMs: null }, cancelled.signal), {
       clock,
       ms: waitMs,
-      cancelled,
+      cancelled: cancelled.signal,
     }).then((outcome) => {
       if (outcome === 'late' || !isFailure(outcome) || outcome.error.code !== 'overloaded') return null
       // A refusal for lack of capacity cost no wait, and may be over in a moment.
@@ -151,7 +150,7 @@ export class ListingLoader {
     return attempt
   }
 
-  async #fetch({ server, context, timeoutMs }: Subject, cancelled: Signal): Promise<Outcome> {
+  async #fetch({ server, context, timeoutMs }: Subject, cancelled: AbortSignal): Promise<Outcome> {
     const { calls, nextCallId, personal } = this.#ports
     const call = {
       id: nextCallId(),

@@ -14,7 +14,6 @@ import { OperatingError } from '../../../../model/operating-error.ts'
 import { acrossElection } from '../../../../state/across-election.ts'
 import { Freshness } from '../../../../state/freshness.ts'
 import { pause } from '../../../../std/pause.ts'
-import type { Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'
 import { lateStartWaitMs, readLeaseMs, readLeaseWaitMs, renewalWaitMs } from '../../placement/leases.ts'
 import { awaitHandOver, type HandOverParts } from '../hand-over.ts'
@@ -33,7 +32,7 @@ export type ClaimRequest = {
   readonly principal: string | undefined
   /** The node of the user's last process, which may have the files that a new volume starts with. */
   readonly formerNode: string | undefined
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
 }
 
 export class UserVolumeClaims {
@@ -95,7 +94,7 @@ export class UserVolumeClaims {
   }
 
   /** Resolves to false if the lease cannot be renewed in time. */
-  async awaitReadLease(timeoutMs: number, cancelled: Signal): Promise<boolean> {
+  async awaitReadLease(timeoutMs: number, cancelled: AbortSignal): Promise<boolean> {
     const { clock } = this.#parts
     const arrivedAt = clock.monotonic()
     for (let waitedMs = 0; this.#read.ageMs - waitedMs >= readLeaseMs; waitedMs = clock.monotonic() - arrivedAt) {
@@ -113,7 +112,7 @@ export class UserVolumeClaims {
       .finally(() => (this.#renewal = null)))
   }
 
-  async #release(from: NodeId, request: { name: string; epoch: number }, cancelled: Signal): Promise<boolean> {
+  async #release(from: NodeId, request: { name: string; epoch: number }, cancelled: AbortSignal): Promise<boolean> {
     const { isAwaited, clock } = this.#parts
     // After a stop of all nodes, that one may hold what the user's process saved as it exited.
     while (isAwaited(from) && !cancelled.aborted && clock.monotonic() < this.#startedAt + lateStartWaitMs)

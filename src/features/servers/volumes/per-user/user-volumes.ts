@@ -25,7 +25,6 @@ import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Log } from '../../../../std/log/log.ts'
 import { pause } from '../../../../std/pause.ts'
 import { sameValue } from '../../../../std/same-value.ts'
-import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { loadVolume, volumeDirectory } from '../local-volumes.ts'
 import type { LocalVolumesOptions } from '../local-volumes.ts'
 import { isLocal } from '../session.ts'
@@ -70,7 +69,7 @@ export class UserVolumes {
   readonly #sizes: VolumeSizes
   /** Limits the cleanups and migrations that run in the background. */
   readonly #inBackground = pLimit(4)
-  readonly #stopped = new LightSignal()
+  readonly #stopped = new AbortController()
   readonly #unwatch: () => void
 
   /** The stored state must be loaded, and no process of an earlier run may be left. */
@@ -81,7 +80,7 @@ export class UserVolumes {
     this.#sizes = new VolumeSizes(options)
     this.#copies = new WorkingCopies({
       ...options,
-      stopped: this.#stopped,
+      stopped: this.#stopped.signal,
       inBackground: this.#inBackground,
       load: (name, copy) => this.#load(name, copy),
     })
@@ -95,7 +94,7 @@ export class UserVolumes {
     this.#copies.cancelRemovals()
   }
 
-  async attach(server: VolumeServer, account: string, cancelled: Signal): Promise<AttachedVolume> {
+  async attach(server: VolumeServer, account: string, cancelled: AbortSignal): Promise<AttachedVolume> {
     const { state, clock } = this.#options
     const [name, owner] = [userVolumeKey(server.name, account), { ...server, account }]
     const { entry, release } = this.#copies.hold(name)
@@ -207,7 +206,7 @@ export class UserVolumes {
     const known = this.#options.principals()
     const store = async (account: string): Promise<void> => {
       if (!known.has(account) || !prepareMigration(this.#options, { ...server, account })) return
-      await (await this.attach(server, account, this.#stopped)).detach()
+      await (await this.attach(server, account, this.#stopped.signal)).detach()
     }
     const waiting = await withEarlierFiles(this.#options, server, accounts ?? known.keys())
     await Promise.all(waiting.map((each) => (accounts ? store(each) : this.#inBackground(() => store(each)))))
@@ -227,7 +226,7 @@ export class UserVolumes {
     })
   }
 
-  async #claim(name: string, entry: WorkingCopy, cancelled: Signal): Promise<number | null> {
+  async #claim(name: string, entry: WorkingCopy, cancelled: AbortSignal): Promise<number | null> {
     const { state, principals, isGone, nodeOf, clock } = this.#options
     const { server, owner } = readUserVolumeKey(name)
     const yieldsMs = entry.yieldsUntil - clock.monotonic()

@@ -2,7 +2,6 @@
 import path from 'node:path'
 import { serverOfFolder, type ServerName } from '../../../../model/ids.ts'
 import type { Timer } from '../../../../std/clock.ts'
-import type { Signal } from '../../../../std/signal.ts'
 import { foldersIn, userVolumesFolder } from '../local-volumes.ts'
 import { isLocal } from '../session.ts'
 import type { Volume } from '../volume.ts'
@@ -22,7 +21,7 @@ export type WorkingCopy = {
 type Entry = WorkingCopy & { readonly volume: Promise<Volume> }
 
 type Options = Pick<UserVolumesOptions, 'state' | 'node' | 'files' | 'disk' | 'dataDir' | 'clock' | 'log'> & {
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
   readonly inBackground: (work: () => Promise<void> | undefined) => Promise<void>
   readonly load: (name: string, copy: WorkingCopy) => Promise<Volume>
 }

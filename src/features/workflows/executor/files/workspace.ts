@@ -8,7 +8,6 @@ import type { CallerIdentity } from '../../../../model/identity/caller.ts'
 import type { NodeId } from '../../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
 import { pause } from '../../../../std/pause.ts'
-import { LightSignal } from '../../../../std/signal.ts'
 import type { StoredFiles } from '../../core/ports.ts'
 import type { RuntimeOptions } from '../../runtime/options.ts'
 import type { Failure, FileRequest, StepFile } from '../../state/records.ts'
@@ -31,7 +30,7 @@ export class Workspace {
   readonly #options: RuntimeOptions
   readonly #setup: WorkspaceSetup
   readonly #prefix: string
-  readonly #closed = new LightSignal()
+  readonly #closed = new AbortController()
   readonly #inputs = new Map<string, StoredBlob>()
   readonly #uploads = new Map<string, StoredBlob>()
   readonly #uploadCounts = new Map<string, number>()
@@ -48,7 +47,7 @@ export class Workspace {
   }
 
   get isClosed(): boolean {
-    return this.#closed.aborted
+    return this.#closed.signal.aborted
   }
 
   /** Provides the input files, and returns the arguments with the real `step.dir` and `step.url`. */
@@ -142,7 +141,7 @@ export class Workspace {
   }
 
   async close(): Promise<void> {
-    if (this.#closed.aborted) return
+    if (this.#closed.signal.aborted) return
     this.#closed.abort()
     await this.#prepared?.catch(() => undefined)
     await this.#directory?.remove().catch((error: unknown) => {
@@ -151,7 +150,7 @@ export class Workspace {
   }
 
   #checkOpen(): void {
-    if (this.#closed.aborted || this.#isCollecting) throw invalidStepUrl()
+    if (this.#closed.signal.aborted || this.#isCollecting) throw invalidStepUrl()
   }
 
   async #provide(needsDirectory: boolean, needsUrl: boolean): Promise<void> {
@@ -204,15 +203,15 @@ export class Workspace {
         return blob
       } catch (error) {
         if (tries === 1) log.warn('step-file-not-replicated', { run: this.#setup.run, step: this.#setup.task, error })
-        await pause(Math.min(30, tries) * replicationRetryMs, { clock, signal: this.#closed })
-        if (this.#closed.aborted) throw error
+        await pause(Math.min(30, tries) * replicationRetryMs, { clock, signal: this.#closed.signal })
+        if (this.#closed.signal.aborted) throw error
       }
     }
   }
 
   async *#whileOpen(parts: Parts): AsyncGenerator<Uint8Array> {
     for await (const part of parts) {
-      if (this.#closed.aborted) throw new OperatingError('cancelled', 'the attempt has ended')
+      if (this.#closed.signal.aborted) throw new OperatingError('cancelled', 'the attempt has ended')
       yield part
     }
   }

@@ -7,7 +7,6 @@ import type { StepFiles } from '../../../../mcp/calls/step-files.ts'
 import type { CallerIdentity } from '../../../../model/identity/caller.ts'
 import type { NodeId } from '../../../../model/ids.ts'
 import { describeError, OperatingError } from '../../../../model/operating-error.ts'
-import type { Signal } from '../../../../std/signal.ts'
 import type { AttemptOutcome, CallFiles } from '../../core/ports.ts'
 import type { RuntimeOptions } from '../../runtime/options.ts'
 import { lost, notSent } from '../../runtime/outcomes.ts'
@@ -23,7 +22,7 @@ export type FileAttempt = {
   readonly files: CallFiles
   readonly isPolled: boolean
   readonly argumentsText: string
-  readonly cancelled: Signal
+  readonly cancelled: AbortSignal
 }
 
 export class Workspaces {

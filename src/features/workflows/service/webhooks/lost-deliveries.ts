@@ -4,11 +4,10 @@
  * while the cluster has no leader.
  */
 import { pause } from '../../../../std/pause.ts'
-import type { Signal } from '../../../../std/signal.ts'
 import type { RuntimeOptions } from '../../runtime/options.ts'
 import { lossOf, lostKeysMax, type Losses } from '../../state/record/triggers.ts'
 
-type Ports = Pick<RuntimeOptions, 'state' | 'clock' | 'random' | 'traffic'> & { readonly stopped: Signal }
+type Ports = Pick<RuntimeOptions, 'state' | 'clock' | 'random' | 'traffic'> & { readonly stopped: AbortSignal }
 
 const commitEveryMs = 1000
 const workflowsPerCommit = 100

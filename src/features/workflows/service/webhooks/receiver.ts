@@ -20,7 +20,6 @@ import { withContext, type Invocation, type Invoke } from '../../../../operation
 import { acrossElection } from '../../../../state/across-election.ts'
 import { assert } from '../../../../std/assert.ts'
 import { pause } from '../../../../std/pause.ts'
-import type { Signal } from '../../../../std/signal.ts'
 import type { RuntimeOptions } from '../../runtime/options.ts'
 import type { WorkflowServices } from '../index.ts'
 import type { WebhookState } from '../../state/records.ts'
@@ -36,7 +35,7 @@ export type ReceiverPorts = Pick<RuntimeOptions, 'state' | 'sealer' | 'bounds' |
   readonly recent: RecentDeliveries
   readonly hasRole: (context: RequestContext) => boolean
   readonly loadServices: () => Promise<WorkflowServices>
-  readonly stopped: Signal
+  readonly stopped: AbortSignal
 }
 
 type Unverified = { readonly refusal: string; readonly webhook: WebhookState | undefined }
