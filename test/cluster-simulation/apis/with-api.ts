@@ -2,20 +2,21 @@
 import { adminKey, simulate } from '../world/cluster.ts'
 import type { Service, ServiceRequest } from '../world/scripted-service.ts'
 
-export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, document = null }, scenario) {
+export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, document = null, disks }, scenario) {
   const api = { requests: [] as ServiceRequest[], serve: (() => ({ body: {} })) as Service, isDown: false }
   const service: Service = (request) => {
     api.requests.push(request)
     return api.serve(request)
   }
   service.isDown = () => api.isDown
-  return simulate({ nodes, config, scripts, services: { 'api.test': service } }, async (cluster) => {
+  return simulate({ nodes, config, scripts, disks, services: { 'api.test': service } }, async (cluster) => {
     async function upload(given: object) {
       const headers = { 'content-type': 'application/octet-stream' }
       return { digest: (await cluster.admin('POST /api-documents', given, { headers })).digest }
     }
     const settings = { ...entry.api, ...(document && (await upload(document))) }
-    await cluster.admin('POST /servers', { name: 's', url: 'http://api.test/v1', ...entry, api: settings })
+    if (disks === undefined)
+      await cluster.admin('POST /servers', { name: 's', url: 'http://api.test/v1', ...entry, api: settings })
     await cluster.serverWhen('s', ({ isServing }) => isServing)
     await cluster.time.sleep(3000)
 

@@ -16,7 +16,8 @@ export function withZones({ headers = {}, ...options }, scenario) {
       await cluster.admin('POST /servers', { name, api: true, ...entry })
       await cluster.serverWhen(name, ({ isServing }) => isServing)
     }
-    await add('t', entryOf('t'))
+    if (options.disks === undefined) await add('t', entryOf('t'))
+    else await cluster.serverWhen('t', ({ isServing }) => isServing)
 
     /** Sets what each API lists. A number stands for an item with that id. */
     function list(items: object): void {
@@ -41,7 +42,6 @@ export function withZones({ headers = {}, ...options }, scenario) {
     }
 
     const writes = () => api.requests.filter(({ method }) => method === 'POST').map(({ json }) => json)
-    const upgrade = () => cluster.admin('POST /upgrade/finalize', {})
-    await scenario({ ...world, add, list, unmask, outcome, writes, upgrade })
+    await scenario({ ...world, add, list, unmask, outcome, writes })
   })
 }

@@ -16,6 +16,7 @@ import { Machine } from './machine.ts'
 import { Network } from './network.ts'
 import type { Script } from './scripted-server.ts'
 import type { Service } from './scripted-service.ts'
+import { loadDisks } from './stored-disks.ts'
 import { SeededRandom, Time } from './time.ts'
 
 export { OperatingError } from '../../../src/model/operating-error.ts'
@@ -37,6 +38,8 @@ export type ClusterOptions = {
   readonly scripts?: Record<string, Script>
   /** The HTTP APIs that entries with `api` reach, by the host of their URL. */
   readonly services?: Record<string, Service>
+  /** What the founders' disks hold at first, from `saveDisks`. */
+  readonly disks?: string
   /** Called for each founder before its node starts, to change its `config`. */
   readonly configure?: (machine: Machine) => void
 }
@@ -223,6 +226,7 @@ export class Cluster {
  */
 export async function simulate<Value>(options: ClusterOptions, scenario: (cluster: Cluster) => Promise<Value>) {
   const cluster = new Cluster(options)
+  if (options.disks !== undefined) loadDisks(cluster, options.disks)
   for (const machine of cluster.machines) options.configure?.(machine)
   try {
     const value = await cluster.time.run(() => cluster.start().then(() => scenario(cluster)))
