@@ -5,7 +5,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
-import { mkdir, readFile, readdir, readlink, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { connectFile, signInFile } from '../test/fixtures/releases/sign-in-file.ts'
@@ -19,6 +19,8 @@ import { startShop, writeLevel8 } from '../test/fixtures/releases/level-8.ts'
 import { startBank, writeLevel9, writeLevel9Commands } from '../test/fixtures/releases/level-9.ts'
 import { writeCreatedCluster } from '../test/fixtures/releases/level-10.ts'
 import { writeInstallation } from '../test/fixtures/releases/level-11.ts'
+import { readLevel12, writeLevel12, writeRestoredDirectory } from '../test/fixtures/releases/level-12.ts'
+import { packDirectory } from '../test/fixtures/releases/read.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
@@ -65,11 +67,21 @@ try {
       env: { ...frozenCliEnv, QUORATE_URL: node.url, ...variables },
     })
   const quorate = (...args: string[]): Buffer => quorateWith({}, args)
-  const upload = (name: string, files: object, key = frozenCliEnv.QUORATE_API_KEY): void => {
+  const upload = (name: string, files: object, key = frozenCliEnv.QUORATE_API_KEY, ...flags: string[]): void => {
     const folder = path.join(cluster.dir, name)
     mkdirSync(folder)
     for (const [file, text] of Object.entries(files)) writeFileSync(path.join(folder, file), text)
-    quorateWith({ QUORATE_API_KEY: key }, ['server', 'add', name, '--upload', folder, '--', 'node', 'main.cjs'])
+    quorateWith({ QUORATE_API_KEY: key }, [
+      'server',
+      'add',
+      name,
+      '--upload',
+      folder,
+      ...flags,
+      '--',
+      'node',
+      'main.cjs',
+    ])
   }
   const runUntil = (id: string, status: string) =>
     waitFor(status, async () => (await api(`GET /runs/${id}`)).status === status)
@@ -107,6 +119,10 @@ try {
   )
   const level8 = await writeLevel8(node, shop)
   const level9 = await writeLevel9(node, bank)
+  // The registry runs in this process, so the command must not wait for the install.
+  const level12 = await writeLevel12(node, registry, (name, files) =>
+    upload(name, files, undefined, '--install', '--no-wait'),
+  )
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
@@ -140,20 +156,7 @@ try {
   const { outputs } = await api(`GET /runs/${finishedRun}`)
   await node.kill('SIGTERM')
 
-  const stored: Record<string, string> = {}
-  const directories: string[] = []
-  const links: Record<string, string> = {}
-  const stats: Record<string, object> = {}
-  for (const entry of await readdir(node.dataDir, { recursive: true, withFileTypes: true })) {
-    const file = path.join(entry.parentPath, entry.name)
-    const name = path.relative(node.dataDir, file)
-    if (entry.isDirectory()) directories.push(name)
-    if (entry.isSymbolicLink()) links[name] = await readlink(file)
-    if (!entry.isFile() || entry.name.startsWith('LOG')) continue
-    stored[name] = await readFile(file, 'hex')
-    const { mode, mtimeMs } = await stat(file)
-    stats[name] = { mode, mtimeMs }
-  }
+  const stored = packDirectory(node.dataDir)
   const reported = {
     time: Date.now(),
     secret,
@@ -171,11 +174,9 @@ try {
     level7,
     level8,
     level9: { ...level9, memories },
+    level12: { ...level12, stored: await readLevel12(release, node.dataDir) },
   }
-  await writeFile(
-    path.join(target, 'data-directory.json.gz'),
-    gzipSync(JSON.stringify({ files: stored, directories, links, stats, ...reported })),
-  )
+  await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ ...stored, ...reported })))
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   await writeFile(path.join(target, 'connected.json'), await connectFile(cli))
   await writeFile(
@@ -183,7 +184,11 @@ try {
     gzipSync(JSON.stringify(await writeCreatedCluster(release))),
   )
   await writeFile(path.join(target, 'installation.json.gz'), gzipSync(JSON.stringify(await writeInstallation(release))))
-  console.log(Object.keys(stored).join('\n'))
+  await writeFile(
+    path.join(target, 'restored-directory.json.gz'),
+    gzipSync(JSON.stringify(await writeRestoredDirectory(release))),
+  )
+  console.log(Object.keys(stored.files).join('\n'))
 } catch (error) {
   await rm(target, { recursive: true })
   throw error

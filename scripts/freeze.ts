@@ -1,9 +1,10 @@
 /**
  * Freezes a release: `npm run freeze -- COMMIT` adds it to the list of releases, builds it, and records its data, names,
- * expressions and examples in test/fixtures/releases/COMMIT/. It writes only what is missing, so it can be repeated.
+ * expressions and examples in test/fixtures/releases/COMMIT/. They replace the names and examples of the release
+ * before it. It writes only what is missing, so it can be repeated.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { releasedBuild, releases } from './lib/released-build.ts'
 import { Checkout } from './lib/released/checkout.ts'
@@ -20,6 +21,7 @@ const checkout = new Checkout((await releasedBuild({ commit })).dir)
 const position = releases.findIndex((each) => each.commit === commit)
 const release = releases[position] ?? (await addToList())
 const earlier = position === -1 ? releases : releases.slice(0, position)
+if (position !== -1 && release !== releases.at(-1)) refuse(`${release.version} is not the last release.`)
 
 if (!existsSync(recordPath(release, '.'))) {
   // A new process reads the extended list.
@@ -32,6 +34,8 @@ for (const [file, record] of Object.entries(recorders)) {
   writeFileSync(recordPath(release, file), lines.map((line) => `${line}\n`).join(''))
   console.log(`${release.version}: ${lines.length} lines in ${file}`)
 }
+for (const each of earlier)
+  for (const file of ['names.txt', 'examples.jsonl']) rmSync(recordPath(each, file), { force: true })
 
 async function addToList(): Promise<Release> {
   const { version } = JSON.parse(checkout.read('package.json'))

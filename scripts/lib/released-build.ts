@@ -20,6 +20,7 @@ export const releases = [
   { commit: 'a83a906b', version: '0.9.0', featureLevel: 9 },
   { commit: 'c79b8f28', version: '0.10.0', featureLevel: 10 },
   { commit: '42401daa', version: '0.11.0', featureLevel: 11 },
+  { commit: '8114fcc75', version: '0.12.0', featureLevel: 12 },
 ] as const
 
 export const [firstRelease, secondRelease, thirdRelease] = releases

@@ -1,11 +1,11 @@
-/** Every released name still exists. A new name needs no entry: `npm run freeze` records it with its release. */
+/** Every name of the last release still exists. A new name needs no entry: `npm run freeze` records it with its release. */
 import { beforeAll, expect, it } from 'vitest'
-import { releases } from '../../scripts/lib/released-build.ts'
+import { lastRelease } from '../../scripts/lib/released-build.ts'
 import { Checkout } from '../../scripts/lib/released/checkout.ts'
 import { namesIn, releasedNames } from '../../scripts/lib/released/names.ts'
 import { retiredNames } from './retired-names.ts'
 
-const released = releases.flatMap(releasedNames)
+const released = releasedNames(lastRelease)
 const retired = retiredNames.flatMap(({ names }) => names)
 let present: Set<string>
 
@@ -13,8 +13,8 @@ beforeAll(async () => {
   present = await namesIn(new Checkout())
 }, 120_000)
 
-it.each(releases)('keeps the names that $version added', (release) => {
-  expect(releasedNames(release).filter((name) => !present.has(name) && !retired.includes(name))).toEqual([])
+it('keeps the names of the last release', () => {
+  expect(released.filter((name) => !present.has(name) && !retired.includes(name))).toEqual([])
 })
 
 it('excuses only released names that are gone', () => {

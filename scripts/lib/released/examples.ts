@@ -79,9 +79,9 @@ export function releasedExamples(release: Release): Example[] {
   return recordedLines(release, 'examples.jsonl').map((line) => JSON.parse(line))
 }
 
-export async function recordExamples(checkout: Checkout, earlier: readonly Release[]): Promise<string[]> {
+export async function recordExamples(checkout: Checkout): Promise<string[]> {
   const contentOf = ({ text, workflow = '' }: Example): string => text + workflow
-  const known = new Set(earlier.flatMap(releasedExamples).map(contentOf))
+  const known = new Set<string>()
   const lines: string[] = []
   for (const example of examplesIn(checkout)) {
     if (known.has(contentOf(example))) continue

@@ -97,10 +97,9 @@ export function releasedNames(release: Release): string[] {
   })
 }
 
-export async function recordNames(checkout: Checkout, earlier: readonly Release[]): Promise<string[]> {
-  const known = new Set(earlier.flatMap(releasedNames))
+export async function recordNames(checkout: Checkout): Promise<string[]> {
   const lines = new Map<string, string>()
-  for (const entry of [...(await namesIn(checkout))].filter((each) => !known.has(each)).toSorted()) {
+  for (const entry of [...(await namesIn(checkout))].toSorted()) {
     const [place = '', name] = entry.split(': ')
     lines.set(place, `${lines.get(place) ?? `${place}:`} ${name}`)
   }

@@ -16,6 +16,8 @@ import { storedModel } from '../../fixtures/releases/level-6.ts'
 import { deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
 import { pinnedServers, poll, startShop } from '../../fixtures/releases/level-8.ts'
 import { bankSettings, repeatedEffects, startBank } from '../../fixtures/releases/level-9.ts'
+import { confirm, readLevel12 } from '../../fixtures/releases/level-12.ts'
+import { Checkout } from '../../../scripts/lib/released/checkout.ts'
 import { parseLink } from '../../../src/model/cluster/cluster-link.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
@@ -250,6 +252,15 @@ async function expectLevel9(node, { possibleRun, refusedRun, waitingRun, maskedR
   expect((await runWhen(api, maskedRun, 'failed')).error.message).toContain('api.public')
 }
 
+async function expectLevel12(node, { dependent }) {
+  const api = frozenApi(node)
+  // The dependency's registry no longer exists.
+  expect(await served(api, 'dependent__read')).toBe('installed')
+  expect((await api('GET /servers/dependent')).definition).toMatchObject(dependent)
+  expect((await api('GET /servers/asker')).definition).toMatchObject({ isolation: 'shared', questions: true })
+  expect(await confirm(node)).toBe('accept')
+}
+
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
   /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
   async function open(prepare?) {
@@ -306,6 +317,7 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     if (featureLevel >= 7) await expectLevel7(node, frozen.level7, { isRestored })
     if (featureLevel >= 8) await expectLevel8(node, frozen.level8, { isRestored })
     if (featureLevel >= 9) await expectLevel9(node, frozen.level9, { isRestored })
+    if (featureLevel >= 12) await expectLevel12(node, frozen.level12)
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
@@ -331,6 +343,35 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     // A restore pauses unfinished runs.
     await opened.api(`POST /runs/${opened.frozen.waitingRun}/resume`, {})
     await expectState(opened, { isRestored: true })
+  })
+})
+
+describe.each(releases.slice(11))('$version', ({ commit }) => {
+  it("has stored leaders' ids, starts and asking servers that this build reads", async () => {
+    const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-frozen-'))
+    onTestFinished(() => rmSync(dataDir, { recursive: true }))
+    const { stored } = unpackReleasedData(commit, dataDir).level12
+    expect(await readLevel12(new Checkout(), dataDir)).toEqual(stored)
+    expect(stored).toMatchObject({ starts: [['n1', {}]], askingServers: [['asker', {}]] })
+    expect(stored.terms).not.toHaveLength(0)
+  })
+
+  it('has left a file "refused" that keeps the node stopped, and pauses that a restore has made', async () => {
+    const cluster = await startLocalCluster({ nodes: 1 })
+    onTestFinished(async () => {
+      await cluster.stop()
+    })
+    const node = cluster.node('n1')
+    await node.kill('SIGKILL')
+    await rm(node.dataDir, { recursive: true })
+    const { secret } = unpackReleasedData(commit, node.dataDir, 'restored-directory')
+    await writeFile(path.join(cluster.dir, 'secret'), secret)
+    await expect(node.restart()).rejects.toThrow('node n1 was replaced; this node stays stopped until you delete')
+    await rm(path.join(node.dataDir, 'refused'))
+    await node.restart()
+    // An operator had paused the other workflow before the backup.
+    const status = JSON.stringify(await getJson(`${node.url}/v1/status`))
+    expect(new Set(status.match(/\w+(?= has been paused since a restore)/g))).toEqual(new Set(['running']))
   })
 })
 
