@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { packArchive, stageArchive } from '../../../scripts/lib/archive.ts'
 import { launcherText } from '../../../scripts/lib/archive/launcher.ts'
-import { lastRelease, releases } from '../../../scripts/lib/released-build.ts'
+import { lastRelease } from '../../../scripts/lib/released-build.ts'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { archiveName, archivePaths } from '../../../src/cli/commands/install/layout.ts'
 import { toolCall } from '../../../src/features/clients/tools/operations.ts'
@@ -373,26 +373,33 @@ describe('on machines without Node.js', () => {
   })
 })
 
-/** Up to 0.10.0, a machine had no admin key, so `install` must make one. */
-const withoutKeys = releases.find(({ version }) => version === '0.10.0')
-
-describe.each([
-  { ...lastRelease, folder: 'released', hasKeys: true },
-  { ...withoutKeys, folder: '0.10.0', hasKeys: false },
-])('on machines that npm has given $version', ({ version, featureLevel, folder, hasKeys }) => {
-  beforeAll(() => bootHosts(`npm install -g /srv/${folder}/quorate-*.tgz`))
+describe('on machines that npm has given 0.10.0', () => {
+  beforeAll(() => bootHosts('npm install -g /srv/0.10.0/quorate-*.tgz'))
   afterAll(stopHosts)
 
-  it('forms a cluster of that release', async () => {
+  it('refuses the running cluster, and changes nothing', async () => {
     await formCluster()
-    expect(await versions()).toEqual(all.map(() => version))
+    await ada(0)('quorate kv put kept 1')
+    const machine = () => hosts[1].sh('ls /opt /etc/quorate*; cat /etc/quorate/cluster.yaml; systemctl cat quorate')
+    const [before, pid] = [await machine(), await pidOn(1)]
+    expect(await failureOf(ada(1)(`sudo ${install(first)}`))).toContain('Upgrade with all nodes stopped')
+    expect([await machine(), await pidOn(1)]).toEqual([before, pid])
+  })
+
+  it('upgrades with all nodes stopped', async () => {
+    await Promise.all(all.map((index) => hosts[index].sh('systemctl stop quorate')))
+    for (const index of all) await ada(index)(`sudo ${install(first)}`)
+    await Promise.all(all.map((index) => hosts[index].sh('systemctl start quorate')))
+    await expectHealthy()
+    expect([await versions(), (await asked('kv get kept')).value]).toEqual([[first, first, first], 1])
   })
 
   const file = '/etc/quorate/cluster.yaml'
   const setRole = (tool: string): string =>
     `sed -i -e '/^  roles: /d' -e 's/^auth:$/&\\n  roles: { analyst: { tools: [${tool}] } }/' ${file}`
 
-  it.runIf(!hasKeys)('makes no key while that would put another setting in force', async () => {
+  // Up to 0.10.0, a machine had no admin key, so `install` must make one.
+  it('makes no key while that would put another setting in force', async () => {
     await hosts[1].sh(setRole('sql__read'))
     expect(await failureOf(ada(1)(`sudo ${install(first)}`))).toContain(`${file} was edited at`)
     await hosts[1].sh('systemctl reload quorate')
@@ -406,6 +413,25 @@ describe.each([
     expect(await hosts[1].sh(`grep -c quorate:root ${file} || true`)).toBe('0')
     await hosts[1].sh(`${setRole('sql__write')}; systemctl reload quorate`)
   })
+
+  it('makes the key', async () => {
+    await ada(1)(`sudo ${install(first)}`)
+    expect(await ada(1)('sudo quorate whoami')).toContain('key:quorate:root@n2')
+    expect(await hosts[1].sh(`stat -c '%U %a' ${file} /etc/quorate-admin/key`)).toBe('quorate 600\nroot 600')
+  })
+})
+
+describe('on machines that npm has given the last release', () => {
+  const { version, featureLevel } = lastRelease
+  beforeAll(() => bootHosts('npm install -g /srv/released/quorate-*.tgz'))
+  afterAll(stopHosts)
+
+  it('forms a cluster of that release', async () => {
+    await formCluster()
+    expect(await versions()).toEqual(all.map(() => version))
+  })
+
+  const file = '/etc/quorate/cluster.yaml'
 
   it('holds the feature level for the last node, which can then go back', async () => {
     const [others, last] = await underLoad(async () => [
@@ -423,7 +449,7 @@ describe.each([
     // The level is still that of the old release, so the first two machines can return to it.
     for (const index of [0, 1]) {
       await hosts[index].sh(`systemctl stop quorate
-        rm -r /opt/quorate ${hasKeys ? '' : '/etc/quorate-admin'}
+        rm -r /opt/quorate
         ln -sf ../lib/node_modules/quorate/dist/cli/main.js /usr/local/bin/quorate
         quorate start --service`)
       await expectHealthy()

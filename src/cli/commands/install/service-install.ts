@@ -18,6 +18,7 @@ import { confirmDowngrade } from './downgrade.ts'
 import { addFinisher, recordFile, removeFinisher } from './finisher.ts'
 import { archivePaths, versionFolder } from './layout.ts'
 import { checkNodeFile, clusterThrough, type NodeAddress } from './node-access.ts'
+import { refuseOldCluster } from './old-cluster.ts'
 import { readStoredState } from './stored-state.ts'
 import {
   findUnit,
@@ -80,6 +81,9 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
   const { terminal, installation } = job
   const { to } = wanted
   const address = await checkNodeFile(terminal, pid)
+  // Asking the node may need a new admin key, which is a change. Its data answers without one.
+  const storedLevel = await readStoredState(servicePlace.dataDir, ({ state }) => state.featureLevel).catch(() => null)
+  if (storedLevel !== null && linkedVersion(installation) !== to.version) refuseOldCluster(storedLevel, to.version)
   await addVersion(job, { isBesideNode: true })
   const apiKey = await adminKey(terminal, address)
   const status = await withClient(terminal, address, apiKey, (client) => client.call(clusterStatus, {}))
@@ -100,8 +104,8 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
       await releaseLeftovers(ports, node)
       return say(terminal, `${node} runs Quorate ${to.version}`)
     }
-    if (!wanted.isDataSaved)
-      await refuseUnstoredData(servicePlace.dataDir, { featureLevel, isAlone: members.length === 1 })
+    // The data of a running node cannot always be read.
+    refuseOldCluster(featureLevel, to.version)
     await confirmDowngrade(terminal, { from: status.version, to: to.version }, wanted.acceptsDowngrade)
     await warnOfServers(terminal, own, node)
     const needsConsent = isIndispensable(status)

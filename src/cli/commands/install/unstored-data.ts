@@ -70,15 +70,11 @@ function describe(found: readonly UnstoredFile[]): string {
       `  FILE    ${file}`,
       `  PLACE   ${place}`,
     ]),
-    ...(others > 0
-      ? [
-          `  and ${others} more; to list all, see docs/reference/operate/upgrade.md#save-data-that-lies-below-node_modules`,
-        ]
-      : []),
+    ...(others > 0 ? [`  and ${others} more; to list all, see "node_modules" in CHANGELOG.md`] : []),
     '1. Keep clients from writing to the server, and save each file:',
     '     sudo cat FILE >SAVED',
-    '2. Run this command again with --data-saved, and upgrade the other machines.',
-    `3. When "quorate upgrade status" shows feature level ${levelOf.storedModules} or higher, put each file into the volume:`,
+    '2. Run this command again with --data-saved, upgrade the other machines, and start all nodes.',
+    '3. Put each file into the volume:',
     '     quorate server restart SERVER --rolling',
     '     quorate server volume export SERVER volume.tar',
     '     mkdir volume && tar -C volume -xf volume.tar',
