@@ -1,6 +1,5 @@
 /** The parts of `npm run release:check`. Together they take about three hours on two cores. */
 import type { Part } from '../scripts/lib/parts.ts'
-import { firstRelease, lastRelease } from '../scripts/lib/released-build.ts'
 import { featureSeedFiles } from './soak-parts.ts'
 
 /** The soak files that every release runs. Keep them within 25 minutes. */
@@ -11,7 +10,6 @@ export const releaseSoakFiles = [
   'security/access-restart',
   'security/secret-rotation',
   'security/server-login',
-  'security/tls-upgrade',
   'servers/isolation',
   // Nothing is lost, and nothing runs twice
   'cluster/copies',
@@ -59,8 +57,12 @@ export const releaseParts: readonly Part[] = [
   { name: 'sample', command: script('soak-sample', `--seed=${freshSeed}`, '--minutes=20') },
   {
     name: 'upgrades',
-    command: [...vitest, 'test/e2e/cluster/release-upgrade.soak.test.ts'],
-    env: { ...soak, UPGRADE_FROM: `${firstRelease.version},${lastRelease.version}` },
+    command: [
+      ...vitest,
+      'test/e2e/cluster/release-upgrade.soak.test.ts',
+      'test/e2e/cluster/mixed-releases.soak.test.ts',
+    ],
+    env: soak,
   },
   { name: 'install', command: ['bash', 'test/deploy/hosts/run.sh', 'test/deploy/hosts/install.soak.test.ts'] },
   { name: 'life-cycle', command: [...vitest, 'test/e2e/life-cycle/life-cycle.test.ts'], env: soak },

@@ -189,6 +189,11 @@ it.each(releasedCharts)('upgrades the chart of $version, and restarts and scales
 
   // The released nodes refuse a few calls as they stop, so only their data is checked across the upgrade.
   await underCalls(kube, 'before', () => undefined)
+  if (release !== releasedCharts.at(-1)) {
+    // Only the last release runs beside this one. This is what `kubectl scale --replicas=0` does.
+    kube.statefulSet.spec.replicas = 0
+    await kube.settled()
+  }
   await kube.install({ ...released, image: 'quorate:local' })
   expect(fixed()).toEqual(before)
   kube.syncVolumes()

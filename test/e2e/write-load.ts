@@ -1,3 +1,4 @@
+import { request as httpRequest } from 'node:http'
 import type { LocalNode } from '../../scripts/lib/local-cluster.ts'
 import { request } from './http-json.ts'
 
@@ -13,12 +14,14 @@ export class WriteLoad {
   longestGapMs = 0
   readonly #nodes: readonly LocalNode[]
   readonly #name: string
+  readonly #headers: object
   #away: LocalNode | null = null
   #lastAt = 0
   #isRunning = true
   #writers: Promise<void>[] = []
 
-  constructor(nodes: readonly LocalNode[], name: string) {
+  constructor(nodes: readonly LocalNode[], name: string, headers = {}) {
+    this.#headers = headers
     this.#nodes = nodes
     this.#name = name
   }
@@ -54,7 +57,7 @@ export class WriteLoad {
 
   async #try(node: LocalNode, key: string): Promise<void> {
     const init = { method: 'PUT', body: JSON.stringify(key) }
-    const headers = { 'idempotency-key': key, 'x-request-timeout-ms': '2000' }
+    const headers = { ...this.#headers, 'idempotency-key': key, 'x-request-timeout-ms': '2000' }
     const answer = await request(`${node.url}/v1/kv/${key}`, { ...init, headers }).catch(() => null)
     // Retry after no response, a refusal or an unknown outcome. The idempotency key makes that safe.
     if (answer === null || answer.status === 503 || answer.status === 504) {
@@ -71,4 +74,29 @@ export class WriteLoad {
     this.#lastAt = now
     this.acknowledged.set(key, Number(answer.body['revision']))
   }
+}
+
+/** The acknowledged writes below `load/` that the node lacks, or has with another revision. */
+export async function lostWrites(node: LocalNode, acknowledged: ReadonlyMap<string, number>, headers = {}) {
+  const found = new Map<string, number>()
+  for (let after = ''; ;) {
+    const { body: page } = await request(`${node.url}/v1/kv?prefix=load/&limit=1000${after}`, { headers })
+    for (const { key, revision } of page['entries']) found.set(key, revision)
+    if (typeof page['next'] !== 'string') break
+    after = `&after=${encodeURIComponent(page['next'])}`
+  }
+  return [...acknowledged].filter(([key, revision]) => found.get(key) !== revision)
+}
+
+/** Appends at least this many entries to the log. */
+export async function fillLog(node: LocalNode, entries: number, headers = {}): Promise<void> {
+  const put = () =>
+    new Promise((resolve, reject) => {
+      httpRequest(`${node.url}/v1/kv/filler`, { method: 'PUT', headers }, (response) =>
+        response.resume().on('end', resolve),
+      )
+        .on('error', reject)
+        .end('1')
+    })
+  for (let done = 0; done < entries; done += 128) await Promise.all(Array.from({ length: 128 }, put))
 }

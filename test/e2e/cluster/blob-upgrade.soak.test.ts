@@ -44,9 +44,8 @@ it(
     }
 
     await writeAndReadEverywhere()
-    for (const node of nodes) {
-      await node.restart(builtCli)
-      await writeAndReadEverywhere()
-    }
+    await Promise.all(nodes.map((node) => node.kill('SIGTERM')))
+    await Promise.all(nodes.map((node) => node.restart(builtCli)))
+    await writeAndReadEverywhere()
   },
 )

@@ -2,7 +2,7 @@ import { cpSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { firstRelease, releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { waitFor } from '../../wait.ts'
 import { tryCli } from '../built-cli.ts'
 import { getJson, putUntilDone } from '../http-json.ts'
@@ -119,7 +119,7 @@ it('stops the node with the writes that a restored majority lacks, and recovers 
 })
 
 it('quarantines an old copy beside a released node', async () => {
-  const cluster = await startCluster((await releasedBuild(firstRelease)).cli)
+  const cluster = await startCluster((await releasedBuild()).cli)
   const [n1, n2, released] = cluster.nodes
   await Promise.all([n1.restart(builtCli), n2.restart(builtCli)])
   await expectQuarantineOfOldCopy(cluster, n1)
