@@ -12,7 +12,6 @@
  * every blob that any node can supply. A member is demoted or removed only if a majority of the remaining voters has
  * every blob that it may hold.
  */
-import { levelOf } from '../model/cluster/feature-level.ts'
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
@@ -22,9 +21,7 @@ import { within } from '../std/within.ts'
 import { counted } from '../std/text/plural.ts'
 import type { BlobKey, StoredBlob } from './keys.ts'
 import { announcementMs, votersAfter, type AttemptId, type Members, type VoterChange } from './quorums.ts'
-import { readBlob } from './downloads.ts'
 import type { BlobStore } from './store.ts'
-import { copyBlob } from './uploads.ts'
 
 export type BlobCopiesOptions = {
   readonly node: NodeId
@@ -33,7 +30,6 @@ export type BlobCopiesOptions = {
   /** A linearizable read of the configuration. */
   readonly newestMembers: (timeoutMs: number) => Promise<Members>
   readonly isReachable: (node: NodeId) => boolean
-  readonly featureLevel: () => number
   readonly clock: Clock
 }
 
@@ -148,10 +144,8 @@ export class BlobCopies {
 
   /** The other members that can be told of a change. */
   #peers(members: Members): NodeId[] {
-    const { node, isReachable, featureLevel } = this.#options
-    return featureLevel() < levelOf.blobInventory
-      ? []
-      : allOf(members).filter((peer) => peer !== node && isReachable(peer))
+    const { node, isReachable } = this.#options
+    return allOf(members).filter((peer) => peer !== node && isReachable(peer))
   }
 
   /** Resolves once the pending blobs, and those that are referenced now, are safe or no longer needed. */
@@ -193,40 +187,23 @@ export class BlobCopies {
   }
 
   #lackingOn(node: NodeId, inventory: Inventory): Promise<BlobKey[]> {
-    const { rpc, featureLevel, node: self } = this.#options
+    const { rpc, node: self } = this.#options
     if (node === self) return this.#lackingHere(inventory)
-    if (featureLevel() >= levelOf.blobInventory)
-      return rpc.request(node, takeInventory, inventory, { timeoutMs: Math.ceil(inventory.fetchMs) + answerMs })
-    // An older release is asked for the last byte of each blob, and fetches only on request.
-    return this.#lacking(inventory, {
-      async has({ key, bytes }) {
-        const range = { key, offset: bytes - 1, length: 1 }
-        return bytes === 0 || (await rpc.request(node, readBlob, range, { timeoutMs: answerMs })).length === 1
-      },
-      copy: ({ key, bytes }) => rpc.request(node, copyBlob, { key, bytes }),
-    })
-  }
-
-  #lackingHere(inventory: Inventory): Promise<BlobKey[]> {
-    const { store } = this.#options
-    return this.#lacking(inventory, {
-      has: async ({ key, bytes }) => (await store.files.sizeOf(key)) === bytes,
-      copy: (blob) => store.fetch(blob),
-    })
+    return rpc.request(node, takeInventory, inventory, { timeoutMs: Math.ceil(inventory.fetchMs) + answerMs })
   }
 
   /** A transfer that has begun goes on after `fetchMs`, so that a large blob arrives over several attempts. */
-  async #lacking({ blobs, fetchMs }: Inventory, holder: Holder): Promise<BlobKey[]> {
-    const { clock } = this.#options
+  async #lackingHere({ blobs, fetchMs }: Inventory): Promise<BlobKey[]> {
+    const { store, clock } = this.#options
     const lacking = new Set<StoredBlob>()
     await forEach(blobs, async (blob) => {
-      if (!(await holder.has(blob))) lacking.add(blob)
+      if ((await store.files.sizeOf(blob.key)) !== blob.bytes) lacking.add(blob)
     })
     if (lacking.size > 0 && fetchMs > 0) {
       let isLate = false
       const fetching = forEach([...lacking], async (blob) => {
         if (isLate) return
-        await holder.copy(blob).then(
+        await store.fetch(blob).then(
           () => lacking.delete(blob),
           () => undefined,
         )
@@ -243,8 +220,6 @@ function isPossible({ kind, node }: VoterChange, { voters, learners }: Members):
   const isOneOfSeveralVoters = voters.includes(node) && voters.length > 1
   return { promote: isLearner, demote: isOneOfSeveralVoters, remove: isLearner || isOneOfSeveralVoters }[kind]
 }
-
-type Holder = { has(blob: StoredBlob): Promise<boolean>; copy(blob: StoredBlob): Promise<unknown> }
 
 /** What each node lacks. Null if it did not answer. */
 type Survey = ReadonlyMap<NodeId, ReadonlySet<BlobKey> | null>

@@ -28,8 +28,6 @@ export type BlobStoreOptions = LoopPorts & {
   readonly barrier: () => Promise<unknown>
   /** Stretches a time limit on a cluster whose disks are slow. */
   readonly patienceMs?: (leastMs: number) => number
-  /** Whether every node accepts a blob that is sent to it. */
-  readonly sendsContent: () => boolean
   /** Called about twice a second while this node lacks blobs, and once more afterwards. */
   readonly onMissing?: (missing: MissingBlobs) => void
   /** Called once after `catchUp`, when this node has every blob that the cluster referred to at that time. */
@@ -138,8 +136,8 @@ export class BlobStore {
     data: Uint8Array,
     idleMs: number,
   ): Promise<{ blob: StoredBlob; sent: SentCopies }> {
-    const { node, members, sendsContent } = this.#options
-    const peers = sendsContent() ? members().voters.filter((voter) => voter !== node) : []
+    const { node, members } = this.#options
+    const peers = members().voters.filter((voter) => voter !== node)
     const sent = new Map<NodeId, Promise<unknown>>()
     if (peers.length > 0) {
       const message = Buffer.concat([Buffer.from(`${prefix}${hashOf(data)}\n`), data])

@@ -2,7 +2,7 @@
  * The first stage of `startServices`: the parts that need only consensus, and that nearly every feature uses. Among
  * them are sessions, access control, events, metrics and the registry of operations.
  */
-import { levelOf, lowestFeatureLevel } from '../model/cluster/feature-level.ts'
+import { lowestFeatureLevel } from '../model/cluster/feature-level.ts'
 import { OperationRegistry } from '../operations/registry.ts'
 import { Metrics } from '../std/metrics.ts'
 import { makeCallIds } from '../mcp/calls/call-ids.ts'
@@ -57,10 +57,7 @@ export async function makeBase(foundation: Foundation, options: NodeOptions, lat
   const nextCallId = makeCallIds(node, generation)
   const waiting = new WaitingCalls()
   const traffic = new ActiveWork(clock)
-  const drainingMembers = new DrainingMembers(
-    () => cluster.state.drains(),
-    () => cluster.state.featureLevel >= levelOf.announcedStops,
-  )
+  const drainingMembers = new DrainingMembers(() => cluster.state.drains())
   const operations = new OperationRegistry()
   const newDisk = await openNewDisk(foundation.disk.files, config.node.dataDir, consensus.hadState)
   const storedSettings = new StoredSettings({

@@ -36,7 +36,6 @@ export function blobCluster(ids = ['n1', 'n2', 'n3'], barrier = async () => unde
       members: () => ({ voters: withoutLog.has(node) ? [] : [...ids], votersOutgoing: [], learners: [] }),
       nodes: () => ids,
       barrier,
-      sendsContent: () => true,
     }
     const ports = { clock, random: new Random(1), log: silentLog }
     const store = new BlobStore({ node, files: new BlobFiles(realFiles, dataDir), rpc, ...members, ...ports })

@@ -8,8 +8,8 @@ import { dataAtRisk } from '../../src/features/observability/alerts/core/data-at
 import { bySuite } from '../suite.ts'
 import { SimulatedMembers } from './simulated-members.ts'
 
-async function clusterOf(voters, featureLevel = 4) {
-  const cluster = Object.assign(new SimulatedMembers(), { featureLevel })
+async function clusterOf(voters) {
+  const cluster = new SimulatedMembers()
   for (const id of ['n2', 'n3'].slice(0, voters - 1)) {
     cluster.addLearner(id)
     await cluster.run(cluster.change('n1', 'promote', id))
@@ -18,8 +18,8 @@ async function clusterOf(voters, featureLevel = 4) {
   return cluster
 }
 
-it.each([3, 4])('promotes a learner only once it has the blobs, at feature level %i', async (level) => {
-  const cluster = await clusterOf(1, level)
+it('promotes a learner only once it has the blobs', async () => {
+  const cluster = await clusterOf(1)
   const key = await cluster.run(cluster.write('n1'))
   const learner = Object.assign(cluster.addLearner('n2'), { isFull: true })
   await expect(cluster.run(cluster.change('n1', 'promote', 'n2'))).rejects.toMatchObject({
@@ -31,7 +31,6 @@ it.each([3, 4])('promotes a learner only once it has the blobs, at feature level
   learner.isFull = false
   await cluster.run(cluster.change('n1', 'promote', 'n2'))
   expect(new Set(learner.disk.keys())).toEqual(new Set([key, later]))
-  expect([...cluster.methods].some((name) => name.startsWith('blobs.'))).toBe(level === 4)
 })
 
 it('asks for no inventory in a cluster without blobs', async () => {

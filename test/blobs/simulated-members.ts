@@ -14,7 +14,6 @@ import { memoryBlobFiles } from '../doubles/memory-blob-files.ts'
 
 export class SimulatedMembers {
   now = 0
-  featureLevel = 4
   nodes = new Map()
   configuration = makeConfiguration('cluster', ['n1'])
   /** The committed references. */
@@ -141,7 +140,6 @@ export class SimulatedMembers {
       store: node.store,
       newestMembers: () => barrier().then(() => node.configuration),
       isReachable: (other) => !this.nodes.get(other).isDown,
-      featureLevel: () => this.featureLevel,
     })
     const source = { referenced: node.referenced, ownsGroup: () => true, mayBeCommitted: () => true, graceMs: 5000 }
     node.changed = node.store.register(source)

@@ -1,5 +1,4 @@
 /** The options of the seeds' servers and clients, and what follows from them. A new feature adds its options here. */
-import { levelOf } from '../../src/model/cluster/feature-level.ts'
 
 export const slowStartMs = 4000
 /** Two nodes without a wire between them have found a relay after this long. */
@@ -50,9 +49,6 @@ export const nextPolicy = { none: 'approval', approval: 'deny', deny: 'none' }
 export const clientKinds = ['session', 'editor', 'stateless', 'http', 'workflow', 'one-off']
 export const isRun = (kind: string): boolean => kind === 'workflow' || kind === 'one-off'
 
-/** Whether the plan's cluster begins below this feature level. */
-export const beginsBelow = ({ heldAt }, level: number): boolean => (heldAt ?? Infinity) < level
-
 /** Whether the server's old process must end before its new one starts. */
 export const stopsFirst = ({ exclusive, volume, userVolumes, device }): boolean =>
   Boolean(exclusive || volume || userVolumes || device)
@@ -66,7 +62,7 @@ export const separatesCredentials = ({ transport, isolation, volume, credential 
   transport === 'stdio' && isolation === 'auto' && !volume && credential !== 'personal'
 
 /** The nearest options that the product accepts, and for which the manual makes a promise. */
-export function allowed(given, heldAt: number | null) {
+export function allowed(given) {
   const options = { ...given }
   const plain = (...names: string[]) => names.forEach((name) => (options[name] = serverOptions[name][0]))
   if (options.transport === 'http') {
@@ -80,9 +76,8 @@ export function allowed(given, heldAt: number | null) {
   }
   if (options.transport === 'http') plain('questions')
   if (options.code === 'upload') plain('source')
-  if (beginsBelow({ heldAt }, levelOf.userProcesses) || options.isolation !== 'principal')
-    plain('lostState', 'users', 'room')
-  if (beginsBelow({ heldAt }, levelOf.userVolumes) || options.isolation !== 'principal') plain('userVolumes')
+  if (options.isolation !== 'principal') plain('lostState', 'users', 'room')
+  if (options.isolation !== 'principal') plain('userVolumes')
   if (options.lostState === 'unset' || options.userVolumes) plain('hint')
   // A stand-in must have the same state, or none that is promised.
   options.fallback &&=

@@ -1,10 +1,6 @@
-/**
- * Events that concern people and their keys. Below its feature level, the cluster refuses a rotation or an invitation.
- */
-import { levelOf } from '../../src/model/cluster/feature-level.ts'
+/** Events that concern people and their keys. */
 import { connect } from './callers.ts'
 import type { EventContext } from './events.ts'
-import { beginsBelow } from './options.ts'
 import { outsiderKey, type Stage } from './stage.ts'
 import { writeValue } from './stores.ts'
 import { moves } from './troubles.ts'
@@ -33,8 +29,7 @@ async function tryToWrite(stage: Stage, client, random, why: string, since?: num
 
 export const revoke = (context: EventContext) => dismiss(context, '/keys/')
 
-export const remove = (context: EventContext) =>
-  dismiss(context, beginsBelow(context.stage.plan, levelOf.directory) ? '/keys/' : '/people/key:')
+export const remove = (context: EventContext) => dismiss(context, '/people/key:')
 
 /**
  * A user loses their key, and somebody else gets one with that name. The former holder's clients try again before and
@@ -118,7 +113,7 @@ export async function greed({ stage, random, meet }: EventContext): Promise<void
     const call = connect(stage, { person, server: server.name, kind: 'http' })
     const inputs = Array.from({ length: 16 }, (_, at) => (at < 12 ? { waitMs: 3000 } : { isLarge: true }))
     const flood = Promise.all(inputs.map((input) => call('get', { box: 'empty', ...input })))
-    for (let count = 0; count < (stage.hasShares ? stage.sessionsMax : 0) && (await open(person.key));) count += 1
+    for (let count = 0; count < stage.sessionsMax && (await open(person.key));) count += 1
     const isFirst = troubles.count('greed') === 1
     const isUndisturbed = (): boolean => !stage.hasHadFaults && !troubles.between(beganAt, Infinity, moves)
     if (isFirst && !(await open(outsiderKey)) && isUndisturbed())

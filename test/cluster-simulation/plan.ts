@@ -53,13 +53,17 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
     exclusive: seed % 3 === 2,
   }
   const servers = [
-    { name: 'a', ...allowed({ ...drawOptions(random, ofFirst), ...settled, userVolumes, questions }, heldAt) },
+    { name: 'a', ...allowed({ ...drawOptions(random, ofFirst), ...settled, userVolumes, questions }) },
     {
       name: 'b',
-      ...allowed(
-        { ...drawOptions(random, switchedOn), ...settled, ...fallback, ...asking, userVolumes: false, questions },
-        heldAt,
-      ),
+      ...allowed({
+        ...drawOptions(random, switchedOn),
+        ...settled,
+        ...fallback,
+        ...asking,
+        userVolumes: false,
+        questions,
+      }),
     },
   ]
   const users = drawUsers(random, servers, isCrowd ? random.between(20, 50) : random.pick([3, 3, 4]))
@@ -68,7 +72,7 @@ export function drawPlan(seed: number, isQuiet = seed % 3 === 2) {
   // Faults that overlap mostly take the quorum, and then nothing fails over.
   const hasSingleFaults = oneIn(2)
   // A relay that leaves takes the calls in flight with it, which only a fault may do.
-  const hasRelay = oneIn(3) && heldAt === null && planned.every(({ name }) => name !== 'shrink')
+  const hasRelay = oneIn(3) && planned.every(({ name }) => name !== 'shrink')
   // A quiet seed allows no call to wait, and distance is a wait.
   const distance = !isQuiet && oneIn(3) ? drawDistance(random) : null
   return {

@@ -30,7 +30,7 @@ function simpler(plan: Plan): Plan[] {
   }
   const plainer = servers.flatMap((server, index) =>
     Object.entries(serverOptions).flatMap(([name, [plain]]) => {
-      const changed = allowed({ ...server, [name]: plain }, plan.heldAt)
+      const changed = allowed({ ...server, [name]: plain })
       return changed[name] === server[name] ? [] : { servers: servers.with(index, changed) }
     }),
   )

@@ -1,8 +1,7 @@
 /** One seed's cluster with its servers, staff and users, and the record of what happens to them. */
 import { EventEmitter } from 'node:events'
-import { levelOf } from '../../src/model/cluster/feature-level.ts'
 import { History } from './history.ts'
-import { beginsBelow, drainTimeoutMs, idleMs, tightRoom } from './options.ts'
+import { drainTimeoutMs, idleMs, tightRoom } from './options.ts'
 import type { Plan } from './plan.ts'
 import { boxes, ledger, unwantedRelease } from './scripts.ts'
 import { grantTo, publicUrl } from './sign-in.ts'
@@ -83,11 +82,6 @@ export class Stage extends History {
     this.cluster.onEnding = (machine, why) =>
       (this.inTransit.has(machine) && ['removed', 'clock-skew', 'token-refused'].includes(why.code)) ||
       Cluster.prototype.onEnding.call(this.cluster, machine, why)
-  }
-
-  /** Below this level, one key can take every session, and nobody's gives way. */
-  get hasShares(): boolean {
-    return !beginsBelow(this.plan, levelOf.holders)
   }
 
   /** Few, so that a greedy key takes the rest at little cost. */

@@ -70,7 +70,7 @@ async function readSettings(stage: Stage, machine: Machine) {
   return { roles, revision: body.revision }
 }
 
-/** Two admins each add a role to the stored settings at once. Below its feature level, the cluster refuses that. */
+/** Two admins each add a role to the stored settings at once. */
 export async function storeSettings({ stage, random, meet }: EventContext): Promise<void> {
   const addRole = async (name: string): Promise<void> => {
     const machine = stage.entrance()

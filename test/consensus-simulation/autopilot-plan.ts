@@ -13,8 +13,6 @@ export type AutopilotPlan = {
   readonly liesPerMille: number
   /** How often the leader crashes during a requested change, per thousand. */
   readonly fallsPerMille: number
-  /** As at feature level 10. Otherwise a dead voter is removed. */
-  readonly demotes?: boolean
   /** The machines, by number, that ask to join from that time on. */
   readonly joins: readonly { readonly atMs: number; readonly node: number }[]
 }
@@ -55,7 +53,6 @@ export function drawJoiningPlan(seed: number): Plan {
         atMs: stream.between(200, safetyMs - 2_000),
         node: base.voters + at,
       })),
-      demotes: stream.chance(700),
     },
   }
 }

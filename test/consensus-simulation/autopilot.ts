@@ -146,7 +146,7 @@ export class SimAutopilot {
     this.#noteSigns(life, { nowMs, gossip })
     const ids = this.#simulation.nodes.map(({ id }) => id)
     const reports = { downMs: new Map(), directLinks: new Map(ids.map((id) => [id, ids])), brokenLinks: new Map() }
-    const observation = { nowMs, raft, gossip, draining: new Map(), ...(this.#plan.demotes && { reports }) }
+    const observation = { nowMs, raft, gossip, draining: new Map(), reports }
     const { decision } = core.observe(observation)
     if (decision === null || this.#isBusy()) return
     const silentMs = nowMs - (this.#signsMs.get(life)?.get(decision.node) ?? nowMs)

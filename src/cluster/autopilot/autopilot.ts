@@ -5,7 +5,7 @@ import type { NodeId } from '../../model/ids.ts'
 import { failureToleranceOf, wholeLinks } from './failure-tolerance.ts'
 import { HealthHistory } from './health.ts'
 import type { Health } from './health.ts'
-import { deadLearnerMs, votersLeftMin, watchedShare } from './limits.ts'
+import { votersLeftMin, watchedShare } from './limits.ts'
 import type { AutopilotOptions, Decision, Hold, HoldKind, Observation, Reports, Verdict } from './observation.ts'
 import { candidatesAmong, newVoters } from './promotion.ts'
 
@@ -106,7 +106,6 @@ class Evaluation {
     const { voters, learners } = this.#configuration
     const span = seconds(this.#options.deadVoterMs)
     const areFew = voters.length <= votersLeftMin
-    const kind = this.#observation.reports === undefined ? 'remove' : 'demote'
     const hasSpare = learners.some((node) => this.#mayVote(node))
     for (const node of voters) {
       if (!this.#healthOf(node).isDead) continue
@@ -114,13 +113,12 @@ class Evaluation {
         const way = `if it does not return: quorate node remove ${node}`
         this.#hold('awaited', node, `${node} is down but drained, so it is expected back; ${way}`)
       } else if (!this.#isLongDead(node) && !(areFew && !hasSpare)) {
-        const fate = kind === 'demote' ? 'lose its vote' : 'be replaced or removed'
-        this.#hold('not-long-dead', node, `${node} is dead: it will ${fate} after ${span}`)
+        this.#hold('not-long-dead', node, `${node} is dead: it will lose its vote after ${span}`)
       } else if (areFew) {
         const left = `${node} is dead, and without it too few voters would be left (${voters.length - 1})`
         this.#hold('too-few-left', node, `${left}: start it again, or it stays until a new node can replace it`)
       } else {
-        const decision = this.#safe({ kind, node, why: `the voter has been dead for ${span}` })
+        const decision = this.#safe({ kind: 'demote', node, why: `the voter has been dead for ${span}` })
         if (decision !== null) return decision
       }
     }
@@ -129,15 +127,13 @@ class Evaluation {
 
   /** The voters must not end up as two, where the failure of either stops the cluster. */
   #demotionOfNonVoter(): Decision | null {
-    const { nonVoters, reports } = this.#observation
+    const { nonVoters } = this.#observation
     const { voters } = this.#configuration
     for (const node of voters.filter(
       (voter) => nonVoters?.has(voter) === true && !this.#observation.draining.has(voter),
     )) {
       const keeps = `${node} has node.voter: false, but keeps its vote until`
-      if (reports === undefined) {
-        this.#hold('vote-needed', node, `${keeps} the cluster is at feature level 10`)
-      } else if (voters.length <= votersLeftMin && this.#staying.length !== 1) {
+      if (voters.length <= votersLeftMin && this.#staying.length !== 1) {
         this.#hold('vote-needed', node, `${keeps} another node can take it; add a node that may vote`)
       } else if (!this.#staying.every((voter) => this.#isStable(voter))) {
         this.#hold('vote-needed', node, `${keeps} the other voters are healthy`)
@@ -167,7 +163,7 @@ class Evaluation {
       this.#hold('alone', first, `${first} stays a learner until another one is ready too: ${even}`)
       return null
     }
-    const node = this.#observation.reports === undefined ? first : this.#bestOf(ready, this.#observation.reports)
+    const node = this.#bestOf(ready, this.#observation.reports)
     if (node === undefined) return null
     const gone = voters.find((voter) => !staying.includes(voter))
     const why = gone === undefined ? `the target is ${this.#target} voters` : `it replaces ${gone}`
@@ -200,7 +196,7 @@ class Evaluation {
    */
   #candidates(): NodeId[] {
     const { reports } = this.#observation
-    if (reports === undefined || this.#staying.length >= this.#target) return []
+    if (this.#staying.length >= this.#target) return []
     const able = this.#configuration.learners.filter((node) => this.#healthy.includes(node) && this.#mayVote(node))
     return candidatesAmong(able, reports.brokenLinks)
   }
@@ -224,10 +220,10 @@ class Evaluation {
 
   #removalOfLearner(): Decision | null {
     const { reports, diverged } = this.#observation
-    const limitMs = reports === undefined ? deadLearnerMs : this.#options.removeAfterMs
+    const limitMs = this.#options.removeAfterMs
     const isForgotten = (node: NodeId): boolean => {
       const { deadMs } = this.#healthOf(node)
-      const downMs = reports === undefined ? deadMs : (reports.downMs.get(node) ?? 0)
+      const downMs = reports.downMs.get(node) ?? 0
       return this.#isGone(node) && downMs >= limitMs && deadMs >= limitMs * watchedShare
     }
     const node = this.#configuration.learners.find((learner) => isForgotten(learner) && diverged?.has(learner) !== true)

@@ -2,8 +2,6 @@
 export const lagEntriesMax = 1000
 /** A dead voter without a replacement loses its vote only if this many voters remain. */
 export const votersLeftMin = 3
-/** Below feature level 10, a dead learner is removed after this time. */
-export const deadLearnerMs = 24 * 3_600_000
 /**
  * The part of `removeAfterMs` for which the present leader must have seen a member dead. After the whole cluster was off
  * for a week, the machine that boots last has been down for that long, and must not be removed for it.

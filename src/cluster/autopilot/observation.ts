@@ -23,8 +23,7 @@ export type Observation = {
   readonly nonVoters?: ReadonlySet<NodeId>
   /** Members that have stopped with another history. They may have the only copy of acknowledged writes. */
   readonly diverged?: ReadonlySet<NodeId>
-  /** Absent below feature level 10, where autopilot removes a dead voter, and promotes without trying the links. */
-  readonly reports?: Reports | undefined
+  readonly reports: Reports
 }
 
 export type Reports = {

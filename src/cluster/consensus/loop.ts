@@ -141,7 +141,6 @@ export class ConsensusLoop implements Consensus {
       checkHistory: (hello) => this.#checkHistory(hello),
       relayPolicy: {
         isEnabled: options.usesRelays === true,
-        featureLevel: () => this.#featureLevel,
         members: () => this.#committedMembers,
         addressOf: (member) => (this.#needsLinkTo(member) ? this.#links.addressOf(member) : undefined),
       },
@@ -153,7 +152,6 @@ export class ConsensusLoop implements Consensus {
       heartbeatMs: options.heartbeatMs,
       counters: this.#counters,
       log,
-      featureLevel: () => this.#featureLevel,
       opened: (peer, lane) => this.#guard(() => this.#laneOpened(peer, lane)),
       closed: (peer, lane) => this.#guard(() => this.#laneClosed(peer, lane)),
       message: (message) => this.#guard(() => this.#raft?.step({ kind: 'message', message })),

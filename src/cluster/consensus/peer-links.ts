@@ -1,4 +1,3 @@
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import { LogThrottle } from '../../std/log-throttle.ts'
 import type { Message, MessageKind } from '../raft/messages.ts'
@@ -32,10 +31,7 @@ export class PeerLinks implements TransportEvents {
   readonly #options: PeerLinksOptions
   readonly #transport: Transport
   /** Peers with an open lane, and their latest handshake. All lanes to a peer lead to one process. */
-  readonly #peers = new Map<
-    NodeId,
-    { readonly lanes: Set<string>; readonly hello: PeerHello; readonly level: number }
-  >()
+  readonly #peers = new Map<NodeId, { readonly lanes: Set<string>; readonly hello: PeerHello }>()
   readonly #addresses = new Map<NodeId, string>()
   #lastAppend: { readonly message: AppendRequest; readonly encoded: EncodedMessage } | null = null
   #lastResponse: { readonly message: HeartbeatResponse; readonly atMs: number } | null = null
@@ -73,7 +69,7 @@ export class PeerLinks implements TransportEvents {
     const unsent: Message[] = []
     for (let at = 0; at < messages.length;) {
       const message = messages[at] as Message
-      const commands = this.#options.featureLevel() >= levelOf.proposalFrames ? commandsFrom(messages, at) : []
+      const commands = commandsFrom(messages, at)
       const count = Math.max(1, commands.length)
       if (!isSuperseded(message, messages[at + 1]) && !this.#isRepeat(message)) {
         const frame = count > 1 ? encodeProposals(message.term, commands) : this.#encode(message)
@@ -88,24 +84,16 @@ export class PeerLinks implements TransportEvents {
     this.#send(to, 'ctl', encodeBootstrapMessage(message))
   }
 
-  /** Skips a peer that supports only feature level 1, which would reject the frame. */
   sendWatermarks(to: NodeId, message: WatermarkMessage): void {
-    if ((this.#peers.get(to)?.level ?? 1) >= levelOf.watermarks) this.#send(to, 'ctl', encodeWatermarks(message))
+    if (this.#peers.has(to)) this.#send(to, 'ctl', encodeWatermarks(message))
   }
 
-  /** Starts are recorded only at a feature level at which every peer knows the frame. */
   sendRecordedStart(to: NodeId, start: Start): void {
     this.#send(to, 'ctl', encodeStart(start))
   }
 
-  /** Skips a peer that would reject the frame. */
   sendClock(to: NodeId, systemNow: number): void {
-    if ((this.#peers.get(to)?.level ?? 1) >= levelOf.clockReadings) this.#send(to, 'ctl', encodeClockReading(systemNow))
-  }
-
-  /** Whether the peer keeps the chunks of a snapshot that arrive before it has requested them. */
-  queuesChunks(peer: NodeId): boolean {
-    return (this.#peers.get(peer)?.level ?? 1) >= levelOf.snapshotWindows
+    if (this.#peers.has(to)) this.#send(to, 'ctl', encodeClockReading(systemNow))
   }
 
   sendSnapshot(to: NodeId, message: SnapshotMessage): void {
@@ -135,7 +123,7 @@ export class PeerLinks implements TransportEvents {
 
   opened(peer: PeerHello, lane: string, wire: number): void {
     const { lanes } = this.#peers.get(peer.node) ?? { lanes: new Set() }
-    this.#peers.set(peer.node, { lanes: lanes.add(lane), hello: peer, level: peer.featureLevel ?? 1 })
+    this.#peers.set(peer.node, { lanes: lanes.add(lane), hello: peer })
     this.#options.log('debug', 'lane-opened', { peer: peer.node, lane, wire })
     this.#options.opened(peer, lane)
   }
@@ -263,8 +251,6 @@ export type PeerLinksOptions = {
   readonly heartbeatMs: number
   readonly counters: MutableCounters
   readonly log: ConsensusEvents['log']
-  /** The cluster's feature level. */
-  readonly featureLevel: () => number
   readonly opened: (peer: PeerHello, lane: string) => void
   readonly closed: (peer: NodeId, lane: string) => void
   readonly message: (message: Message) => void

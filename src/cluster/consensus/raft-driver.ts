@@ -70,7 +70,6 @@ export class RaftDriver {
       send: (to, message) => {
         if (!isEnding()) links.sendSnapshot(to, message)
       },
-      queuesChunks: (peer) => links.queuesChunks(peer),
       step: (event) => this.step(event),
       suspected: () => this.#scrub.suspectSnapshot(),
       failed,

@@ -140,10 +140,10 @@ export class SnapshotSender {
 
   /** Sends the next chunk if there is space for it, and then goes on. */
   #sendChunk(outbound: Outbound, flow: Flow): void {
-    const { store, clock, send, queuesChunks } = this.#options
+    const { store, clock, send } = this.#options
     const { peer, snapshot, size, transfer } = outbound
     const { window, inFlight, nextOffset: offset } = flow
-    const hasCapacity = inFlight.length === 0 || (queuesChunks(peer) && window.isOpen)
+    const hasCapacity = inFlight.length === 0 || window.isOpen
     if (!hasCapacity || flow.reading !== null || offset >= size) return
     const now = clock.monotonic()
     const waitMs = Math.max(0, this.#freeAtMs - now)
@@ -203,8 +203,6 @@ export type SnapshotSenderOptions = {
   readonly clock: Clock
   readonly electionTicks: number
   readonly send: (to: NodeId, message: SnapshotMessage) => void
-  /** Whether the peer keeps chunks that arrive before it has requested them. */
-  readonly queuesChunks: (peer: NodeId) => boolean
   /** The leader's replication progress for the member. */
   readonly progressOf: (peer: NodeId) => MemberProgress | undefined
   readonly failed: (peer: NodeId) => void

@@ -10,7 +10,7 @@ import { snapshotBytesMax } from '../../net/wire/limits.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
 import type { ConsensusEvents, ConsensusOptions } from './consensus.ts'
 import { SnapshotReceiver } from './snapshot-receiver.ts'
-import { SnapshotSender, type SnapshotSenderOptions } from './snapshot-sender.ts'
+import { SnapshotSender } from './snapshot-sender.ts'
 import { StateFeed } from './state-feed.ts'
 import type { MutableCounters } from './status-report.ts'
 
@@ -54,7 +54,6 @@ export class Snapshots {
       clock,
       electionTicks,
       send,
-      queuesChunks: options.queuesChunks,
       progressOf: (peer) => raft.status().progress.find(({ node }) => node === peer),
       failed: (peer) => {
         step({ kind: 'snapshot-failed', peer })
@@ -236,7 +235,6 @@ export type SnapshotsOptions = Pick<ConsensusOptions, 'snapshotEntries' | 'logBy
   readonly featureLevel: () => number
   readonly events: Pick<ConsensusEvents, 'restore' | 'committed' | 'snapshotWanted' | 'log'>
   readonly send: (to: NodeId, message: SnapshotMessage) => void
-  readonly queuesChunks: SnapshotSenderOptions['queuesChunks']
   readonly step: (event: RaftEvent) => void
   /** A transfer failed, so the local snapshot may be corrupt. */
   readonly suspected: () => void

@@ -1,7 +1,7 @@
 /**
  * Keeps a data directory that is known to be old from voting.
  *
- * A directory's generation rises with each start, and from feature level 12 on the cluster records each member's latest
+ * A directory's generation rises with each start, and the cluster records each member's latest
  * start. So a process whose generation is not above that of another process of its directory runs from a copy, and has
  * forgotten what the other process promised. It enters quarantine, and is repaired by the leader (raft/recovery.ts).
  * Its generation has been used before, so the ids of its proposals would repeat, and peers would ignore its gossip. Once the

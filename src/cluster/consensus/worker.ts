@@ -1,7 +1,6 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { parentPort, workerData } from 'node:worker_threads'
 import type { MessagePort } from 'node:worker_threads'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { parseSecrets } from '../../net/identity/secret.ts'
 import type { Log, LogFields } from '../../std/log/log.ts'
 import { assert, unreachable } from '../../std/assert.ts'
@@ -38,7 +37,6 @@ const outbox = new CommitOutbox({
 /** Proposals that reached the loop and are not yet reported to the main thread. */
 let taken: Taken = { count: 0, bytes: 0 }
 let transport: WebSocketTransport | undefined
-let featureLevel = 1
 
 /**
  * `onWarm` is called before each read is answered. By its first read, a node has caught up, so all the code of a start
@@ -84,7 +82,6 @@ function receive(consensus: Consensus, message: ToThread): void {
     case 'set-secrets':
       return transport?.setSecrets(parseSecrets(message.secrets))
     case 'require-level':
-      featureLevel = message.level
       return consensus.requireLevel(message.level)
     case 'set-founders':
       return consensus.setFounders(message.founders)
@@ -165,7 +162,6 @@ function makePorts(): ConsensusPorts {
         kind: 'raft',
         lanes: raftLanes,
         ...secrets,
-        dialsPlaintext: () => featureLevel < levelOf.peerTls,
         log: lineLog({}),
         clock: realClock,
         random,

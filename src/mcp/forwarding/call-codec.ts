@@ -45,9 +45,9 @@ export type CallFrame = {
   readonly attachments?: readonly Buffer[]
 }
 
-export function encodeCallMessage(message: CallMessage, mayAttach = false): CallFrame {
+export function encodeCallMessage(message: CallMessage): CallFrame {
   const type = frameTypes[message.kind]
-  const json = mayAttach ? bulkOf(message) : undefined
+  const json = bulkOf(message)
   if (json === undefined || typeof json === 'string') return { type, payload: pack(fieldsOf(message, false)) }
   return { type, payload: pack(fieldsOf(message, true)), attachments: json.pieces() }
 }

@@ -6,8 +6,6 @@ import { isLarge, PartSender, transferBytesMax, type PartSenderOptions, type Sen
 
 export type CallSenderOptions = PartSenderOptions & {
   readonly sender: LaneSender
-  /** Whether every member understands parts. */
-  readonly sendsParts: () => boolean
   readonly outboxBytesMax: number
 }
 
@@ -21,7 +19,7 @@ export class CallSender {
   }
 
   get frameBytesMax(): number {
-    return this.#options.sendsParts() ? transferBytesMax : this.#options.sender.payloadBytesMax
+    return transferBytesMax
   }
 
   isOpen(peer: NodeId): boolean {
@@ -29,7 +27,7 @@ export class CallSender {
   }
 
   encode(message: CallMessage): CallFrame {
-    return encodeCallMessage(message, this.#options.sendsParts())
+    return encodeCallMessage(message)
   }
 
   /** For short messages that must arrive as long as the link is up. */
@@ -76,10 +74,10 @@ export class CallSender {
 
   /** The sender of parts to use, or null to send the frame whole. A frame never overtakes parts of its own call. */
   #partsFor(peer: NodeId, id: CallId, frame: CallFrame): PartSender | null {
-    const { sender, sendsParts } = this.#options
+    const { sender } = this.#options
     let parts = this.#parts.get(peer)
     if (parts?.isSending(id) === true) return parts
-    if (!isLarge(frame) || !sendsParts() || !sender.isOpen(peer)) return null
+    if (!isLarge(frame) || !sender.isOpen(peer)) return null
     parts ??= new PartSender((part) => sender.send(peer, part), this.#options)
     this.#parts.set(peer, parts)
     return parts

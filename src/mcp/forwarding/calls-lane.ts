@@ -220,14 +220,10 @@ export type CallsLaneOptions = CallLimits &
     /** This node's id. */
     readonly node: NodeId
     readonly transport: Pick<Transport, 'send' | 'isOpen' | 'probe'>
-    /** Whether the peer understands RPC frames. Default: every peer does. */
-    readonly supportsRpc?: (peer: NodeId) => boolean
     /** Whether a link to the peer may open soon. Only then does an RPC wait for it, so a dead peer delays nobody. */
     readonly expectsLink?: (peer: NodeId) => boolean
     /** The longest such wait. Default: 1 s. */
     readonly rpcLinkWaitMs?: number
-    /** Whether every member understands large frames in parts. */
-    readonly sendsParts: () => boolean
     readonly serve: ServeCalls
     /** This node's queues. */
     readonly notificationQueues: Pick<NotificationQueues, 'open'>

@@ -1,4 +1,4 @@
-import { levelOf } from '../../model/cluster/feature-level.ts'
+import { lowestFeatureLevel } from '../../model/cluster/feature-level.ts'
 import { assert, unreachable } from '../../std/assert.ts'
 import type {
   AdmitPeer,
@@ -306,11 +306,11 @@ export function wrongSecret(): OperatingError {
 }
 
 /**
- * Plaintext is only for nodes of the first release, which a cluster admits only at feature level 1. The peer's level is
- * covered by its proof, so breaking TLS handshakes cannot force a downgrade.
+ * A peer that could be admitted must use TLS. Any other gets the refusal of its level, which says how to upgrade. The
+ * peer's level is covered by its proof, so breaking TLS handshakes cannot force a downgrade.
  */
 export function refusePlaintext({ featureLevel = 1 }: Pick<PeerHello, 'featureLevel'>): OperatingError | null {
-  return featureLevel >= levelOf.peerTls
+  return featureLevel >= lowestFeatureLevel
     ? new OperatingError('bad-request', 'plaintext is refused: both nodes support TLS')
     : null
 }

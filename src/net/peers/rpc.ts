@@ -43,7 +43,6 @@ export type RpcOptions = { readonly timeoutMs?: number; readonly signal?: AbortS
 export type PeerRpcOptions = {
   readonly node: NodeId
   readonly sender: LaneSender
-  readonly supportsRpc?: (peer: NodeId) => boolean
   /** Resolves within `limitMs`, whether or not the link has opened. Null if there is no link to wait for. */
   readonly awaitLink?: (peer: NodeId, limitMs: number, signal: AbortSignal) => Promise<void> | null
   /** Called when a request has been sent. */
@@ -191,7 +190,7 @@ export class PeerRpc implements Rpc {
 
   /** Returns why the message was not sent, or null. */
   #send(to: NodeId, message: RpcMessage): OperatingError | null {
-    const { node, sender, supportsRpc } = this.#options
+    const { node, sender } = this.#options
     if (this.#isStopped)
       return new OperatingError('server-unavailable', 'this node is stopping', { retry: 'elsewhere' })
     if (to === node) {
@@ -199,8 +198,6 @@ export class PeerRpc implements Rpc {
       return null
     }
     if (!sender.isOpen(to)) return new OperatingError('server-unavailable', `node ${to} is unreachable`, retrySoon)
-    if (message.kind === 'rpc-request' && supportsRpc?.(to) === false)
-      return new OperatingError('server-unavailable', `node ${to} does not support ${message.method}; upgrade it`)
     const frame = encodeRpcMessage(message)
     if (frame.payload.length > sender.payloadBytesMax)
       return new OperatingError('too-large', `a message between nodes is limited to ${sender.payloadBytesMax} bytes`)

@@ -22,7 +22,7 @@ export class LaneConnection {
   readonly path: LanePath
   readonly #options: LaneConnectionOptions
   readonly #socket: WebSocket
-  #raw: Socket | null
+  readonly #raw: Socket
   #state: 'handshake' | 'open' | 'closed' = 'handshake'
   #peer: PeerHello | null = null
   #end: HandshakeEnd | null = null
@@ -51,10 +51,7 @@ export class LaneConnection {
     this.#socket = options.socket
     this.#raw = options.raw
     this.#timer = options.clock.after(options.handshakeTimeoutMs, () => this.giveUp('handshake timed out'))
-    if (options.role === 'dialer') {
-      this.#socket.on('upgrade', (response) => (this.#raw = response.socket))
-      this.#socket.on('open', () => this.#applyStep(options.handshake.start()))
-    }
+    if (options.role === 'dialer') this.#socket.on('open', () => this.#applyStep(options.handshake.start()))
     this.#socket.on('message', (data, isBinary) => this.#receive(data as Buffer, isBinary))
     this.#socket.on('pong', (data) => {
       this.#isUnanswered = false
@@ -159,7 +156,7 @@ export class LaneConnection {
     // A held connection hears nothing and answers no ping, so it only shows the peer that this node is alive.
     if (this.#held !== null) return this.#socket.ping()
     const { heartbeatMs } = this.#options
-    const bytesRead = this.#raw?.bytesRead ?? 0
+    const bytesRead = this.#raw.bytesRead
     this.#silentMs += heartbeatMs
     this.#sinceReadMs += heartbeatMs
     const newBytes = bytesRead - this.#bytesRead
@@ -283,8 +280,8 @@ export class LaneConnection {
 
 export type LaneConnectionOptions = {
   readonly socket: WebSocket
-  /** The TLS or TCP socket; null for a plaintext dial, which gets it with its upgrade. */
-  readonly raw: Socket | null
+  /** The TLS or TCP socket. */
+  readonly raw: Socket
   readonly role: HandshakeRole
   /** The `HOST:PORT` that was dialed, or the remote address of an accepted connection. */
   readonly address: string

@@ -48,8 +48,8 @@ export class LinkAuthentication {
 export type Link = {
   readonly role: HandshakeRole
   readonly socket: WebSocket
-  /** The socket under the WebSocket. Null for a plaintext dial. */
-  readonly raw: Socket | null
+  /** The socket under the WebSocket. */
+  readonly raw: Socket
   /** The secret that the connection was opened with. */
   readonly secret: ClusterSecret
 }

@@ -57,7 +57,7 @@ export function createLinkServer(
   }).on('tlsClientError', (_, socket) => socket.destroy())
 }
 
-/** Why a TLS handshake failed. `no-tls` includes a reset, which is how the first release answers TLS. */
+/** Why a TLS handshake failed. `no-tls` includes a reset, which is how 0.1.0 answers TLS. */
 export function tlsFailureOf(error: unknown): 'wrong-key' | 'no-tls' | 'other' {
   if (!(error instanceof Error)) return 'other'
   const text = `${(error as NodeJS.ErrnoException).code} ${error.message}`

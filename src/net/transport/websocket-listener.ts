@@ -23,7 +23,7 @@ import { ticketHeader, type TunnelRequest } from './relay/relay-sockets.ts'
 /**
  * Accepts WebSocket upgrades on `/{kind}/{lane}`, tunnels and an optional plain POST, and rejects everything else.
  * Unauthenticated connections are limited in number, time and bytes, so that they cannot exhaust memory. TLS and
- * plaintext share the port, so that nodes of the first release can still connect.
+ * plaintext share the port, so that a joiner with a wrong token, or a node of 0.1.0, learns why it is refused.
  */
 export class WebSocketListener {
   readonly #options: WebSocketListenerOptions

@@ -15,7 +15,6 @@ import type { NodeId } from '../../model/ids.ts'
 import { encodeHello, wireVersions } from '../wire/handshake-codec.ts'
 import { payloadBytesMax } from '../wire/limits.ts'
 import type { LaneLimits } from '../wire/limits.ts'
-import { sharedLookup } from '../../std/os/shared-lookup.ts'
 import type { Dialer } from './dialer.ts'
 import { IdReservations } from './duplicates.ts'
 import { LaneConnection } from './lane-connection.ts'
@@ -248,9 +247,9 @@ export class WebSocketTransport implements Transport {
     return lane === undefined ? Object.keys(this.#options.lanes) : [lane]
   }
 
-  #attempt(dialer: Dialer, { secret = this.#secrets[0], isPlaintext = false } = {}): void {
+  #attempt(dialer: Dialer, secret = this.#secrets[0]): void {
     const { address, lane } = dialer
-    const raw = isPlaintext ? null : connectLink(address, memberKey(secret, this.#options.hello().node))
+    const raw = connectLink(address, memberKey(secret, this.#options.hello().node))
     this.#upgrade({ raw, secret, lane, address, dialer, path: directPath })
   }
 
@@ -260,7 +259,7 @@ export class WebSocketTransport implements Transport {
     assert(limits !== undefined, 'only known lanes are dialled')
     const socket = new WebSocket(`ws://${address}${lanePath(this.#options.kind, lane)}`, {
       headers: headersOfPath(path),
-      ...(raw === null ? { lookup: sharedLookup } : { createConnection: () => raw }),
+      createConnection: () => raw,
       perMessageDeflate: false,
       maxPayload: limits.frameBytesMax,
       // Masking protects caches between a browser and a server. A zero mask disables it and costs nothing.
@@ -313,7 +312,7 @@ export class WebSocketTransport implements Transport {
   readonly #connectionEvents: LaneConnectionEvents = {
     proven: (connection, peer) => {
       const raw = this.#connections.get(connection)?.raw
-      if (raw) this.#listener.proven(raw)
+      if (raw !== undefined) this.#listener.proven(raw)
       this.#lanes.decide(connection, peer)
     },
     opened: (connection, peer, version) => this.#opened(connection, peer, version),
@@ -383,22 +382,15 @@ export class WebSocketTransport implements Transport {
     dialer.ended(end)
   }
 
-  /**
-   * After a failed TLS handshake, tries the next secret, or plaintext for a node of the first release. False: not
-   * handled.
-   */
+  /** After a failed TLS handshake, tries the next secret. False: not handled. */
   #handleTlsFailure(connection: LaneConnection, { raw, secret }: ConnectionContext, dialer: Dialer): boolean {
     const failure = raw instanceof TLSSocket && !raw.authorized ? tlsFailureOf(connection.failure) : 'other'
-    if (failure === 'no-tls' && this.#options.dialsPlaintext?.() === true) {
-      this.#attempt(dialer, { isPlaintext: true })
-      return true
-    }
     if (failure !== 'wrong-key') return false
     const next = this.#secrets[this.#secrets.findIndex(({ id }) => id === secret.id) + 1]
     if (next === undefined) {
       this.#failures.refused(connection, keyRefusal('peer'))
       dialer.ended(keyRefusal('peer'))
-    } else this.#attempt(dialer, { secret: next })
+    } else this.#attempt(dialer, next)
     return true
   }
 
@@ -416,8 +408,6 @@ export type WebSocketTransportOptions = Secrets<ClusterSecret> & {
   readonly lanes: Readonly<Record<string, LaneLimits>>
   /** This node's current hello. `node` and `boot` never change. */
   readonly hello: () => PeerHello
-  /** Whether the cluster may still have nodes without TLS. Default: no. */
-  readonly dialsPlaintext?: () => boolean
   readonly admit: AdmitPeer
   /** See `HandshakeOptions`. */
   readonly checkHistory?: AdmitPeer

@@ -46,7 +46,7 @@ export function startAutopilot(
     isFetching: (learner) => missingCopies.isFetching(learner),
     hasDiverged: (learner) => histories.tables.diverged.has(learner),
     mayVote: (member) => voting.mayVote(member),
-    reports: (status) => (outages.isEnabled ? reports(status) : undefined),
+    reports,
     onVerdict(verdict) {
       recorder.observe(verdict)
       voting.nameCandidates(verdict?.candidates ?? [])

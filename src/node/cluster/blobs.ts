@@ -19,7 +19,6 @@ import { lostDataFinding } from '../../features/observability/status/core/findin
 import type { SelfChecks } from '../../features/observability/status/self-checks.ts'
 import { revokeMachineKey } from '../../features/security/access/machine-keys.ts'
 import { accessState } from '../../features/security/access/state.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeBase } from '../parts.ts'
 import type { PeerNetwork } from './peer-network.ts'
 
@@ -47,12 +46,10 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
     nodes: () => cluster.state.members().map((member) => member.node),
     barrier: () => cluster.barrier(5000),
     patienceMs: (leastMs) => cluster.patienceMs(leastMs),
-    sendsContent: () => cluster.state.featureLevel >= levelOf.sentBlobs,
     onMissing(missing) {
       selfChecks.run('stored-data')
       const text = encodeMissing(missing)
-      if (text !== published && cluster.state.featureLevel >= levelOf.blobInventory)
-        gossip.setState(missingBlobsKey, (published = text))
+      if (text !== published) gossip.setState(missingBlobsKey, (published = text))
     },
     onCaughtUp: () => gossip.setState(caughtUpKey, boot),
     clock,
@@ -82,7 +79,6 @@ export function startBlobs(base: NodeBase, peers: PeerNetwork, selfChecks: SelfC
     rpc,
     newestMembers: (timeoutMs) => cluster.newestConfiguration(timeoutMs),
     isReachable,
-    featureLevel: () => cluster.state.featureLevel,
     clock,
   })
   const registered = Promise.withResolvers<BlobCopies>()

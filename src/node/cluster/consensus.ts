@@ -1,4 +1,3 @@
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { Clock } from '../../std/clock.ts'
 import { assert } from '../../std/assert.ts'
 import type { Random } from '../../std/random.ts'
@@ -169,13 +168,12 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   thread.applied(cluster.state.appliedIndex)
   void regained.promise.then(() => passRecordedStarts(cluster, thread))
   const levels = new FeatureLevels({ self: started.node, heldAt: settings.featureLevelMax, cluster, log })
-  if (levels.current >= levelOf.peerTls) thread.requireLevel(levels.current)
+  thread.requireLevel(levels.current)
   levels.onRaised((level) => {
     thread.requireLevel(level)
     if (cluster.state.appliedIndex <= hadIndex) return
     log.info('feature-level-raised', { featureLevel: level })
-    // The first release skips unknown commands but refuses a newer snapshot, which keeps it off an upgraded data
-    // directory.
+    // Release 0.1.0 skips unknown commands but refuses a newer snapshot, which keeps it off an upgraded data directory.
     if (hadIndex > 0) snapshots.request()
   })
   const leadership = new Leadership({

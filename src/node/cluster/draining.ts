@@ -1,7 +1,6 @@
 import type { HttpListener } from '../../api/http/http-listener.ts'
 import { CopiesMissing } from '../../blobs/copies.ts'
 import { stateValueBytesMax } from '../../cluster/gossip/limits.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { Draining } from '../../features/cluster/drain/draining.ts'
@@ -46,14 +45,11 @@ export function wireDraining(
   }
   let leaveBlocker = ''
   const publishLeaveBlocker = (text: string): void => {
-    if (text === leaveBlocker || cluster.state.featureLevel < levelOf.drainGossip) return
+    if (text === leaveBlocker) return
     leaveBlocker = text
     parts().peers.gossip.setState(leaveBlockerKey, text.slice(0, stateValueBytesMax))
   }
-  const publishDrainedAt = (): void => {
-    if (cluster.state.featureLevel >= levelOf.drainedAt)
-      parts().peers.gossip.setState(drainedAtKey, String(cluster.state.appliedIndex))
-  }
+  const publishDrainedAt = (): void => parts().peers.gossip.setState(drainedAtKey, String(cluster.state.appliedIndex))
   // A drain that is cancelled and repeated within one batch of entries leaves the phase as it is.
   cluster.watch(({ members }) => {
     if (!members || draining.acceptsCalls) return
@@ -70,9 +66,7 @@ export function wireDraining(
       clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.runner.hasReplicasToMove,
     isHeld,
     handOverUsers: () =>
-      cluster.state.featureLevel >= levelOf.handOverAtStop &&
-      clock.monotonic() < leaderlessSince + electionWaitMs &&
-      parts().servers.upstreams.handOverAll(),
+      clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.upstreams.handOverAll(),
     publishHandOver: (isHandingOver) => parts().peers.gossip.setState(keepsUsersKey, String(isHandingOver)),
     wanted() {
       const drain = cluster.state.drains().get(node) ?? null
@@ -87,13 +81,8 @@ export function wireDraining(
       if (how === 'drained') publishDrainedAt()
       events.drainingChanged(node, how)
     },
-    publishStop() {
-      if (cluster.state.featureLevel >= levelOf.announcedStops) parts().peers.gossip.setState(stoppingKey, 'true')
-    },
-    publishClosing(isClosing) {
-      if (cluster.state.featureLevel >= levelOf.drainGossip)
-        parts().peers.gossip.setState(closingKey, String(isClosing))
-    },
+    publishStop: () => parts().peers.gossip.setState(stoppingKey, 'true'),
+    publishClosing: (isClosing) => parts().peers.gossip.setState(closingKey, String(isClosing)),
     keepAlive: (isOn) => http.mcpConnections.keepAlive(isOn),
     abandon() {
       parts().gateway.abandonSessions()

@@ -44,7 +44,7 @@ import { LinkReports } from '../../features/cluster/node-reports/link-reports.ts
 import { PeerAddresses } from '../../features/cluster/membership/directory/peer-addresses.ts'
 import { VersionMismatch } from '../../features/cluster/upgrades/version-mismatch.ts'
 import { candidatesKey, Voting } from '../../features/cluster/membership/changes/voting.ts'
-import { levelOf, refuseOutdated } from '../../model/cluster/feature-level.ts'
+import { refuseOutdated } from '../../model/cluster/feature-level.ts'
 import type { PeerFigures } from '../../features/observability/metrics/mcp-metrics.ts'
 import type { Network } from '../network.ts'
 import type { Transit } from '../../net/flow/transit.ts'
@@ -165,7 +165,6 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
       }
     },
     ...parseSecrets(secrets.texts),
-    dialsPlaintext: () => levels.current < levelOf.peerTls,
     admit,
     checkHistory(hello) {
       const refusal = refuseOtherHistory(hello, consensus.status().raft)
@@ -175,7 +174,6 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     refuseBeside: (hello) => refuseEmptyBeside(hello, linked.get(hello.node), consensus.status().raft),
     relayPolicy: {
       isEnabled: cluster.relay,
-      featureLevel: () => levels.current,
       members,
       addressOf: (member): string | undefined => others.peerAddressOf(member),
     },
@@ -206,8 +204,6 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const lane = new CallsLane({
     ...callsLaneDefaults,
     expectsLink,
-    supportsRpc: (peer) => Math.max(levels.current, linked.get(peer)?.featureLevel ?? 1) >= levelOf.peerRpc,
-    sendsParts: () => levels.current >= levelOf.callParts,
     measured: (peer, ms) => distances?.measured(peer, ms),
     isFar: (peer) => isFar(distances?.to(peer) ?? 0, 0),
     transit: options.transit,
@@ -315,8 +311,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     const membersNow = members().join()
     if (membersNow !== memberList) transport.relays?.review()
     memberList = membersNow
-    if (levels.current >= levelOf.linkRelays)
-      linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
+    linkReports.publish({ raft: brokenLinks, peer: transport.relays?.broken() ?? [] })
     dialReports.publish({ raft: failingAddresses, peer: transport.failingAddresses?.() ?? [] })
     voting.reportLinks()
   }

@@ -3,7 +3,6 @@ import { watchFailedServers } from '../../features/cluster/reload/failed-servers
 import { configReload } from '../../features/cluster/reload/operations.ts'
 import { reloadProblemKey, reloadProblems, type ReloadProblem } from '../../features/cluster/reload/problems.ts'
 import { watchFile } from '../../features/cluster/reload/watch-file.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RpcMethod } from '../../net/peers/rpc.ts'
 import type { View } from '../../operations/operation.ts'
@@ -48,11 +47,9 @@ export function startReload({
   let published = ''
   const publishProblem = (): void => {
     const problem = reloader.problem ?? ''
-    if (problem !== published && consensus.levels.current >= levelOf.reloadGossip)
-      peers.gossip.setState(reloadProblemKey, (published = problem))
+    if (problem !== published) peers.gossip.setState(reloadProblemKey, (published = problem))
   }
   reloader.onProblemChanged(publishProblem)
-  consensus.levels.onRaised(publishProblem)
   stops.add(
     'failed-servers',
     watchFailedServers(servers.upstreams, clock, (names) => reloader.setFailedServers(names)),

@@ -2,7 +2,6 @@
 import { isLive } from '../../cluster/gossip/member.ts'
 import { readScale } from '../../features/cluster/scaling/kubernetes.ts'
 import { Scaling } from '../../features/cluster/scaling/scaling.ts'
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { assert } from '../../std/assert.ts'
 import type { Parts } from '../parts.ts'
 
@@ -23,7 +22,7 @@ export function startScaling(
     status: () => consensus.status(),
     setFounders: (founders) => consensus.started.consensus.setFounders(founders),
     isCaughtUp: () => catchUp.isDone,
-    peers: () => peers.linked().flatMap((peer) => ((peer.featureLevel ?? 1) >= levelOf.scaling ? [peer.node] : [])),
+    peers: () => peers.linked().map((peer) => peer.node),
     isAlive: (other) =>
       other === node ||
       peers.reachable(other) ||

@@ -49,7 +49,6 @@ export function startSecretRotation(
     canReplaceCa: parts.authority.stored !== undefined || parts.disk.files.existsSync(certificateFile),
   }))
   operations.register(secretRotate, async (input, { timeoutMs }) => {
-    await cluster.requireLevel(keyringState.level, 'rotating the cluster secret', timeoutMs)
     await rotation.begin(input, timeoutMs)
     return rotation.status()
   })

@@ -53,11 +53,8 @@ export function wireSettings(parts: SettingsParts, hasModelFunction: boolean): S
   const local = new LocalSections(config, stored, hasModelFunction)
   reloader.handle(localSectionNames, (reloaded) => () => local.reload(reloaded))
   reloader.onReloaded(({ registry }) => stored.setAllowHosts(registry.allowHosts))
-  const gossip = (): void => {
-    if (stored.state.isEnabled) peers.gossip.setState(localUseKey, JSON.stringify(local.uses))
-  }
+  const gossip = (): void => peers.gossip.setState(localUseKey, JSON.stringify(local.uses))
   for (const section of localSectionNames) local.onChanged(section, gossip)
-  consensus.levels.onRaised(gossip)
   gossip()
   stored.state.watch(({ keys }) => keys.sections.size > 0 && events.publish('settings-changed', {}))
 
@@ -88,8 +85,7 @@ export function wireSettings(parts: SettingsParts, hasModelFunction: boolean): S
   const loop: ReconcileLoop = new ReconcileLoop(async () => {
     if (!parts.catchUp.isDone) return loop.trigger(settleMs)
     await lostFiles.keep()
-    if (stored.state.isEnabled && access.isPublished && policies.isPublished && !isCurrent(node))
-      peers.gossip.setState(currentKey, 'true')
+    if (access.isPublished && policies.isPublished && !isCurrent(node)) peers.gossip.setState(currentKey, 'true')
     if (parts.isLeader()) await lostFiles.prune()
   }, parts)
   parts.stops.add('lost-files', () => loop.stop())

@@ -3,10 +3,8 @@
  * it, and a run prints how often each was used. If a seed fails and the manual states no such exception, the product
  * has a fault.
  */
-import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import type { History } from '../history.ts'
 import {
-  beginsBelow,
   drainTimeoutMs,
   idleMs,
   isRun,
@@ -79,12 +77,6 @@ export const exemptions = {
         callsOutOfTouch(history, change).some((call) =>
           nodesOf(call).some((node) => stoppedBeforeContact(history, node, call)),
         ) || change.between.some((call) => isUnanswered(call) && call.ended > change.next.process.openedAt),
-    },
-    'split-before-upgrade': {
-      // During an upgrade, a client that reaches both sides of a partition can lose state without being told.
-      statedIn: 'reference/operate/upgrade.md#guarantees-during-an-upgrade',
-      applies: (history, change) =>
-        wasBelow(history, levelOf.lastingMarks, change.served[0].began) && callsOutOfTouch(history, change).length > 0,
     },
   },
 
@@ -274,13 +266,6 @@ export const exemptions = {
 
   /** A call that ran on a node which was reported as drained from `from` on. */
   drainedNode: {
-    'stale-drained': {
-      // Below feature level 6, a drain that follows a cancelled one can be reported as `drained` too early.
-      statedIn: 'reference/operate/upgrade.md#guarantees-during-an-upgrade',
-      applies: (history, { node, from }) =>
-        wasBelow(history, levelOf.drainedAt, from) &&
-        history.troubles.all(['drained'], node).some(({ to }) => to < from),
-    },
     'drain-not-learned': {
       // A node that has restarted or was cut off may run calls until it has learned of its drain.
       statedIn: 'reference/guarantees.md#versions-processes-and-drains',
@@ -433,26 +418,6 @@ export const exemptions = {
         )
       },
     },
-    'move-before-upgrade': {
-      // Below feature level 5, a user's process on another node may start only with their next call.
-      statedIn: 'reference/operate/upgrade.md#guarantees-during-an-upgrade',
-      applies: ({ plan, troubles }, { call }) =>
-        beginsBelow(plan, levelOf.userProcesses) && troubles.between(0, call.ended, moves),
-    },
-  },
-
-  /** Anything that a `server` did wrong at the time `at`, after an update to a version that does not start. */
-  untriedVersion: {
-    'own-users-only': {
-      // Below feature level 7, a node may try a personal server only with its own users, so do not drain during such an
-      // update.
-      statedIn: 'reference/operate/upgrade.md#guarantees-during-an-upgrade',
-      applies: (history, { server, at }) =>
-        history.server(server).credential === 'personal' &&
-        history.troubles
-          .all(['bad-update'], server)
-          .some(({ from }) => from <= at && wasBelow(history, levelOf.trialUsers, from)),
-    },
   },
 } satisfies Record<string, Record<string, Exemption>>
 
@@ -485,10 +450,6 @@ const serverOf = ({ tool }): string | undefined => tool?.split('__')[0]
 const lacksProgram = (history: History, server: string): boolean =>
   history.server(server)?.start === 'one-machine' &&
   history.processes.some((process) => process.server === server && process.startedAt === undefined)
-
-function wasBelow({ plan, troubles }: History, level: number, at: number): boolean {
-  return beginsBelow(plan, level) && !troubles.all(['upgrade']).some(({ to }) => to < at)
-}
 
 /**
  * Whether a process that lacks the writes answered one of the `later` calls without a lost-state notification, although

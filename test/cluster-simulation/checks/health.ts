@@ -63,7 +63,7 @@ export type Truth = {
 }
 
 /** The false statements of one answer to `GET /v1/status`. */
-export function falseVerdicts(truth: Truth, { node: observer, verdict, members, featureLevel }): string[] {
+export function falseVerdicts(truth: Truth, { node: observer, verdict, members }): string[] {
   if (verdict === undefined) return []
   const { cluster, machines, wasUnsettled, mayHaveElected, mayBeClosed } = truth
   machines.sample()
@@ -77,12 +77,7 @@ export function falseVerdicts(truth: Truth, { node: observer, verdict, members, 
   const found: string[] = []
 
   const isWatchful = machines.isUpFor(observer, noticeMs)
-  // Below feature level 10, autopilot removes a dead voter.
-  const isMember = (id: string): boolean =>
-    featureLevel >= 10 || members.some((each) => each.id === id && each.raft !== 'none')
-  const down = ids.filter(
-    (id) => isMember(id) && machines.isDownFor(id, noticeMs) && wasUnsettled?.(id, since) !== true,
-  )
+  const down = ids.filter((id) => machines.isDownFor(id, noticeMs) && wasUnsettled?.(id, since) !== true)
   for (const id of isWatchful ? down : []) {
     if (verdict.state === 'healthy') found.push(`${id} is down`)
     else if (!critical.some(({ kind, subject }) => kind === 'node' && subject === id)) found.push(`it omits ${id}`)

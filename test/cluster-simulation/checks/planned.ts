@@ -10,13 +10,13 @@ import { isLossNotice } from './promises.ts'
 export function disturbedCalls(history: History, settledAt: number): string[] {
   const allowed = history.calls.filter((call) => !isExempt(history, 'refusedCall', call))
   return allowed.flatMap((call, index) => {
-    const { client, tool, began, ended, first } = call
+    const { client, tool, began, first } = call
     // The first call has its own check, so a repeat that gets its outcome adds nothing.
     const sharesOutcome = first?.error !== undefined && (call.error ?? first.error).code === first.error.code
     if (began < settledAt || sharesOutcome) return []
     const previous = allowed.slice(0, index).findLast((each) => each.client === client && each.tool !== 'repeat')
     const problem = failureOf(history, call) ?? waitOf(history, call, previous)
-    if (problem === null || isExempt(history, 'untriedVersion', { server: client.server, at: ended })) return []
+    if (problem === null) return []
     return `${problem}: a ${client.kind} client with ${client.state} state called ${client.server}__${String(tool)} at ${began / 1000} s`
   })
 }

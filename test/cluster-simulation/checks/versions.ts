@@ -50,7 +50,6 @@ export function passedBadVersions(history: History): string[] {
     .filter(
       (update) => update.status === 'complete' || (wasWorking(history, update) && isStillLaunched(history, update)),
     )
-    .filter(({ server, ended }) => !isExempt(history, 'untriedVersion', { server, at: ended }))
     .filter((rollout) => !isExempt(history, 'badVersion', rollout))
     .map(
       ({ server, began }) =>

@@ -112,19 +112,6 @@ it('stops a node with a full disk without waiting for a lease that has run out',
     expect(cluster.time.elapsed - since).toBeLessThan(5000)
   }))
 
-it('knows the full disks of members that share no checks, as those of release 0.10.0', () =>
-  simulate({ config: { cluster: { featureLevelMax: 10 } } }, async (cluster) => {
-    const [asked] = othersThan(cluster, leaderOf(cluster))
-    const older = othersThan(cluster, asked)
-    for (const machine of older) machine.parts.selfChecks.add('disk', () => null)
-    const frees = older.map((machine) => machine.fillDisk())
-    await cluster.time.sleep(90_000)
-    for (const machine of cluster.machines) expect((await verdictOn(cluster, machine)).state).toBe('unavailable')
-    for (const free of frees) free()
-    await cluster.time.sleep(30_000)
-    expect(await verdictOn(cluster, asked)).toMatchObject({ state: 'healthy', problems: [] })
-  }))
-
 it.each([0, withinReserve])('replaces a server without a lease, and fails no call, with %i free bytes', (bytes) =>
   simulate({ scripts }, async (cluster) => {
     const host = await addServer(cluster, 'plain', { placement: { replicas: 1 }, affinity: 'none' })

@@ -1,6 +1,5 @@
 /** n1 leads, 200 ms away from n2 and n3, which are near each other. */
 import { expect, it } from 'vitest'
-import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import { adminKey, leaderOf, simulate } from '../world/cluster.ts'
 
 const minute = 60_000
@@ -79,7 +78,6 @@ it('does not choose a drained node', () =>
 
 it.each([
   ['with autopilot.moveLeader: false', { config: { autopilot: { moveLeader: false } } }],
-  ['below feature level 10', { config: { cluster: { featureLevelMax: levelOf.leaderMoves - 1 } } }],
   ['if all nodes are equally far apart', { regions: ['us', 'eu', 'asia'] }],
   ['for a gain of less than 20 ms', { roundTripMs: 20 }],
   ['if two of five voters are near each other, which is no majority', { nodes: 5, regions: ['a', 'b', 'b', 'c', 'd'] }],

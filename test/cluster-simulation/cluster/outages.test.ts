@@ -215,12 +215,6 @@ it.each([
     }),
 )
 
-it('below feature level 10, a dead voter is removed', () =>
-  simulate({ nodes: 4, config: { cluster: { featureLevelMax: 9 } } }, async (cluster) => {
-    cluster.machine('n4').kill()
-    await expectMembers(cluster, 'n1 n2 n3 |')
-  }))
-
 it('two laptops that cannot reach each other stay learners, and the server goes on while they sleep', () =>
   simulate({ nodes: 1 }, async (cluster) => {
     const laptops = [await joinAs(cluster, { dialsOnly: true }), await joinAs(cluster, { dialsOnly: true })]

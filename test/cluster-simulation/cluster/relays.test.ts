@@ -1,6 +1,5 @@
 /** The wire between n2 and n3 is cut. Calls enter through n2, the server runs only on n3, and n1 leads. */
 import { describe, expect, it } from 'vitest'
-import { levelOf } from '../../../src/model/cluster/feature-level.ts'
 import { adminKey, isolate, leaderOf, simulate } from '../world/cluster.ts'
 
 function withCluster({ nodes = 3, withoutRelay = [], settings = {}, leader = 'n1' }, scenario) {
@@ -153,14 +152,6 @@ describe('no tunnel is opened', () => {
       expect(await statusAt('n1')).toMatchObject({ alerts: [alert, alert], autopilot: { failureTolerance: 0 } })
     }),
   )
-
-  it('below the feature level', () =>
-    withCluster({ settings: { featureLevelMax: levelOf.linkRelays - 1 } }, async ({ cut, network, linksAt, send }) => {
-      await cut()
-      expect([network.tunnelsOpened, await linksAt('n1')]).toEqual([0, []])
-      const sections = { alerts: { rules: { link_down: { forMs: 0 } } } }
-      expect((await send('n1', 'PATCH /settings', { sections })).text).toMatch(/link_down.*level/)
-    }))
 
   const outages = {
     killed: (machine) => (machine.kill(), () => machine.start()),

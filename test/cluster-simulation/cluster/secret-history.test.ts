@@ -34,8 +34,8 @@ it('a replaced machine has the secret, unless it has missed the rotation', () =>
     expect((await cluster.admin('GET /secret')).formerHolders).toEqual(['n4'])
   }))
 
-it.each([10, 11])('a machine that is replaced during a rotation at level %i may have the secret', (featureLevelMax) =>
-  simulate({ nodes: 5, config: { cluster: { featureLevelMax } } }, async (cluster) => {
+it('a machine that is replaced during a rotation may have the secret', () =>
+  simulate({ nodes: 5 }, async (cluster) => {
     cluster.machine('n5').cutPower()
     await cluster.time.sleep(15_000)
     await cluster.admin('POST /secret/rotate', { secret: secrets[0] })
@@ -50,11 +50,10 @@ it.each([10, 11])('a machine that is replaced during a rotation at level %i may 
         secretId: idOf(secrets[0]),
         formerHolders: ['n4'],
       })
-  }),
-)
+  }))
 
-it.each([10, 11])('a machine that was replaced before a rotation at level %i lacks the secret', (featureLevelMax) =>
-  simulate({ nodes: 3, config: { cluster: { featureLevelMax } } }, async (cluster) => {
+it('a machine that was replaced before a rotation lacks the secret', () =>
+  simulate({ nodes: 3 }, async (cluster) => {
     const [machine, n3] = ['n1', 'n3'].map((id) => cluster.machine(id))
     n3.cutPower()
     await cluster.time.sleep(15_000)
@@ -65,5 +64,4 @@ it.each([10, 11])('a machine that was replaced before a rotation at level %i lac
     await cluster.time.sleep(10_000)
     const { secretId, formerHolders } = await cluster.admin('GET /secret', undefined, { machine })
     expect([secretId, formerHolders]).toEqual([idOf(secrets[0]), undefined])
-  }),
-)
+  }))

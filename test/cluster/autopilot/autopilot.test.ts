@@ -1,10 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { deadLearnerMs } from '../../../src/cluster/autopilot/limits.ts'
 import { played, textOf } from './lab.ts'
 
 type Row = readonly [sentence: string, phases: readonly string[], does: string]
 
-const dayLong = deadLearnerMs / 1000
+const dayLong = 24 * 3600
 
 const rules: Readonly<Record<string, readonly Row[]>> = {
   'autopilot promotes': [
@@ -133,14 +132,6 @@ const rules: Readonly<Record<string, readonly Row[]>> = {
     ['keeps its vote if two voters would be left', ['9 s: 1 2 3:novote'], 'vote-needed 3'],
     ['keeps its vote if no other node may have it', ['9 s: 1:novote 2:novote'], 'vote-needed 1, vote-needed 2'],
     ['keeps its vote while another voter is down', ['9 s: 1 2 3 4:dead 5:novote'], 'not-long-dead 4, vote-needed 5'],
-  ],
-
-  'below feature level 10, autopilot': [
-    ['removes a dead voter', ['60 s: 1 2 3 4:dead; level 9'], 'remove 4'],
-    ['keeps a dead learner for a day', [`${dayLong - 1} s: 1 2 3 | 4:dead; level 9`], 'enough-voters'],
-    ['then removes it', [`${dayLong} s: 1 2 3 | 4:dead; level 9`], 'remove 4'],
-    ['promotes without trying links', ['2 s: 1 | 2:untried 3:untried; level 9'], 'promote 2'],
-    ['demotes nobody', ['9 s: 1 2 3 4:novote; level 9'], 'vote-needed 4'],
   ],
 }
 

@@ -44,7 +44,6 @@ export type Cluster = {
   readonly isUnsettled?: boolean
   readonly term?: number
   /** The cluster is below feature level 10. */
-  readonly isOld?: boolean
   /** Since when the log says that each member is down. */
   readonly downSinceMs?: ReadonlyMap<string, number>
 }
@@ -104,10 +103,10 @@ export function observationOf(cluster: Cluster, nowMs: number): Observation {
     brokenLinks: new Map(laptops.map((node) => [node, laptops.length - 1])),
   }
   const nonVoters = new Set(having('novote'))
-  return { nowMs, raft, gossip, draining: new Map(draining), nonVoters, reports: cluster.isOld ? undefined : reports }
+  return { nowMs, raft, gossip, draining: new Map(draining), nonVoters, reports }
 }
 
-/** Parses `1 2 3:dead | 4 5:suspect`: voters, then learners, optionally followed by `changing`, `level 9` or `term N`. */
+/** Parses `1 2 3:dead | 4 5:suspect`: voters, then learners, optionally followed by `changing` or `term N`. */
 export function clusterOf(text: string): Cluster {
   const [members = '', ...more] = text.split(';').map((part) => part.trim())
   const [voters = [], learners = []] = members.split('|').map((part) => part.split(' ').filter((word) => word !== ''))
@@ -122,7 +121,6 @@ export function clusterOf(text: string): Cluster {
   return {
     ...cluster,
     isUnsettled: more.includes('changing'),
-    isOld: more.includes('level 9'),
     ...(term === undefined ? {} : { term: Number(term.slice(5)) }),
   }
 }

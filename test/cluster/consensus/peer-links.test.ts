@@ -50,11 +50,11 @@ describe('messages of one tick', () => {
     content: { kind: 'change', change: { kind: 'remove', node: peer.node } },
   }
 
-  function deliver(messages: Message[], level = 4): { frames: number; received: Message[] } {
+  function deliver(messages: Message[]): { frames: number; received: Message[] } {
     const received: Message[] = []
     const counters = newCounters()
     const receiver = openLinks({ self: peer.node, message: (message) => void received.push(message) })
-    const sender = openLinks({ counters, featureLevel: () => level }, (_, lane, type, payload) => {
+    const sender = openLinks({ counters }, (_, lane, type, payload) => {
       receiver.frame(envelope.from, lane, type, payload)
       return true
     })
@@ -73,11 +73,6 @@ describe('messages of one tick', () => {
     ['an acknowledgement is not replaced by one of another term', [accepted(5), accepted(7, 3)], 2],
   ])('%s', (_, messages, frames) => {
     expect(deliver(messages)).toEqual({ frames, received: messages })
-  })
-
-  it('commands share no frame before feature level 4', () => {
-    const messages = [propose(1), propose(2)]
-    expect(deliver(messages, 3)).toEqual({ frames: 2, received: messages })
   })
 
   it('only the highest acknowledgement is sent', () => {
@@ -147,7 +142,6 @@ function openLinks(options: Partial<PeerLinksOptions> = {}, send?: Transport['se
     denied: nothing,
     fatal: nothing,
     watermarks: nothing,
-    featureLevel: () => 4,
     heartbeatMs: 100,
     ...options,
   })

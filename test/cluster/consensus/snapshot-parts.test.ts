@@ -18,7 +18,7 @@ const electionTicks = 10
 type Of<Kind extends SnapshotMessage['kind']> = SnapshotMessage & { kind: Kind }
 
 /** A sender with a snapshot of the given size. The test plays its peers. */
-async function sender(bytes: number, { queuesChunks = false } = {}) {
+async function sender(bytes: number) {
   const clock = new ManualClock()
   const store = new MemorySnapshotStore()
   const snapshot = snapshotOf(10, 2)
@@ -33,7 +33,6 @@ async function sender(bytes: number, { queuesChunks = false } = {}) {
     clock,
     electionTicks,
     send: (to, message) => void sent.push({ to, message }),
-    queuesChunks: () => queuesChunks,
     progressOf: (node) => ({ node, match: 0, state, isActive: true, isRecovering: false, isDiskFull: false }),
     failed: (peer) => void failed.push(peer),
     counters,
@@ -93,15 +92,12 @@ describe('an outgoing snapshot', () => {
     expect(sentTo(n3, 'snapshot-offer')).toEqual([])
   })
 
-  it.each([
-    ['a window of chunks to a peer that keeps them', true, [1, 2, 4, 8]],
-    ['one chunk at a time to an older peer', false, [1, 1, 1, 1]],
-  ])('is sent as %s', async (_, queuesChunks, expected) => {
-    const { sending, snapshot, offer, resume, sentTo, clock } = await sender(20 * snapshotChunkBytes, { queuesChunks })
+  it('is sent as a growing window of chunks', async () => {
+    const { sending, snapshot, offer, resume, sentTo, clock } = await sender(20 * snapshotChunkBytes)
     sending.send(n2, 5, snapshot)
     const { transfer } = await offer(n2)
     let offsets = [0]
-    for (const count of expected) {
+    for (const count of [1, 2, 4, 8]) {
       const before = sentTo(n2, 'snapshot-chunk').length
       for (const offset of offsets) resume(n2, transfer, offset)
       for (let ms = 0; ms < 400; ms += 1) await new Promise((resolve) => setImmediate(resolve, clock.advance(1)))

@@ -39,14 +39,6 @@ export const distanceMutants: readonly Mutant[] = [
     within: leaseTest,
   },
   {
-    name: 'snapshot-window-for-every-peer',
-    what: 'an older node gets chunks that it has not requested, and drops them',
-    file: 'src/cluster/consensus/snapshot-sender.ts',
-    search: '(queuesChunks(peer) && window.isOpen)',
-    replace: 'window.isOpen',
-    within: 'test/cluster/consensus/snapshot-parts.test.ts',
-  },
-  {
     name: 'snapshot-chunk-is-queued-twice',
     what: 'a repeated chunk is written after the first copy',
     file: 'src/cluster/consensus/snapshot-receiver.ts',

@@ -107,7 +107,6 @@ export async function startNode(
     limits,
     ...callsLaneDefaults,
     linkWaitMs: () => 1000,
-    sendsParts: () => true,
     transit: new Transit({ clock: realClock }),
     traffic: { begin: () => undefined, end: () => undefined },
     ...options.limits,

@@ -99,13 +99,6 @@ it("holds back some of a link's calls from the caller that has the most", async 
   await waitFor('the modest call', () => b.serving.length === 19)
 })
 
-it('sends a large result as text until every member understands parts', async () => {
-  const { b, forwarded } = await started({ sendsParts: () => false }, [makeCall()])
-  b.serving[0].end(large(text(MiB)))
-  const outcome = await forwarded[0].promise
-  expect([outcome.large, outcome.result === `{"data":${text(MiB)}}`]).toEqual([undefined, true])
-})
-
 it('blames no server for a result that a node of release 0.4.0 could not forward', () => {
   const message =
     'tools/call on files completed, but its response has 20000000 bytes and the frame limit between nodes is 16777204'

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
 import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { Call, CallEvent, Caller, Outcome } from '../../../src/mcp/calls/call.ts'
@@ -8,6 +8,7 @@ import { OperatingError } from '../../../src/model/operating-error.ts'
 import { encodeCallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { pack } from '../../../src/net/wire/pack.ts'
+import { CallSender } from '../../../src/mcp/forwarding/call-sender.ts'
 import { waitFor } from '../../wait.ts'
 import { forward, linked, makeCall, pair, progress, result, startNode, stopNodes } from './lane-rig.ts'
 import { verdictOf } from '../../../src/mcp/calls/verdict.ts'
@@ -266,26 +267,23 @@ describe('limits', () => {
     for (const { promise } of again) expect(await promise).toEqual(result('3'))
   })
 
-  /** Until every member understands parts. */
-  const small = {
-    sendsParts: () => false,
-    limits: { frameBytesMax: 4096, sendBufferBytesMax: 1024 },
-    outboxBytesMax: 8192,
+  /** The real limit is 1 GiB. */
+  function pairWithSmallLimit(serve?) {
+    const limit = vi.spyOn(CallSender.prototype, 'frameBytesMax', 'get').mockReturnValue(4084)
+    onTestFinished(() => limit.mockRestore())
+    return pair({}, serve)
   }
 
-  it('a call larger than a frame is not sent, and the error names the limit', async () => {
-    const [a, b] = await pair(small)
+  it('a call that is too large even for parts is not sent, and the error names the limit', async () => {
+    const [a, b] = await pairWithSmallLimit()
     const outcome = await forward(a, b, makeCall({ text: 'x'.repeat(5000) })).promise
     expect(outcome).toMatchObject({ kind: 'not-sent', error: { code: 'too-large' } })
     expect(outcome.kind === 'not-sent' && outcome.error.message).toContain('4084')
     expect(b.serving).toEqual([])
   })
 
-  it('a result larger than a frame becomes unknown, and the error names the limit', async () => {
-    const [a, b] = await pair(
-      small,
-      serving(() => Promise.resolve(result(`"${'x'.repeat(5000)}"`))),
-    )
+  it('a result that is too large even for parts becomes unknown, and the error names the limit', async () => {
+    const [a, b] = await pairWithSmallLimit(serving(() => Promise.resolve(result(`"${'x'.repeat(5000)}"`))))
     const outcome = await forward(a, b).promise
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
     expect(outcome.kind === 'unknown' && outcome.error.message).toContain('4084')
@@ -293,8 +291,8 @@ describe('limits', () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it('an event larger than a frame is counted and replaced with a notification of the loss', async () => {
-    const [a, b] = await pair(small)
+  it('an event that is too large even for parts is counted and replaced with a notification of the loss', async () => {
+    const [a, b] = await pairWithSmallLimit()
     const forwarded = forward(a, b)
     const served = await waitFor('the call', () => b.serving[0])
     served.onEvent({ seq: 1, message: asJsonText(`"${'x'.repeat(5000)}"`) })

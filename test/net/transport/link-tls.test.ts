@@ -1,3 +1,4 @@
+import { lowestFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { connect, createServer } from 'node:tls'
@@ -80,7 +81,9 @@ it('opens no lane for a join token', async () => {
 
 it('refuses plaintext from a node that supports TLS', async () => {
   const { address } = await station('a')
-  expect(await new RawPeer(address, helloOf('new', { featureLevel: 2 })).shakeHands()).toBe('bad-request')
+  expect(await new RawPeer(address, helloOf('new', { featureLevel: lowestFeatureLevel })).shakeHands()).toBe(
+    'bad-request',
+  )
   expect(await new RawPeer(address, helloOf('old')).shakeHands()).toBe('open')
 })
 

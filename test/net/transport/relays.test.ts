@@ -3,7 +3,6 @@ import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { parseAddress } from '../../../src/model/addresses.ts'
-import { levelOf, supportedFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { joinKeyOf } from '../../../src/net/identity/join-token.ts'
 import { joinerKey, memberKey } from '../../../src/net/identity/link-keys.ts'
 import { ClusterSecret } from '../../../src/net/identity/secret.ts'
@@ -34,13 +33,7 @@ async function frontOf(address: string, rule): Promise<string> {
   return `127.0.0.1:${server.address().port}`
 }
 
-async function relayedPair({
-  action = 'reject',
-  dialers = ['a', 'b'],
-  level = supportedFeatureLevel,
-  hasNat = false,
-  sharesAddress = false,
-} = {}) {
+async function relayedPair({ action = 'reject', dialers = ['a', 'b'], hasNat = false, sharesAddress = false } = {}) {
   const firewall = { action, openTo: null }
   // Slower than the direct path, so that frames on a new connection overtake those on the old one.
   const tunnels = { delayMs: 30, isLosing: false }
@@ -53,7 +46,6 @@ async function relayedPair({
     const addresses = { http: '', peer: '', raft: '' }
     const relayPolicy = {
       isEnabled: true,
-      featureLevel: () => level,
       members: () => members[node],
       addressOf: (other) => (dialers.includes(node) ? addressOf(node, other) : undefined),
     }
@@ -100,7 +92,6 @@ describe('a relayed link', () => {
   it.each([
     ['two nodes that nobody can dial', { hasNat: true, action: 'drop' }],
     ['two nodes that have the same private address', { sharesAddress: true }],
-    ['nodes whose feature level has no callbacks', { level: levelOf.relayCallbacks - 1 }],
   ])('joins %s', async (_, options) => {
     const { a, b, r } = await relayedPair(options)
     const large = 'x'.repeat(500_000)

@@ -8,15 +8,13 @@ import type { NodeId } from '../../../model/ids.ts'
  */
 export class DrainingMembers {
   readonly #requested: () => ReadonlyMap<NodeId, Drain>
-  readonly #areStopsAnnounced: () => boolean
   readonly #statuses = new Map<NodeId, DrainStatus>()
   readonly #closing = new Set<NodeId>()
   readonly #stopping = new Set<NodeId>()
   readonly #keepingUsers = new Set<NodeId>()
 
-  constructor(wanted: () => ReadonlyMap<NodeId, Drain>, areStopsAnnounced: () => boolean = () => false) {
+  constructor(wanted: () => ReadonlyMap<NodeId, Drain>) {
     this.#requested = wanted
-    this.#areStopsAnnounced = areStopsAnnounced
   }
 
   /**
@@ -25,7 +23,7 @@ export class DrainingMembers {
    */
   servesSessions(node: NodeId): boolean {
     if (this.#statuses.get(node) === 'drained') return false
-    return this.#requested().has(node) || (this.#areStopsAnnounced() && !this.#stopping.has(node))
+    return this.#requested().has(node) || !this.#stopping.has(node)
   }
 
   /** Whether the node is stopping, and has asked to keep its users' calls until it has handed them over. */
@@ -81,14 +79,14 @@ export type DrainStatus = 'serving' | 'draining' | 'drained'
 /** The gossip state key. Its value is `false`, `draining` or `drained`. */
 export const drainingKey = 'draining'
 
-/** A log index at which the node was still `drained`. Published from feature level 6. */
+/** A log index at which the node was still `drained`. */
 export const drainedAtKey = 'drainedAt'
 
-/** `true` while a node that is still `draining` accepts no calls. Published from feature level 4. */
+/** `true` while a node that is still `draining` accepts no calls. */
 export const closingKey = 'draining.closing'
 
-/** `true` once the process has been told to exit. Published from feature level 6. */
+/** `true` once the process has been told to exit. */
 export const stoppingKey = 'draining.stopping'
 
-/** `true` while a stopping node hands its users over. Published from feature level 6. */
+/** `true` while a stopping node hands its users over. */
 export const keepsUsersKey = 'draining.users'

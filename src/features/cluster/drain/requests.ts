@@ -2,7 +2,6 @@
  * Handles an operator's request to drain a node, or to make it leave the cluster. Any node accepts such a request. It
  * only records the wish in the replicated state, and the node that is named then acts on it.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Drain } from '../../../model/cluster/member.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -25,18 +24,12 @@ export class DrainRequests {
     { id, dryRun = false, force = false }: { id: string; dryRun?: boolean | undefined; force?: boolean | undefined },
     limits: { readonly timeoutMs: number },
   ): Promise<DrainPlan & { id: string; wanted: Drain | null }> {
-    const { nodeCommands, servers, requested, forced } = this.#options
+    const { nodeCommands, servers, requested } = this.#options
     const node = what === 'drain' ? nodeCommands.checkDrain(id) : nodeCommands.checkLeave(id)
     const plan = await servers.plan(node)
     if (dryRun) return { id, wanted: requested().get(node) ?? null, ...plan }
     // `force` is stored for the node, and every request sets or clears it. Otherwise a forced drain would also force a
     // later leave.
-    if (force)
-      await forced.requireLevel(
-        levelOf.forcedDrain,
-        'forcing a drain (SIGTERM also drains a node within its timeout)',
-        limits.timeoutMs,
-      )
     // A first request stores `force` before the drain begins, because a leader that starts to drain refuses proposals
     // while it transfers leadership.
     if (!force || !requested().has(node)) await this.#setForced(node, force, limits)

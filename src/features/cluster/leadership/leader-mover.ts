@@ -53,7 +53,7 @@ export class LeaderMover {
     const { leadership, state, raft, log } = this.#options
     const leader = await leadership.transfer(to, timeoutMs)
     const status = raft()
-    if (!state.isEnabled || status?.leader !== leader) return leader
+    if (status?.leader !== leader) return leader
     // The transfer has happened, so it must not be reported as failed.
     await state
       .propose('chosen', status.term)
@@ -92,11 +92,11 @@ export class LeaderMover {
   }
 
   #betterLeader(): BetterLeader | null {
-    const { state, leadership, distances, unfit, clock } = this.#options
+    const { leadership, distances, unfit, clock } = this.#options
     const raft = this.#options.raft()
     const isSettled = raft?.role === 'leader' && raft.isConfigurationCommitted && !isJoint(raft.configuration)
     if (!isSettled || raft.term !== this.#term) this.#place.reset()
-    if (!isSettled || !state.isEnabled) return null
+    if (!isSettled) return null
     this.#term = raft.term
     const { voters } = raft.configuration
     const active = [raft.id, ...leadership.successors(() => false)]

@@ -1,7 +1,6 @@
 /** Which members lack blobs. Each node counts what it lacks, and publishes that through gossip. */
 import type { Members } from '../../../blobs/quorums.ts'
 import type { MissingBlobs } from '../../../blobs/upkeep.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { PeerHello } from '../../../model/cluster/handshake.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { counted } from '../../../std/text/plural.ts'
@@ -22,7 +21,7 @@ export type MissingCopiesOptions = {
   readonly published: (node: NodeId) => ReadonlyMap<string, string>
   readonly isReachable: (node: NodeId) => boolean
   /** The process of this node, or of a linked one. */
-  readonly processOf: (node: NodeId) => Pick<PeerHello, 'boot' | 'featureLevel'> | undefined
+  readonly processOf: (node: NodeId) => Pick<PeerHello, 'boot'> | undefined
 }
 
 export type Shortfall = {
@@ -62,14 +61,14 @@ export class MissingCopies {
 
   /**
    * The running voters that have not had all blobs since their start. Each blob was written to a majority, but such a voter
-   * may have gone back to an image since, and nobody can tell. Older releases do not report this, and are trusted.
+   * may have gone back to an image since, and nobody can tell.
    */
   unconfirmedVoters(): NodeId[] {
     const { members, referencedCount, processOf, published } = this.#options
     const { voters, votersOutgoing } = members()
     const unconfirmed = [...new Set([...voters, ...votersOutgoing])].filter((node) => {
-      const { boot, featureLevel = 1 } = processOf(node) ?? {}
-      return featureLevel >= levelOf.confirmedBlobs && published(node).get(caughtUpKey) !== boot
+      const boot = processOf(node)?.boot
+      return boot !== undefined && published(node).get(caughtUpKey) !== boot
     })
     return unconfirmed.length > 0 && referencedCount() > 0 ? unconfirmed : []
   }

@@ -4,7 +4,7 @@ import { compareIds, type NodeId } from '../../../model/ids.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { NamingDifferencesOptions } from './naming-differences.ts'
 
-/** Gossips the settings that should be equal on all nodes, and warns while they differ. Older releases gossip none. */
+/** Gossips the settings that should be equal on all nodes, and warns while they differ. */
 export class SettingDifferences {
   readonly #self: NodeId
   readonly #gossip: Gossip

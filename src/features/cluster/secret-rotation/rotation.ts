@@ -12,7 +12,7 @@ import type { Removal } from '../membership/state/outages.ts'
 import { canRetire, memberIds, type Members } from './core/completion.ts'
 import { idOf, type HeldSecrets } from './held-secrets.ts'
 import type { secretView } from './operations.ts'
-import type { RotationStart, usedSecretsState } from './state.ts'
+import type { usedSecretsState } from './state.ts'
 
 /**
  * Rotates the cluster secret in two phases. Every node stores the new secret and acknowledges it; then the leader
@@ -26,8 +26,6 @@ export class SecretRotation {
   readonly #loop: ReconcileLoop
   /** Secrets that were submitted to this node and may not be stored yet. */
   #submitted: readonly string[] = []
-  /** Stands in for the cluster's record, which needs a higher feature level. */
-  #begunHere: RotationStart | undefined
 
   constructor(options: SecretRotationOptions) {
     this.#options = options
@@ -51,10 +49,7 @@ export class SecretRotation {
     }
     const key = await sealer.wrapFor(ClusterSecret.from(secret))
     await revokeTokens(timeoutMs)
-    if (this.#rotation?.to !== key.secretId) {
-      this.#begunHere = { to: key.secretId, at: keyring.logTime }
-      if (used.isEnabled) await used.propose('begin', key.secretId, { timeoutMs })
-    }
+    if (this.#rotation?.to !== key.secretId) await used.propose('begin', key.secretId, { timeoutMs })
     this.#submitted = [secret, ...this.#submitted].slice(0, submittedMax)
     if (await keyring.propose('beginRotation', { from, key, force }, { timeoutMs })) return this.trigger()
     throw new OperatingError('conflict', `another rotation has just replaced secret ${from}; try again`)
@@ -104,9 +99,9 @@ export class SecretRotation {
     const { progress } = keyring.tables
     const ids: readonly string[] = memberIds(members())
     const completedAt = this.#rotation?.completedAt ?? Infinity
-    const starts = [used.tables.starts.get('latest'), this.#begunHere]
+    const start = used.tables.starts.get('latest')
     // If the start is unknown, any replacement may have come after it.
-    const begunAt = starts.find((each) => each?.to === this.#rotation?.to)?.at ?? -Infinity
+    const begunAt = start !== undefined && start.to === this.#rotation?.to ? start.at : -Infinity
     // A replaced node keeps its id, and one that has joined but never started has acknowledged nothing.
     const removedSince = removals.entries().flatMap(([node, { at, downSince }]) => {
       const mayHaveIt = progress.has(node) ? at > begunAt : Math.min(at, downSince ?? Infinity) > completedAt
@@ -123,7 +118,7 @@ export class SecretRotation {
 
   get #unrecordedIds(): string[] {
     const { used } = this.#options
-    return used.isEnabled ? this.#knownIds.filter((id) => !used.tables.ids.has(id)) : []
+    return this.#knownIds.filter((id) => !used.tables.ids.has(id))
   }
 
   #isBehind({ to, completedAt }: Rotation): boolean {

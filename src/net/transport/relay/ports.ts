@@ -6,8 +6,6 @@ import type { RelayMessage } from '../../wire/relay-codec.ts'
 export type RelayPolicy = {
   /** `cluster.relay`. */
   readonly isEnabled: boolean
-  /** The cluster's feature level. */
-  featureLevel(): number
   /** The members of the last committed configuration, voters first. */
   members(): readonly NodeId[]
   /** Where this node dials the member. Undefined if it does not know, or needs no link to it. */

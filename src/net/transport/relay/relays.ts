@@ -13,7 +13,6 @@
  * `Detours` is the side of the two ends, and `RelayGrants` that of the relay. Neither touches a socket. The ordinary
  * dialers go on meanwhile and learn nothing from a relay, so its failure says nothing about the target.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { BrokenLink } from '../../../model/cluster/links.ts'
 import { unreachable } from '../../../std/assert.ts'
@@ -32,11 +31,7 @@ export class Relays {
     const [lane = ''] = ports.lanes
     this.#context = {
       ...ports,
-      isNeighbour: (peer) =>
-        policy.isEnabled &&
-        policy.featureLevel() >= levelOf.linkRelays &&
-        ports.relayOf(peer, lane) === null &&
-        policy.members().includes(peer),
+      isNeighbour: (peer) => policy.isEnabled && ports.relayOf(peer, lane) === null && policy.members().includes(peer),
       tell(peer, message) {
         const { type, payload } = encodeRelayMessage(message)
         ports.send(peer, lane, type, payload)
@@ -60,7 +55,6 @@ export class Relays {
   /** Returns false if this node has to dial the target instead. */
   requestCallback(target: NodeId, ticket: string): boolean {
     const context = this.#context
-    if (context.policy.featureLevel() < levelOf.relayCallbacks) return false
     if (!context.isAccepted(target, context.lanes[0] ?? '')) return false
     context.tell(target, { kind: 'relay-callback', node: context.self, ticket })
     return true

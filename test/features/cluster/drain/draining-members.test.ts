@@ -50,15 +50,9 @@ describe('draining members', () => {
     expect(changes).toEqual(['n2 drained'])
   })
 
-  it('serve their sessions without a request, unless they stop or are too old to say so', () => {
-    let areStopsAnnounced = false
-    const members = new DrainingMembers(
-      () => new Map(),
-      () => areStopsAnnounced,
-    )
+  it('serve their sessions without a request, unless they stop', () => {
+    const members = new DrainingMembers(() => new Map())
     members.record(keyChange('draining'))
-    expect(members.servesSessions(n2)).toBe(false)
-    areStopsAnnounced = true
     expect(members.servesSessions(n2)).toBe(true)
     members.record(keyChange('true', { key: 'draining.stopping' }))
     expect(members.servesSessions(n2)).toBe(false)

@@ -19,7 +19,7 @@ export function encodeVerdict(verdict: Verdict | null): string {
   return JSON.stringify(view && { ...view, holds: view.holds.slice(0, gossipedHoldsMax) })
 }
 
-/** Null if the leader runs an older release, or its view has not arrived yet. */
+/** Null if the leader's view has not arrived yet. */
 export function gossipedVerdict(leaderState: ReadonlyMap<string, string>): AutopilotView | null {
   return JSON.parse(leaderState.get(autopilotKey) ?? 'null') as AutopilotView | null
 }

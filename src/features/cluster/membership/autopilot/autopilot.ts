@@ -126,7 +126,7 @@ export class AutopilotDriver {
       nonVoters,
       diverged,
       links: links?.(),
-      reports: reports?.(raft),
+      reports: reports(raft),
     }
   }
 
@@ -200,7 +200,7 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly leaderHolds?: () => Verdict['holds']
   readonly links?: () => Observation['links']
   readonly mayVote?: (node: NodeId) => boolean
-  readonly reports?: (raft: RaftStatus) => Observation['reports']
+  readonly reports: (raft: RaftStatus) => Observation['reports']
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

@@ -5,7 +5,6 @@
 import type { BlobCopies } from '../../../../blobs/copies.ts'
 import type { ConfigurationChange } from '../../../../cluster/raft/configuration.ts'
 import { isMember } from '../../../../cluster/raft/quorum.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { NodeId } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Clock } from '../../../../std/clock.ts'
@@ -47,15 +46,12 @@ export class MemberChanges {
   }
 
   readonly change: ChangeMembers = async (change, timeoutMs, force = false) => {
-    const { cluster, copies } = this.#options
+    const { copies } = this.#options
     if (change.kind === 'add-learner') {
       if (change.promote) this.#refuseNonVoter(change.node)
       const { isVacant, ...byName } = change
       const waitedMs = await this.#awaitDeletion(change.node, timeoutMs / 2)
-      return this.#propose(
-        isVacant === true && cluster.state.featureLevel >= levelOf.directoryIds ? change : byName,
-        Math.ceil(timeoutMs - waitedMs),
-      )
+      return this.#propose(isVacant === true ? change : byName, Math.ceil(timeoutMs - waitedMs))
     }
     const { kind, node } = change
     if (kind === 'promote') await this.#awaitGossip(node, Math.min(gossipWaitMs, timeoutMs / 2))
@@ -158,7 +154,7 @@ export class MemberChanges {
       (cause === 'requested' || cause === 'replaced') &&
         this.#options.revokeMachineKey(node, timeoutMs).catch(unlessDiskFull),
       ...revoked.map(({ id }) => cluster.propose({ kind: 'token-revoke', id }, timeoutMs)),
-      outages.isEnabled && outages.propose('removing', { node, cause }, { timeoutMs }).catch(unlessDiskFull),
+      outages.propose('removing', { node, cause }, { timeoutMs }).catch(unlessDiskFull),
     ])
     return [
       ...(revoked.length > 0 ? ['the join tokens that it has used'] : []),

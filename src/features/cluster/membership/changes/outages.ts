@@ -32,7 +32,7 @@ export class OutageRecorder {
 
   /** Call with each of autopilot's verdicts, and with null when this node stops leading. */
   observe(verdict: Verdict | null): void {
-    this.#deadMs = this.#options.state.isEnabled ? (verdict?.deadMs ?? null) : null
+    this.#deadMs = verdict?.deadMs ?? null
     if (this.#begun().length > 0 || this.#ended().length > 0) this.#loop.trigger()
   }
 

@@ -1,6 +1,5 @@
 import { directoryOf, isVacant } from '../../../../cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../../cluster/raft/effects.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { PeerHello } from '../../../../model/cluster/handshake.ts'
 import type { DirectoryId, NodeId } from '../../../../model/ids.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../../state/reconcile-loop.ts'
@@ -44,7 +43,7 @@ export class DirectoryRecords {
   #missing(): Process[] {
     const { self, state, linked } = this.#options
     const raft = this.#options.raft()
-    if (raft?.role !== 'leader' || state.featureLevel < levelOf.directoryIds) return []
+    if (raft?.role !== 'leader') return []
     const { configuration, progress } = raft
     const unrecorded = (node: NodeId): boolean =>
       directoryOf(configuration, node) === undefined && !isVacant(configuration, node)
@@ -64,7 +63,7 @@ type Process = Pick<PeerHello, 'node' | 'generation' | 'directory'>
 export type DirectoryRecordsOptions = LoopPorts & {
   readonly self: Process
   readonly raft: () => RaftStatus | null
-  readonly state: Pick<StateReader, 'featureLevel' | 'members'>
+  readonly state: Pick<StateReader, 'members'>
   /** The handshakes of the currently linked nodes. */
   readonly linked: () => readonly Process[]
   readonly record: (node: NodeId, directory: DirectoryId) => Promise<void>

@@ -7,7 +7,7 @@ export type DownSinceSources = {
   readonly gossip: Pick<GossipDriver, 'members' | 'statusAgeMs'>
   /** True for this node too. */
   readonly reachable: (node: NodeId) => boolean
-  /** The replicated record. The leader writes it a little after the node went down, and only since feature level 10. */
+  /** The replicated record. The leader writes it a little after the node went down. */
   readonly recorded: (node: NodeId) => number | undefined
   readonly now: number
 }

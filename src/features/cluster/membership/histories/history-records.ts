@@ -36,10 +36,10 @@ export class HistoryRecords {
   }
 
   #due(): Proposal[] {
-    const { self, state, consensus, isCaughtUp } = this.#options
+    const { self, consensus, isCaughtUp } = this.#options
     const { raft, otherHistories } = consensus()
     // Until it has caught up, this node may not have seen the start that its own would replace.
-    if (raft === null || raft.leader === null || !state.isEnabled || !isCaughtUp()) return []
+    if (raft === null || raft.leader === null || !isCaughtUp()) return []
     const isStartDue = !this.#hasRecordedStart && isMemberDirectory(raft.configuration, self.node, self.directory)
     return [
       ...(isStartDue ? [() => this.#recordStart()] : []),

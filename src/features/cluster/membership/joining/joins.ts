@@ -22,7 +22,7 @@ import { wireVersions } from '../../../../net/wire/handshake-codec.ts'
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../../net/wire/join-codec.ts'
 import type { Cluster } from '../../../cluster-state/cluster.ts'
 import { ordinalOf } from '../../../../model/cluster/pod-names.ts'
-import { levelOf, refuseOutdated } from '../../../../model/cluster/feature-level.ts'
+import { refuseOutdated } from '../../../../model/cluster/feature-level.ts'
 import { refusePlaintext } from '../../../../net/identity/handshake.ts'
 
 /**
@@ -142,8 +142,7 @@ export class Joins {
     if (used.kind === 'refused') throw tokenRefused(tokenId, used.reason)
     if (isAwaited) return
     // A node joins with a token only while its directory is empty.
-    const place = cluster.state.featureLevel >= levelOf.directoryIds && { isVacant: true }
-    await cluster.change({ kind: 'add-learner', node, promote: false, ...place }, stepMs)
+    await cluster.change({ kind: 'add-learner', node, promote: false, isVacant: true }, stepMs)
   }
 
   /**
@@ -153,11 +152,11 @@ export class Joins {
   async #mayUse({ tokenId, node, machine = '' }: JoinRequest, timeoutMs: number): Promise<boolean> {
     const { cluster, statefulSet } = this.#options
     const token = cluster.state.token(tokenId)
-    if (cluster.state.featureLevel < levelOf.directoryIds || token?.usesMax !== 1) return true
+    if (token?.usesMax !== 1) return true
     const isPod = statefulSet !== null && ordinalOf(statefulSet, node) !== null
     if (isPod || token.isRevoked || token.expiresAt <= cluster.state.logTime) return true
     const uses = cluster.module(tokenUsesState)
-    // A use from before that level names no machine. It can be repeated only while its join is unfinished.
+    // A use that a release before 0.11.0 has recorded names no machine. It can be repeated only while its join is unfinished.
     const isFromBefore = token.usedBy.length > 0 && !uses.tables.machines.has(tokenId)
     if (isFromBefore) return this.#configuration().learners.includes(node)
     return uses.propose('claim', { token: tokenId, machine, expiresAt: token.expiresAt }, { timeoutMs })

@@ -1,3 +1,4 @@
+import { watchedShare } from '../../../../../src/cluster/autopilot/limits.ts'
 import { describe, expect, it } from 'vitest'
 import type { MemberView } from '../../../../../src/cluster/gossip/effects.ts'
 import { AutopilotDriver } from '../../../../../src/features/cluster/membership/autopilot/autopilot.ts'
@@ -162,8 +163,9 @@ describe("autopilot's driver", () => {
   })
 
   it('tells gossip of a member that it has removed', async () => {
-    const leader = new Leader('1 2 3 4:dead; level 9')
-    await leader.clock.pass(60_000)
+    const leader = new Leader('1 2 3 | 4:dead')
+    leader.cluster = { ...leader.cluster, downSinceMs: new Map([['4', -options.removeAfterMs]]) }
+    await leader.clock.pass(options.removeAfterMs * watchedShare + 1000)
     await leader.done('remove', '4')
     expect([leader.proposed, leader.buried]).toEqual([['remove 4'], ['4']])
   })

@@ -1,13 +1,12 @@
 import { expect, it } from 'vitest'
 import { makeConfiguration } from '../../../../../src/cluster/raft/configuration.ts'
 import { DirectoryRecords } from '../../../../../src/features/cluster/membership/directory/directory-records.ts'
-import { levelOf } from '../../../../../src/model/cluster/feature-level.ts'
 import { silentLog } from '../../../../../src/std/log/log.ts'
 import { Random } from '../../../../../src/std/random.ts'
 import { ManualClock } from '../../../../cluster/consensus/manual-clock.ts'
 
 /** The nodes that the leader n1 records, if n2 answers with this generation and the members' directory lists 5. */
-async function recorded({ generation = 5, featureLevel = levelOf.directoryIds as number, role = 'leader' }) {
+async function recorded({ generation = 5, role = 'leader' }) {
   const nodes: string[] = []
   const clock = new ManualClock()
   const configuration = makeConfiguration('c' as never, ['n1', 'n2', 'n3'] as never)
@@ -18,7 +17,7 @@ async function recorded({ generation = 5, featureLevel = levelOf.directoryIds as
   const records = new DirectoryRecords({
     self: { node: 'n1', generation: 5, directory: 'a' },
     raft: () => ({ role, configuration, progress }),
-    state: { featureLevel, members: () => configuration.voters.map((node) => ({ node, generation: 5 })) },
+    state: { members: () => configuration.voters.map((node) => ({ node, generation: 5 })) },
     linked: () => ['n2', 'n3'].map((node) => ({ node, generation, directory: 'b' })),
     record: async (node) => void nodes.push(node),
     clock,
@@ -40,7 +39,6 @@ it('a machine that was replaced before the upgrade is not recorded', async () =>
   expect(await recorded({ generation: 4 })).toEqual(['n1'])
 })
 
-it('nothing is recorded below the feature level, or by a follower', async () => {
-  expect(await recorded({ featureLevel: levelOf.directoryIds - 1 })).toEqual([])
+it('nothing is recorded by a follower', async () => {
   expect(await recorded({ role: 'follower' })).toEqual([])
 })

@@ -24,6 +24,8 @@ import {
   encodeJoinBody,
   encodeJoinRequest,
 } from '../../../../../src/net/wire/join-codec.ts'
+import { tokenUsesState } from '../../../../../src/features/cluster/membership/state/token-uses.ts'
+import { memoryState } from '../../../../doubles/memory-state.ts'
 
 const secretText = 'the secret of one cluster, and long enough'
 const secret = ClusterSecret.from(secretText)
@@ -46,6 +48,7 @@ class Asked {
   gone = new Map<NodeId, number>()
   isFormed = true
   logTime = now
+  readonly #uses = memoryState(tokenUsesState)
   #elapsedMs = 0
   readonly joins: Joins
 
@@ -75,6 +78,7 @@ class Asked {
           return position()
         },
         patienceMs: (leastMs) => leastMs,
+        module: () => this.#uses.handle,
         barrier: () => this.#step('barrier', () => undefined),
         propose: (command) => this.#step('propose', () => this.apply(command)),
         change: (change) => this.#step('change', () => this.#change(change)),
@@ -164,7 +168,7 @@ const welcome = {
   kind: 'welcome',
   grant: { clusterId, clusterName: 'prod', secret: secretText, peers: ['n1:2', 'n2:2'] },
 }
-const learner = { kind: 'add-learner', node: n4, promote: false }
+const learner = { kind: 'add-learner', node: n4, promote: false, isVacant: true }
 const steps = (asked: Asked): unknown[] => asked.done.map((step) => (step as { kind: string }).kind)
 
 describe('a member that receives a join request', () => {
