@@ -8,9 +8,10 @@ import path from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { saveDisks } from '../test/cluster-simulation/world/stored-disks.ts'
 import { effects, olderLevels, olderLevelsFile, optionsOf } from '../test/fixtures/releases/older-levels.ts'
-import { releasedBuild } from './lib/released-build.ts'
+import { keepBuildsOutsideModules, releasedBuild } from './lib/released-build.ts'
 import { Checkout } from './lib/released/checkout.ts'
 
+keepBuildsOutsideModules()
 const release = new Checkout((await releasedBuild({ commit: '8114fcc75' })).dir)
 const simulator = release.pathOf('test/cluster-simulation')
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-older-levels-'))

@@ -6,7 +6,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { releasedBuild, releases } from './lib/released-build.ts'
+import { keepBuildsOutsideModules, releasedBuild, releases } from './lib/released-build.ts'
 import { Checkout } from './lib/released/checkout.ts'
 import { recordExamples } from './lib/released/examples.ts'
 import { recordExpressions } from './lib/released/expressions.ts'
@@ -17,6 +17,7 @@ const recorders = { 'names.txt': recordNames, 'expressions.jsonl': recordExpress
 
 const [commit = ''] = process.argv.slice(2)
 if (!/^[\da-f]{7,40}$/.test(commit)) refuse('Give the hash of the release: npm run freeze -- COMMIT')
+keepBuildsOutsideModules()
 const checkout = new Checkout((await releasedBuild({ commit })).dir)
 const position = releases.findIndex((each) => each.commit === commit)
 const release = releases[position] ?? (await addToList())

@@ -63,4 +63,9 @@ export async function releasedBuild({ commit }: { commit: string } = lastRelease
   return { dir, cli }
 }
 
+/** For a script that imports a release's source, which Node.js refuses to do below node_modules. */
+export function keepBuildsOutsideModules(): void {
+  process.env['RELEASED_BUILDS_DIR'] ??= path.join(tmpdir(), 'quorate-releases')
+}
+
 const run = promisify(execFile)

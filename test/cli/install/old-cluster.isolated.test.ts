@@ -11,12 +11,12 @@ import { addVersion } from '../../../src/cli/commands/install/versions.ts'
 import { servicePlace } from '../../../src/cli/offline/stopped-node.ts'
 import { unpackReleasedData } from '../../fixtures/releases/read.ts'
 
-vi.mock('../../../src/cli/commands/install/systemd.ts', () => ({
+vi.mock('../../../src/cli/commands/install/systemd.ts', async (original) => ({
+  ...(await original()),
   reloadUnits: async () => undefined,
   findUnit: async () => ({ state: 'running', pid: '1' }),
   switchableText: () => '',
   switchedUnit: () => '',
-  restartLimitMs: 1000,
 }))
 vi.mock('../../../src/cli/commands/install/node-access.ts', () => ({ checkNodeFile: vi.fn() }))
 vi.mock('../../../src/cli/commands/install/versions.ts', () => ({ addVersion: vi.fn(), linkedVersion: () => null }))

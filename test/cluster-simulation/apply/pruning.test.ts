@@ -50,17 +50,6 @@ it("gives a moved repository advice that spares another team's objects", () =>
     expect([await kindsOf(cluster, 'a'), await kindsOf(cluster, 'b')]).toEqual([[], allKinds])
   }))
 
-it('prunes a released claim with a warning, until a run declares it and gives it a source', () =>
-  simulate({ ...one, config: { cluster: { featureLevelMax: 6 } } }, async (cluster) => {
-    await apply(cluster, [filesOf('a'), filesOf('b')], { repository: 'first' })
-    expect(JSON.stringify((await cluster.admin('GET /managed')).objects)).not.toContain('source')
-    await cluster.admin('POST /upgrade/finalize', {})
-    await apply(cluster, filesOf('a'), { repository: 'first' })
-    const { warnings } = await apply(cluster, filesOf('c'), { prune, repository: 'second' })
-    expect(warnings).toContainEqual(expect.stringMatching(/^pruning group b, .*source was not recorded/))
-    expect([await kindsOf(cluster, 'a'), await kindsOf(cluster, 'b')]).toEqual([allKinds, []])
-  }))
-
 it('keeps the old server, its group, role and policy in every run in which the new server fails', () =>
   simulate(one, async (cluster) => {
     await apply(cluster, filesOf('old'))

@@ -85,6 +85,12 @@ it("seeds a workflow's record from the runs of level 7, and resolves no alert", 
     expect(new Set(states.map((state) => state.digest())).size).toBe(1)
   }))
 
+it('warns of a rollback to a version whose pause level 7 has not recorded', () =>
+  open('pausedVersion', async (cluster) => {
+    const { warnings } = await cluster.admin('POST /workflows/w/rollback', {})
+    expect(warnings).toEqual([expect.stringContaining('will fire')])
+  }))
+
 it('remembers a forced version that has run at level 7, also across a restore', () =>
   open('forcedVersion', async (cluster) => {
     await cluster.serverWhen('versioned', ({ isServing }) => isServing)
@@ -105,6 +111,8 @@ it("does not say that a user's files from level 7 were kept while the server loo
       return result.content.at(-1).text
     }
     await cluster.serverWhen('notes', ({ isServing }) => isServing)
+    // The volume's record does not say how the server finds it, until the user's first process adds that.
+    await cluster.must(key, 'POST /tools/notes__add/call', { arguments: { note: 'upgraded' } })
     expect(await noticeAfter({ volume: { home: null } })).toContain('may not find your earlier files')
     expect(await noticeAfter({ env: { VERSION: '2' } })).toContain('may not find your earlier files')
     expect(await noticeAfter({ volume: { home: true } })).toContain('Your files were kept.')

@@ -75,21 +75,6 @@ describe.each([{}, { replicas: 1 }, { replicas: 1, exclusive: true }])('with the
     }))
 })
 
-it('remembers a forced version that has run, from before an upgrade and across a restore', () =>
-  scenario(
-    {},
-    async ({ cluster, update, beginOutage }) => {
-      await update(version('second', { force: true }))
-      await cluster.admin('POST /upgrade/finalize', {})
-      await cluster.time.sleep(2000)
-      await beginOutage()
-      await restoreBackup(cluster)
-      await cluster.time.sleep(5000)
-      expect(await update(version('bad'))).toBe('rolled-back 2')
-    },
-    { cluster: { featureLevelMax: 7 } },
-  ))
-
 it('denies a tool during an outage, and keeps that when the next update fails', () =>
   scenario({}, async ({ update, beginOutage }) => {
     await beginOutage()

@@ -112,24 +112,6 @@ it('rebalances a read-only stdio server, but not the only replica of one that wr
     expect(await pids()).toEqual(before)
   }))
 
-it('runs file servers on every node at feature level 1, and places them after the upgrade', () => {
-  const mcpServers = {
-    single: { command: 'echo', placement: { replicas: 1 } },
-    lock: { command: 'echo', placement: { exclusive: true, replicas: 1 } },
-  }
-  return onThreeNodes(
-    async ({ api, hostsOf }) => {
-      await hostsOf('single', 3)
-      expect((await api('GET /servers/lock')).body.pending.reason).toContain('feature level 2')
-      expect((await api('POST /servers/single/restart', {})).body.error.code).toBe('upgrade-required')
-      expect((await api('POST /upgrade/finalize', {})).status).toBe(200)
-      await hostsOf('single')
-      await hostsOf('lock')
-    },
-    { config: { mcpServers, cluster: { featureLevelMax: 1 } } },
-  )
-})
-
 it('enables a server with a volume on the node that it last ran on, unless that is drained', () =>
   onThreeNodes(async ({ cluster, api, add, hostsOf, drain }) => {
     const [host] = await add('kept', { volume: {} })

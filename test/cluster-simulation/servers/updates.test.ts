@@ -186,24 +186,6 @@ it('verifies the update of a sleeping server', () =>
     expect([rollout.status, (await call('asleep__read')).env.AWAKE]).toEqual(['complete', '1'])
   }))
 
-it('replaces at once below feature level 3, and protects the same server after the upgrade', () =>
-  onThreeNodes(
-    async ({ api, add, update, call }) => {
-      await add('old', { rollout: undefined })
-      expect((await api('PATCH /servers/old', { env: { AT_ONCE: '1' } })).body.rolloutId).toBeNull()
-      expect((await call('old__read')).env).toHaveProperty('AT_ONCE')
-      for (const [route, body] of [
-        ['POST /servers/old/rollback', {}],
-        ['POST /servers/old/restart', { rolling: true }],
-        ['PATCH /servers/old', { rollout: {} }],
-      ] as const)
-        expect((await api(route, body)).body.error.code).toBe('upgrade-required')
-      expect((await api('POST /upgrade/finalize', {})).status).toBe(200)
-      expect(await update('old', { args: crashing })).toMatchObject({ version: 1, rollout: { status: 'rolled-back' } })
-    },
-    { nodes: 1, config: { cluster: { featureLevelMax: 2 } } },
-  ))
-
 describe.each(['n1', 'n2', 'n3'])('a failed server on %s, while commits are slow', (host) => {
   /** The first view that the CLI would take for the result of the change. */
   async function resultOf({ cluster, api, serverWhen }, patch: object) {

@@ -268,27 +268,20 @@ describe('turning user volumes on', () => {
       expect(await notice()).toEqual(['new', expect.stringMatching(/Your volume started empty\.$/)])
     }))
 
-  it.each([
-    [{}, {}],
-    [{ args: ['${QUORATE_VOLUME}/cache'] }, {}],
-    [{}, { cluster: { featureLevelMax: 7 } }],
-  ])('does not say that files were kept while the server looks elsewhere: %j, %j', (entry, config) =>
-    scenario(
-      entry,
-      async ({ cluster, hire, update }) => {
+  it.each([{}, { args: ['${QUORATE_VOLUME}/cache'] }])(
+    'does not say that files were kept while the server looks elsewhere: %j',
+    (entry) =>
+      scenario(entry, async ({ hire, update }) => {
         const ada = await hire('ada')
         async function noticeAfter(patch) {
           await update(patch)
           return (await ada.send('add', { note: 'new' })).result.content.at(-1).text
         }
         await ada.add('old')
-        if ('cluster' in config) await cluster.admin('POST /upgrade/finalize', {})
         expect(await noticeAfter({ volume: { home: null } })).toContain('may not find your earlier files')
         expect(await noticeAfter({ env: { VERSION: '2' } })).toContain('may not find your earlier files')
         expect(await noticeAfter({ volume: { home: true } })).toContain('Your files were kept.')
-      },
-      { config },
-    ),
+      }),
   )
 
   it('promises no earlier files to a version that sees other secrets', () =>

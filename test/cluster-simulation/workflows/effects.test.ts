@@ -136,19 +136,6 @@ it('keeps only the one of 41 keys that has a write, after a termination during a
   expect(failed.map(({ task }) => task)).toContain('each[0]')
 })
 
-it('keeps the unknown outcome of an attempt from level 8 when a later one fails at level 9', async () => {
-  const cluster = await startWorkflows({ config: { cluster: { featureLevelMax: 8 } } })
-  cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })
-  const a = { tool: 'pay', once: '"k"', idempotent: true, retry: { maxAttempts: 2, delayMs: 20_000 } }
-  const id = await cluster.start({ steps: { a } })
-  await cluster.advance(1000)
-  expect(cluster.tables.tasks.get(`${id}/a`).effect).toBeUndefined()
-  cluster.node('n1').config.cluster.featureLevelMax = 9
-  cluster.restart('n1')
-  await cluster.reach(id)
-  expect([cluster.tables.tasks.get(`${id}/a`).effect, (await memoryOf(cluster)).failed.length]).toEqual(['possible', 1])
-})
-
 it('names the items that are resolved together', async () => {
   const cluster = await startWorkflows()
   cluster.serve = () => 'unknown'

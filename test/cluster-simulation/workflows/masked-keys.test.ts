@@ -4,7 +4,6 @@ import { both, poll, post, reads, withZones, zones } from './with-zones.ts'
 
 const confused = /deduplication key equals one from server.*api\.public/
 const inputs = { properties: { given: {} } }
-const atLevel8 = { config: { cluster: { featureLevelMax: 8 } } }
 
 const children = {
   one: { inputs, steps: { write: { ...post('inputs.given.id'), once: '[inputs.given.zone, inputs.given.id]' } } },
@@ -219,18 +218,6 @@ it('fails if the items of two tenants match one key of 0.8.0, until that key is 
     await cluster.admin('POST /workflows/w/memory/forget', { key: '["[redacted]", 1]' })
     expect(await outcome({ steps })).toBe('succeeded')
     expect(writes()).toEqual([1, 1])
-  }))
-
-it('fails if two servers list a key that was stored below level 9', () =>
-  withZones(atLevel8, async ({ list, unmask, outcome, writes, upgrade }) => {
-    const steps = { ...reads, write: poll(both) }
-    list({ s: [1], t: [1, 2] })
-    expect(await outcome({ steps })).toBe('succeeded')
-    await upgrade()
-    expect(await outcome({ steps })).toMatch(confused)
-    await unmask()
-    expect(await outcome({ steps })).toMatch(/only one of the two was handled/)
-    expect(writes()).toEqual([1, 2])
   }))
 
 it('searches the items of an inner loop for unmasked values without printing their whole list each time', () =>

@@ -76,31 +76,6 @@ it.each(Object.entries(disruptions))('knows the masked tasks, inputs, keys and v
   }),
 )
 
-it('records nothing of it at level 8, and runs as 0.8.0 did', () => {
-  const headers = { s: { 'X-Scope-OrgID': 'production' } }
-  return withZones({ headers, config: { cluster: { featureLevelMax: 8 } } }, async (world) => {
-    const { cluster, settled, list, outcome, writes, upgrade } = world
-    const commands = []
-    onCommand(cluster, workflowState, ({ input }) => commands.push(JSON.stringify(input)))
-    const fields = () => new Set(commands.join('').match(/maskedBy|shownAs|isCleanup/g))
-    const { parent, child, polling } = await leaveRecords(world)
-    await cluster.admin(`POST /runs/${child}/signal`, { step: 'go' })
-    expect((await settled(parent)).status).toBe('succeeded')
-    expect(await polling(reads.s)).toBe('succeeded')
-    const steps = { s: reads.s, write: poll('steps.s.output.body', '[item.tenant, item.id]') }
-    for (const tenant of ['[redacted]', 'production']) {
-      list({ s: [{ id: 2, tenant }] })
-      expect(await outcome({ steps })).toBe('succeeded')
-    }
-    expect(fields()).toEqual(new Set())
-
-    await upgrade()
-    expect(await outcome({ steps })).toBe('succeeded')
-    expect(fields()).toEqual(new Set(['maskedBy', 'shownAs']))
-    expect(writes().filter((body) => typeof body === 'number')).toEqual([1, 2])
-  })
-})
-
 it("charges a run for its tasks' servers", () =>
   withZones({}, async ({ cluster, list, run, unmask }) => {
     const { tasks } = tablesOf(cluster.machines[0])

@@ -42,21 +42,6 @@ describe('the record of a workflow', () => {
     )
   })
 
-  it('is seeded at the upgrade, during which no alert resolves', async () => {
-    const cluster = await start({ nodes: 3, config: { cluster: { featureLevelMax: 7 } } })
-    const runs = []
-    for (const inputs of [{}, fail, fail]) runs.push(await cluster.run({ steps }, inputs))
-    expect((await cluster.alerts()).run_failed).toContain('the last 2 runs')
-    expect(cluster.tables.records.size).toBe(0)
-    await cluster.play(() => cluster.cluster.admin('POST /upgrade/finalize', {}))
-    await cluster.until(() => cluster.tables.records.has('w'))
-    for (const { id } of runs) await cluster.call('run.delete', { id })
-    expect((await cluster.alerts()).run_failed).toContain('the last 2 runs')
-    expect(await cluster.record()).toMatchObject({ lastSuccess: { run: runs[0].id }, lastFailure: { run: runs[2].id } })
-    expect(cluster.resolved()).toEqual([])
-    expect(new Set(await cluster.digests()).size).toBe(1)
-  })
-
   it('counts skipped times with the run that blocks them, and alerts once that lasts', async () => {
     const cluster = await start()
     await cluster.apply({ schedule: { ...everySecond, cron: '*/2 * * * * *' }, steps: { a: { signal: {} } } })
