@@ -72,7 +72,7 @@ const releaseMention =
 
 it('mentions older releases only on the pages about releases', () => {
   const mentionsIn = (page: string) => [...written(page).matchAll(releaseMention)].map(([found]) => `${page}: ${found}`)
-  expect(mentionsIn('docs/reference/operate/upgrade.md').length).toBeGreaterThan(10)
+  expect(mentionsIn('CHANGELOG.md').length).toBeGreaterThan(10)
   const others = ['README.md', ...pages.filter((page) => page.startsWith('docs/') && !pagesOnReleases.includes(page))]
   // Each measurement names its version.
   expect(others.filter((page) => page !== 'docs/internals/measurements.md').flatMap(mentionsIn)).toEqual([])

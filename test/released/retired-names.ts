@@ -1,2 +1,12 @@
-/** Names of the last release that are gone. The changelog gives the upgrade step for each that a program could use. */
-export const retiredNames: readonly { reason: string; names: string[] }[] = []
+/** What the last release has, and this one lacks. The changelog gives the upgrade step for each that a program could use. */
+export const retiredNames: readonly { reason: string; names: string[] }[] = [
+  {
+    reason: 'Every node that can connect stores its calls.',
+    names: ['field call.list output.gaps[].reason: =older-release'],
+  },
+]
+
+/** `includes` is a part of the example's text. */
+export const retiredExamples: readonly { reason: string; includes: string }[] = [
+  { reason: 'No cluster can be held below the level of the last release.', includes: 'featureLevelMax: 11' },
+]

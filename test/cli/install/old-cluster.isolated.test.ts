@@ -18,8 +18,11 @@ vi.mock('../../../src/cli/commands/install/systemd.ts', async (original) => ({
   switchableText: () => '',
   switchedUnit: () => '',
 }))
-vi.mock('../../../src/cli/commands/install/node-access.ts', () => ({ checkNodeFile: vi.fn() }))
-vi.mock('../../../src/cli/commands/install/versions.ts', () => ({ addVersion: vi.fn(), linkedVersion: () => null }))
+vi.mock('../../../src/cli/commands/install/node-access.ts', () => ({ checkNodeFile: vi.fn<() => Promise<void>>() }))
+vi.mock('../../../src/cli/commands/install/versions.ts', () => ({
+  addVersion: vi.fn<() => Promise<void>>(),
+  linkedVersion: () => null,
+}))
 
 const root = mkdtempSync(path.join(tmpdir(), 'quorate-install-'))
 const dataDir = path.join(root, 'data')

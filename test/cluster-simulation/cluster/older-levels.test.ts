@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it } from 'vitest'
 import {
   effects,
   filesOf,
-  olderLevels,
+  type olderLevels,
   optionsOf,
   storedLevel,
   tenantHeaders,

@@ -87,7 +87,8 @@ async function expectPopulated(node: LocalNode, level: number, { key, run }, { i
   await api(`POST /runs/${run}/approve`, { step: 'review' })
   await waitFor('the run', async () => (await api(`GET /runs/${run}`)).finishedAt, deadlineMs)
   expect(await api(`GET /runs/${run}`)).toMatchObject({ status: 'succeeded', outputs: { start: 'sealed-value' } })
-  if (level >= 3) expect(await served(api, 'store__read')).toBe('in the volume')
+  if (level < 3) return
+  expect(await served(api, 'store__read')).toBe('in the volume')
 }
 
 it.each(chosen)('opens three killed nodes of $version, and their backup', { timeout: 600_000 }, async (release) => {
