@@ -64,6 +64,7 @@ const pagesOnReleases = [
   'docs/operate/upgrade.md',
   'docs/reference/operate/upgrade.md',
   'docs/reference/security/vulnerabilities.md',
+  'docs/reference/stability.md',
   'docs/internals/state.md',
   'docs/internals/testing.md',
 ]

@@ -4,15 +4,7 @@
  * has a fault.
  */
 import type { History } from '../history.ts'
-import {
-  drainTimeoutMs,
-  idleMs,
-  isRun,
-  separatesCredentials,
-  slowStartMs,
-  stopsFirst,
-  tightRoom,
-} from '../options.ts'
+import { drainTimeoutMs, idleMs, isRun, separatesCredentials, slowStartMs, stopsFirst, tightRoom } from '../options.ts'
 import { changes, moves, outages, replacements } from '../troubles.ts'
 import {
   hadCaughtUp,
