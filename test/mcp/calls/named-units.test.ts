@@ -40,8 +40,8 @@ function makeNode(reserved = {}) {
     held: () => node.calls.map(({ held }) => held?.join('')),
     end: (at = 0) => (node.calls.splice(at, 1)[0]?.end(), settle()),
     start(server) {
-      const replica = { server, stopped: new AbortController().signal, held: [] }
-      const granted = units.holdForReplica(server, reserved[server], replica.stopped)
+      const replica = { server, stopped: new AbortController(), held: [] }
+      const granted = units.holdForReplica(server, reserved[server], replica.stopped.signal)
       void Promise.resolve(granted).then(({ gpu }) => (replica.held = gpu))
       return replica
     },
