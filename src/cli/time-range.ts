@@ -102,6 +102,7 @@ function inLocalZone(wall: number): Bound {
   return { ...at(time), reading: notes.join('; ') }
 }
 
+/** `Temporal` would take a zone such as `TZ=UTC+3` for UTC. */
 const offsetAt = (time: number): number => -60_000 * new Date(time).getTimezoneOffset()
 
 const localText = (time: number): string => `${wallText(time + offsetAt(time))} local time`
