@@ -159,14 +159,6 @@ export const clusterMutants: readonly Mutant[] = [
     within: 'test/features/servers/outages/failing-calls.test.ts',
   },
   {
-    name: 'failing-calls-beside-an-older-node',
-    what: 'calls are reported as failing while a member cannot dispute that',
-    file: 'src/node/servers/outages.ts',
-    search: 'failingCallsRule, levelOf.failingCalls)',
-    replace: 'failingCallsRule, 1)',
-    within: 'test/cluster-simulation/servers/failing-calls.test.ts#older node',
-  },
-  {
     name: 'every-server-fails-its-calls',
     what: 'successful calls raise the warning of failing calls',
     file: 'src/features/servers/outages/failing-calls.ts',

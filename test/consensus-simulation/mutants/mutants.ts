@@ -487,14 +487,6 @@ export const mutants: readonly Mutant[] = [
     within: 50,
   },
   {
-    name: 'shares-frames-too-early',
-    what: 'proposals share a frame although a member may not know that frame',
-    file: 'src/cluster/consensus/peer-links.ts',
-    search: 'this.#options.featureLevel() >= levelOf.proposalFrames',
-    replace: 'true',
-    within: 50,
-  },
-  {
     name: 'shares-a-frame-across-terms',
     what: 'a proposal is forwarded with the term of the one before it',
     file: 'src/cluster/consensus/peer-links.ts',
