@@ -7,6 +7,8 @@
  *   update. With `--published`, they call the published memory server. `--only drain` runs one step.
  * - `volumes`: 500 users have called a server, and a tenth of them call again. Then the idle nodes' CPU is measured,
  *   once without and once with a volume for each user.
+ * - `failover`: the nodes' CPU for a call that writes nothing, and the time until the users of a killed node, a third of
+ *   390, are served again. Once without a volume, and once with the default.
  *
  * `--users N` sets the scale, and `--idle SECONDS` how long the idle nodes are measured.
  *
@@ -43,6 +45,7 @@ const published = {
   args: [path.join(repositoryRoot, 'node_modules/@modelcontextprotocol/server-memory/dist/index.js')],
 }
 const callsAtOnce = 32
+const rounds = 8
 const settleMs = 10_000
 const stepMs = 600_000
 const keyOf = (name: string): string => `key-of-${name}-0123456789`
@@ -268,11 +271,42 @@ async function volumes(): Promise<void> {
   printTable(['volumes', 'users', 'processes', ...tallyHead, 'idle CPU ms/s', 'ratio'], rows)
 }
 
+async function failover(): Promise<void> {
+  const figures: [cpuMs: number, failoverMs: number][] = []
+  const rows: string[][] = []
+  for (const keys of [{ volume: false }, {}])
+    await withBed(390, async (bed) => {
+      const { cluster, users } = bed
+      await bed.add('s', { ...small, ...keys })
+      const round = (): Promise<unknown> => pLimit(callsAtOnce).map(users, (user) => bed.call(user, 's'))
+      const used = (): number => sum(cluster.nodes.map(({ pid }) => cpuMs(pid) ?? 0))
+      for (let warming = 0; warming < rounds; warming++) await round()
+      const before = used()
+      for (let measured = 0; measured < rounds; measured++) await round()
+      const perCall = (used() - before) / (rounds * users.length)
+      const killedAt = performance.now()
+      await cluster.node('n3').kill('SIGKILL')
+      const isServed = (user: string): Promise<unknown> =>
+        bed.send(user, 'POST /tools/s__count/call', { arguments: { user } }).catch(() => null)
+      await Promise.all(users.map((user) => waitFor(user, () => isServed(user), stepMs, 100)))
+      const own: [number, number] = [perCall, performance.now() - killedAt]
+      const [plain = own] = figures
+      figures.push(own)
+      const cells = own.flatMap((figure, at) => [
+        figure.toFixed(at === 0 ? 2 : 0),
+        (figure / (plain[at] ?? 1)).toFixed(2),
+      ])
+      rows.push(['volume' in keys ? 'no' : 'yes', ...cells])
+    })
+  printTable(['volumes', 'CPU ms/call', 'ratio', 'failover ms', 'ratio'], rows)
+}
+
 const modes: Readonly<Record<string, () => Promise<void>>> = {
   one: () => withBed(500, (bed) => hold(bed, { servers: 1, activeShare: 1 })),
   ten: () => withBed(2000, (bed) => hold(bed, { servers: 10, activeShare: 0.1 })),
   changes: () => withBed(200, changes),
   volumes,
+  failover,
 }
 const unknown = positionals.find((name) => !Object.hasOwn(modes, name))
 if (unknown !== undefined) throw new Error(`there is no mode ${unknown}; use ${Object.keys(modes).join(', ')}`)

@@ -23,6 +23,7 @@ import { unappliedFiles } from './cluster/reload.ts'
 import { clockSkews, logTimeWarnings } from '../features/observability/alerts/core/clock-skew.ts'
 import { startAlerts } from './observability/alerts.ts'
 import { downSinceOf, healthFacts } from './observability/health.ts'
+import { earlierVolumesFinding } from '../features/servers/management/earlier-volumes.ts'
 import { StrayWatch } from '../features/servers/management/stray-watch.ts'
 import { healthVerdict } from '../features/observability/status/core/verdict.ts'
 import { shareLastRequests } from '../features/clients/sessions/last-requests.ts'
@@ -34,6 +35,7 @@ export function wireOperations(
   parts: Parts<
     | 'backups'
     | 'blobs'
+    | 'isLeader'
     | 'consensus'
     | 'consequences'
     | 'cluster'
@@ -92,7 +94,12 @@ export function wireOperations(
   )
   const servers = serverViewParts(parts)
   const strays = new StrayWatch(dataWarningParts(parts), node, clock)
-  parts.selfChecks.add('stray-files', () => strays.finding())
+  // The state is the same on every node, so only the leader reports the volumes that nobody reaches.
+  const reportsVolumes = (): boolean => parts.access.isEnabled && parts.isLeader()
+  parts.selfChecks.add(
+    'stray-files',
+    () => strays.finding() ?? (reportsVolumes() ? earlierVolumesFinding(dataWarningParts(parts)) : null),
+  )
   const scrape = (): Promise<string> => metrics.scrape()
   const isMember = (other: string): boolean => cluster.state.members().some((member) => member.node === other)
 

@@ -36,7 +36,7 @@ beforeAll(async () => {
     placement: { replicas: 1 },
     rollout: { healthyMs: 200 },
   }
-  await request(`${url}/v1/servers`, 'POST', { name: 'echo', ...echo })
+  await request(`${url}/v1/servers`, 'POST', { name: 'echo', ...echo, volume: false })
   await serversReady(url, 2)
 })
 afterAll(() => cluster?.stop())

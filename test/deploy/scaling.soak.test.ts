@@ -134,6 +134,7 @@ it('runs an added command in a sandbox with sandbox.enabled', async () => {
   const body = {
     name: 'boxed',
     ...command('volume-server'),
+    isolation: 'shared',
     sandbox: { read: ['/opt/quorate/fixtures', '/etc/quorate'] },
   }
   expect(await kube.request('POST /v1/servers', { body })).toMatchObject({ status: 201 })

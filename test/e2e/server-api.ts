@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { LocalNode } from '../../scripts/lib/local-cluster.ts'
+import { asWritten } from '../as-written.ts'
 import { waitFor } from '../wait.ts'
 
 export function fixture(name: string) {
@@ -10,7 +11,7 @@ export function fixture(name: string) {
 
 export async function api(node: LocalNode, route: string, body?: object) {
   const [method, url] = route.split(' ')
-  const init = body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }
+  const init = body && { body: JSON.stringify(asWritten(route, body)), headers: { 'content-type': 'application/json' } }
   const response = await fetch(`${node.url}/v1${url}`, { method, ...init })
   return { status: response.status, body: JSON.parse(await response.text()) }
 }

@@ -15,7 +15,7 @@ const personal = ['--env', 'TOKEN=${personal:token}']
 export const forms: Readonly<Record<string, Form>> = {
   'no flag': { kinds: ['per user'], flags: [] },
   '--stateful': { kinds: ['per user'], flags: ['--stateful'] },
-  '--user-volumes': { kinds: ['per user', 'user volumes'], flags: ['--user-volumes'] },
+  '--user-volumes': { kinds: ['per user'], flags: ['--user-volumes'] },
   '--stateless': { kinds: ['stateless'], flags: ['--stateless'] },
   '--stateless with a personal credential': {
     kinds: ['personal'],
@@ -24,7 +24,11 @@ export const forms: Readonly<Record<string, Form>> = {
   },
   '--volume': { kinds: ['volume'], flags: ['--volume'] },
   '--exclusive': { kinds: ['exclusive'], flags: ['--exclusive'] },
-  'no flag, without authentication': { kinds: ['automatic'], flags: [], isAnonymous: true },
+  'isolation: auto': {
+    kinds: ['automatic'],
+    flags: ['--set', 'isolation=auto', '--set', 'questions=true'],
+    isAnonymous: true,
+  },
   'a URL': { kinds: ['URL'], flags: [], isUrl: true },
   'a shared URL': { kinds: ['shared URL'], flags: ['--set', 'isolation=shared'], isUrl: true },
 }

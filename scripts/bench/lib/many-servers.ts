@@ -20,7 +20,7 @@ export async function register(
   let next = 0
   const client = async (): Promise<void> => {
     while (next < count) {
-      const body = JSON.stringify({ name: `s${next++}`, ...entry })
+      const body = JSON.stringify({ name: `s${next++}`, isolation: 'auto', ...entry })
       const response = await fetch(`${node.url}/v1/servers`, { method: 'POST', body })
       const text = await response.text()
       if (response.status !== 201) throw new Error(`cannot register a server: ${text}`)

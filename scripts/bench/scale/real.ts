@@ -64,7 +64,9 @@ async function grow(cluster: LocalCluster): Promise<Nodes> {
 async function place(nodes: Nodes, servers: readonly string[]): Promise<Figures> {
   const startedAt = performance.now()
   await Promise.all(
-    servers.map((name) => request(nodes[0], 'POST /servers', { name, ...echo, placement: { replicas } })),
+    servers.map((name) =>
+      request(nodes[0], 'POST /servers', { name, ...echo, isolation: 'auto', placement: { replicas } }),
+    ),
   )
   const hosts = await retry(() => hostsOf(servers, nodes))
   const readyMs = performance.now() - startedAt

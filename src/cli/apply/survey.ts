@@ -263,7 +263,8 @@ function isTuning(key: string): boolean {
 /** The node's notes suggest flags of `server add`. This replaces them with the keys to write in a file. */
 function withKeysForFlags(note: string): string {
   return note
-    .replace(/use --(stateless|stateful)/, 'write "state: $1"')
+    .replace('use --stateless', 'write "state: stateless"')
+    .replace('use --volume', 'write "volume: { home: true }"')
     .replace(/use --replicas.*/, 'set placement.replicas')
     .replace('--no-package', '"package: false"')
     .replace('--no-install', '"install: false" under package')

@@ -24,7 +24,7 @@ server list --health unhealthy
 server show memory
 server add docs https://mcp.example.org/mcp # A hosted server
 server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
-server add notes --user-volumes --sandbox -- npx -y @modelcontextprotocol/server-memory # Each user's files follow that user
+server add notes --sandbox -- npx -y @modelcontextprotocol/server-memory # Each user's files follow that user
 server add search --stateless -- npx -y search-server # A command that remembers nothing, so users share one process
 server add greeter --upload ./greeter -- node main.mjs # Your own code, sent to every node
 server add notes --file .mcp.json # The entry "notes" in a client's file

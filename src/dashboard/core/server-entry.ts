@@ -125,7 +125,7 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand }: Contex
   // The volume that all users share has one process.
   if (entry['volume'] && !hasUserVolumesKey(entry) && hasUserVolumesKey(before))
     entry = withValue(withValue(entry, ['isolation'], undefined), ['lostState'], undefined)
-  const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry]) !== true
+  const isHome = entry['volume'] && typed['volume.home'] === '' && defaultVolume([entry])['home'] === true
   return isHome ? withValue(entry, ['volume', 'home'], true) : entry
 }
 

@@ -308,6 +308,8 @@ export const levelOf = {
   separateUsers: 13,
   /** A checkpoint holds placeholders for a package's files, so the size of code no longer keeps it out of a volume. */
   codeOutsideCheckpoints: 13,
+  /** Without authentication, the one user gets a user's volume. */
+  anonymousVolumes: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -65,6 +65,9 @@ export const callerKeys = {
   affinity: nameOf,
 } as const
 
+/** Stands for the credential and the name of the one user that there is without authentication. */
+export const anonymousKey = 'anonymous'
+
 /** Who is charged in a `Budget`. Without authentication all callers are one quota owner. */
 export function quotaOwnerOf(caller: CallerIdentity | undefined): string {
   return nameOf(caller) ?? ''

@@ -4,6 +4,7 @@
  * them.
  */
 import { isObject } from '../../std/is-object.ts'
+import { choosesNodes, nodeOfHostFolder, writesToHost } from './host-folders.ts'
 import { losesInstallDefault } from './project-command.ts'
 import {
   dependsOnAnswer,
@@ -34,14 +35,18 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
   const offered = (to: Entry, answer: StateAnswer = 'unknown'): Entry => newServerDefaults(to, answer, facts).keys
   // The defaults that the stored entry would get but does not have.
   const declined = offered(stored)
-  const isolated = { ...isolationOf({ entry, stored, state }, offered), ...entry }
+  const chosen = { ...volumeOf({ entry, stored, state }, offered), ...entry }
+  const isolated = { ...isolationOf({ entry: chosen, stored, state }, offered), ...chosen }
   const { package: packaged, placement } = offered({ isolation: null, ...isolated })
-  const { users, replicas, ...others } = isObject(placement) ? placement : {}
+  const { users, replicas, where, ...others } = isObject(placement) ? placement : {}
   const given = mapAt(entry, 'placement')
   const lacking = mapAt(declined, 'placement')
   const isKept = (key: string): boolean => key in given || key in mapAt(stored, 'placement') || !(key in lacking)
+  const node = choosesNodes(given) || !writesToHost(entry) ? undefined : nodeOfHostFolder(stored)
+  const place = node === undefined ? (writesToHost(stored) ? given['where'] : where) : { node }
   const completed = {
     ...others,
+    ...(place !== undefined && { where: place }),
     ...(users !== undefined && isKept('users') && { users }),
     ...(replicas !== undefined && isKept('replicas') && { replicas }),
   }
@@ -65,6 +70,21 @@ function packageOf({ entry, stored }: Omit<Replacement, 'state'>, offered: unkno
   const wasDeclined = declined === true && offered === true
   return offered === undefined || wasDeclined ? {} : { package: offered }
 }
+
+/** Only the `volume` key itself, or another choice of processes, takes a server's volume away or gives it one. */
+function volumeOf({ entry, stored, state }: Replacement, offered: (to: Entry, answer?: StateAnswer) => Entry): Entry {
+  const wasStateless = stored['isolation'] === 'shared' && !stored['volume']
+  const isOtherChoice = state === 'stateless' || (state === 'stateful' && (wasStateless || !fitsUsers(stored)))
+  const { volume } = isOtherChoice || !isCommand(stored) ? offered(entry, state) : stored
+  const { isolation, placement } = entry
+  const { replicas = 1, exclusive = false } = isObject(placement) ? placement : {}
+  const fits = hasUserVolumesKey({ volume })
+    ? [undefined, 'principal'].includes(isolation as string | undefined) && !exclusive
+    : isolation === undefined && replicas === 1
+  return volume !== undefined && fits ? { volume } : {}
+}
+
+const fitsUsers = (stored: Entry): boolean => !stored['volume'] || hasUserVolumesKey(stored)
 
 function isolationOf(
   { entry, stored, state }: Replacement,

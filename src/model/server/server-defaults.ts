@@ -1,11 +1,11 @@
 /**
- * The keys that a new server gets if its request asks for defaults, as the CLI, the dashboard and `register_server` do.
- * They are written into the entry, so an upgrade never changes what an existing entry or program does. The dashboard
- * imports this file.
+ * The keys that a new server gets, however it is added. They are written into the entry, so an upgrade never changes
+ * what an existing entry does. The dashboard imports this file.
  */
 import { isObject } from '../../std/is-object.ts'
 import { timeoutMaxDefaultMs } from './configured-server.ts'
 import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../hosts.ts'
+import { choosesNodes, hostFolderNote, writesToHost } from './host-folders.ts'
 import { packageDefaultOf } from './launcher-command.ts'
 import { namedHosts } from './mentions.ts'
 import { installDefaultOf } from './project-command.ts'
@@ -16,12 +16,14 @@ type Entry = Readonly<Record<string, unknown>>
 
 export type ClusterFacts = {
   readonly authentication: boolean
-  /** The node's `registry` settings. A client does not know them. */
+  /** The node's `registry` settings. */
   readonly guards?: Guards
+  /** Where a server with a host folder is to stay. */
+  readonly node?: string | undefined
 }
 type Guards = { readonly allowCommands: boolean | 'sandboxed'; readonly allowHosts: readonly string[] }
 
-/** The answer to whether a command remembers anything between calls. */
+/** `stateless` keeps no files. `stateful` differs from `unknown` only in how a replaced process is reported. */
 export const stateAnswers = ['stateless', 'stateful', 'unknown'] as const
 export type StateAnswer = (typeof stateAnswers)[number]
 
@@ -42,36 +44,62 @@ export function hasUserVolumesKey({ volume }: Entry): boolean {
   return isObject(volume) && volume['per'] === 'principal'
 }
 
+/** Whether a request without a `StateAnswer` still gets the defaults. Any other entry is taken as written. */
+export function leavesStateOpen(entry: Entry): boolean {
+  return isCommand(entry) && entry['isolation'] === undefined && entry['volume'] === undefined
+}
+
+/** The settings of a volume that the user has not described. A cache can be large, and need not follow the server. */
+function newVolume(isHome: boolean): Entry {
+  return { ...(isHome && { home: true, exclude: ['.cache'] }), bytesMax: '1GiB' }
+}
+
 /**
  * The keys that give each user of an entry a volume. `stored` is the entry that it changes. An entry's own `HOME`
  * stays.
  */
-export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry {
+export function userVolumeKeys(entry: Entry, stored: Entry = {}): Entry & { readonly volume: Entry } {
   const hasHome = [entry, stored].some(({ env }) => isObject(env) && Boolean(env['HOME']))
   const given = isObject(entry['volume']) ? entry['volume'] : {}
   return {
-    volume: { ...(!hasHome && { home: true }), per: 'principal', ...given },
+    volume: { ...newVolume(!hasHome && given['home'] !== false), per: 'principal', ...given },
     isolation: 'principal',
     lostState: 'notify',
   }
 }
 
-const sharedProcessNote = 'keeps no state, so all principals share its process'
+/** The keys that decide which processes run, and which files are kept. */
+function stateKeysOf(entry: Entry, state: StateAnswer): Entry {
+  const { isolation, volume, placement } = entry
+  const lostState = state === 'stateful' ? 'fail' : 'notify'
+  if (isolation !== undefined) return {}
+  if (hasUserVolumesKey(entry)) return { isolation: 'principal', lostState }
+  if (dependsOnAnswer(entry))
+    return state === 'stateless' ? { isolation: 'shared' } : { ...userVolumeKeys(entry), lostState }
+  const isSingle = isObject(placement) && (placement['replicas'] ?? 1) === 1
+  return volume === undefined && state !== 'stateless' && isSingle ? { volume: defaultVolume([entry]) } : {}
+}
+
+function stateNoteOf(entry: Entry): string {
+  if (hasUserVolumesKey(entry))
+    return "keeps each person's data: each gets a process and a volume; for the team's data use --volume, and for none use --stateless"
+  if (entry['volume']) return "keeps the team's data: all users share one process and one volume"
+  return entry['isolation'] === 'shared'
+    ? 'keeps no data: all users share its process'
+    : 'has no volume, so its files stay on one node'
+}
 
 /** The keys to lay over a new entry, and a sentence on each choice. None overrides a choice that the entry makes. */
 export function newServerDefaults(
   entry: Entry,
   state: StateAnswer,
-  { authentication, guards }: ClusterFacts,
+  { authentication, guards, node }: ClusterFacts,
 ): { keys: Entry; notes: string[]; hostNotes: string[] } {
   const keys: Record<string, unknown> = progressDefault(entry)
   const notes: string[] = []
   if (!isCommand(entry)) return { keys, notes, hostNotes: [] }
-  const offer = (key: string, value: unknown, note?: string): boolean => {
-    if (entry[key] !== undefined) return false
-    keys[key] = value
-    if (note !== undefined) notes.push(note)
-    return true
+  const offer = (key: string, value: unknown): void => {
+    if (entry[key] === undefined) keys[key] = value
   }
   const packaging = packageDefaultOf(entry)
   if (packaging === true) offer('package', true)
@@ -82,36 +110,28 @@ export function newServerDefaults(
   if (hosts?.sandbox) keys['sandbox'] = hosts.sandbox
   const hostNotes = hosts?.notes ?? []
   notes.push(...hostNotes)
-  if (dependsOnAnswer(entry)) {
-    const perPrincipal = 'gets one process for each principal'
-    if (state === 'stateless') offer('isolation', 'shared', sharedProcessNote)
-    else if (state === 'stateful') {
-      if (offer('isolation', 'principal', perPrincipal)) offer('lostState', 'fail')
-    } else if (authentication && offer('isolation', 'principal', `${perPrincipal}; to share one, use --stateless`))
-      offer(
-        'lostState',
-        'notify',
-        'may keep state, so a result says when its process was replaced; to make that call fail, use --stateful',
-      )
-  }
-  const isOfUsers = hasUserVolumesKey(entry)
-  if (isOfUsers) {
-    notes.push('gives each user a process and a volume, which follows them to any node')
-    if (offer('isolation', 'principal')) offer('lostState', state === 'stateful' ? 'fail' : 'notify')
-  }
+  for (const [key, value] of Object.entries(stateKeysOf(entry, state))) offer(key, value)
+  const completed: Entry = { ...entry, ...keys }
+  notes.push(stateNoteOf(completed))
+  const isOfUsers = hasUserVolumesKey(completed)
   // Users' volumes come with `isolation: principal`, which is then not a choice of its own.
   if (entry['isolation'] === undefined || isOfUsers) offer('questions', true)
   const placement = entry['placement'] ?? {}
-  if (!isObject(placement) || placement['replicas'] !== undefined) return { keys, notes, hostNotes }
+  if (!isObject(placement)) return { keys, notes, hostNotes }
+  if (node !== undefined && writesToHost(entry) && !choosesNodes(placement)) {
+    keys['placement'] = { ...placement, replicas: 1, where: { node } }
+    return { keys, notes: [...notes, hostFolderNote(node)], hostNotes }
+  }
+  if (placement['replicas'] !== undefined) return { keys, notes, hostNotes }
   const spread = { ...placement, users: placement['users'] === undefined ? 'spread' : placement['users'] }
   const spreads =
     authentication &&
     spread.users === 'spread' &&
-    (isOfUsers || (keys['isolation'] ?? entry['isolation']) === 'principal') &&
+    completed['isolation'] === 'principal' &&
     (placement['users'] !== undefined || maySpread(entry, placement))
   // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.
   keys['placement'] = { ...(spreads ? spread : placement), replicas: 1 }
-  const isSingle = placement['exclusive'] === true || (Boolean(entry['volume']) && !isOfUsers)
+  const isSingle = placement['exclusive'] === true || (Boolean(completed['volume']) && !(isOfUsers && authentication))
   if (spreads)
     notes.push("spreads its users' processes over all eligible nodes; to keep them on N nodes, use --replicas N")
   else if (!isSingle) notes.push('gets one replica; for more, use --replicas N or --replicas all')
@@ -224,9 +244,9 @@ export function withoutDeclinedInstall(packaged: unknown): unknown {
  * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home.
  * `entries` are the new entry, and the one that it changes.
  */
-export function defaultVolume(entries: readonly Entry[]): true | { home: true } {
+export function defaultVolume(entries: readonly Entry[]): Entry {
   const isTold = entries.some(({ args, env, cwd, transport }) =>
     new RegExp(`${volumeVariable}|"HOME":`).test(JSON.stringify([args, env, cwd, transport])),
   )
-  return isTold ? true : { home: true }
+  return newVolume(!isTold)
 }

@@ -1,5 +1,3 @@
-import { OperatingError } from '../operating-error.ts'
-
 /** A server's volume: a directory that follows it from node to node. With `per: principal`, each user has one. */
 export type VolumeSettings = {
   readonly bytesMax: number
@@ -25,11 +23,6 @@ export function hasSharedVolume(server: Definition): boolean {
 
 export function hasUserVolumes(server: Definition): boolean {
   return server?.volume?.per === 'principal'
-}
-
-export function lacksUsers(server: string): OperatingError {
-  const message = `server ${server} would keep a volume for each user, but without authentication there are no users; turn authentication on, or give it one volume for everybody with --volume`
-  return new OperatingError('bad-request', message)
 }
 
 export const volumeVariable = 'QUORATE_VOLUME'

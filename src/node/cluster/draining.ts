@@ -9,7 +9,7 @@ import { DrainRequests } from '../../features/cluster/drain/requests.ts'
 import { forcedDrainsState } from '../../features/cluster/drain/state.ts'
 import { leaveBlockerKey } from '../../features/cluster/node-reports/missing-copies.ts'
 import { ServerDrains } from '../../features/servers/management/drains.ts'
-import { dataWarning } from '../../features/servers/management/data-warnings.ts'
+import { askForData } from '../../features/servers/management/data-warnings.ts'
 import type { Parts } from '../parts.ts'
 import { dataWarningParts, observedNodes } from '../servers/servers.ts'
 
@@ -124,7 +124,7 @@ export function wireDrainRequests(
       clock: parts.clock,
       nodes: () => observedNodes(parts),
       usersWithState: (server, node) => bindings.processes.countOn(server, node),
-      dataWarning: (server, node) => dataWarning(dataWarningParts(parts), server, node),
+      askForData: (server, node) => askForData(dataWarningParts(parts), server, node),
     }),
   })
 }

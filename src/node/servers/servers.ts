@@ -167,7 +167,12 @@ export function dataWarningParts({
   peers,
 }: Parts<'cluster' | 'servers' | 'peers'>): DataWarningParts {
   const { registry, replicas } = servers
-  return { rpc: peers.rpc, registry, replicas, ...storedVolumes({ cluster }) }
+  return {
+    rpc: peers.rpc,
+    registry,
+    replicas,
+    ...storedVolumes({ cluster }),
+  }
 }
 
 export function storedVolumes({ cluster }: Pick<Parts<'cluster'>, 'cluster'>): StoredVolumes {
@@ -274,10 +279,11 @@ function serveOperations(
     rpc: peers.rpc,
     upstreams,
     units: parts.servers.units,
+    hasAuthentication: () => parts.access.isEnabled,
   })
   const foresee = async (revision: Revision): Promise<readonly string[]> => (await affected.forecast(revision)).warnings
   handleServerChanges(operations, {
-    changes: new RegistryChanges(registry, views.replicas, { authority: parts.trust, foresee }),
+    changes: new RegistryChanges(registry, views.replicas, { authority: parts.trust, foresee, nodes }),
     affected,
     changedEntries: serveChangedEntries({ node: parts.node, rpc: peers.rpc, registry, reloader }),
     queries,

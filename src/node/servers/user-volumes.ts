@@ -6,7 +6,7 @@ import type { EarlierFileParts } from '../../features/servers/volumes/per-user/e
 import type { WrittenCopy } from '../../features/servers/volumes/per-user/left-files.ts'
 import { releaseUserVolume, userVolumesState } from '../../features/servers/volumes/per-user/state.ts'
 import type { UserVolumes, VolumeServer } from '../../features/servers/volumes/per-user/user-volumes.ts'
-import { credentialKey } from '../../model/identity/caller.ts'
+import { anonymousKey, credentialKey } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { hasUserVolumes } from '../../model/server/volume.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
@@ -125,6 +125,7 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
 /** The id of each active key and of each user of the issuer who has made a request, by the key of their credential. */
 export function principalsOf({ access, people }: Parts<'access' | 'people'>): Map<string, string> {
   const policy = access.policies.current
+  if (!policy.isEnabled) return new Map([[anonymousKey, anonymousKey]])
   const users = [...people.ids()].flatMap((id) => {
     const issuer = people.find(id)?.issuer
     return id.startsWith('key:') || policy.isBarred(id)

@@ -18,15 +18,15 @@ it('gives a server from register_server the defaults of a new one', () =>
     await cluster.admin('POST /tools/quorate__register_server/call', { arguments: { name: 'notes', command: 'notes' } })
     const { definition, warnings } = await cluster.serverWhen('notes', isEverywhere)
     expect(definition).toMatchObject({ isolation: 'principal', lostState: 'notify', placement: { users: 'spread' } })
-    expect(warnings).toEqual([])
+    expect(warnings).toEqual([expect.stringContaining('without a sandbox')])
     await add(cluster, await keyOf(cluster, 'ada'), 'notes', 'private')
     expect(await add(cluster, await keyOf(cluster, 'bob'), 'notes', 'mine')).toBe('mine')
   }))
 
-it('stores a plain entry as it was posted', () =>
+it('stores an entry that sets its isolation as it was posted', () =>
   simulate({ scripts }, async (cluster) => {
-    const added = await cluster.admin('POST /servers', { name: 'notes', command: 'notes' })
-    expect(added.definition).toEqual({ command: 'notes' })
+    const added = await cluster.admin('POST /servers', { name: 'notes', command: 'notes', isolation: 'auto' })
+    expect(added.definition).toEqual({ command: 'notes', isolation: 'auto' })
     expect(added.warnings).toEqual([])
   }))
 
@@ -52,11 +52,11 @@ it("explains a placement, and what a drain does to a server with users' processe
     expect(JSON.stringify(single)).toMatch(/replicas of other servers on the node: \d/)
   }))
 
-it('warns of lost data in a drain only for a stateful server that has been written to', () =>
+it('warns of lost data in a drain only for a stateful server without a volume that has been written to', () =>
   simulate({ scripts }, async (cluster) => {
     const states = ['stateful', 'stateless', 'unknown']
     for (const state of states) {
-      await cluster.admin('POST /servers', { name: state, command: 'notes', state })
+      await cluster.admin('POST /servers', { name: state, command: 'notes', state, volume: false })
       await cluster.serverWhen(state, state === 'stateless' ? ({ isServing }) => isServing : isEverywhere)
     }
     const losses = async () => {

@@ -9,6 +9,7 @@
  * })
  * ```
  */
+import { asWritten } from '../../as-written.ts'
 import { describeError } from '../../../src/model/operating-error.ts'
 import { memoryRegistry } from '../../doubles/memory-packages.ts'
 import { request, type Request } from './http.ts'
@@ -157,7 +158,7 @@ export class Cluster {
   ) {
     const [method, path] = route.split(' ')
     const all = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }), ...headers }
-    const text = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body)
+    const text = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(asWritten(route, body))
     return this.fetch(`/v1${path}`, { method, headers: all, body: text, timeoutMs }, machine).then(
       (response) => ({ ...response, body: response.text.startsWith('{') ? JSON.parse(response.text) : {} }),
       ({ code, message }) => ({ status: 0, text: message, headers: {}, body: { error: { code, message } } }),

@@ -5,6 +5,7 @@ import { copyFileSync, existsSync, mkdtempSync, readFileSync, realpathSync, rmSy
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
+import { asWritten } from '../../as-written.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { oauthClient, publicUrl } from '../security/oauth-client.ts'
@@ -73,7 +74,7 @@ export class World {
       boxes: { ...entry, ...(fallback && { fallback: ['spare'] }) },
     }
     for (const [name, each] of Object.entries(entries)) {
-      await this.admin('POST /servers', { name, ...each })
+      await this.admin('POST /servers', asWritten('POST /servers', { name, ...each }))
       if (code === 'package') await this.serverWhen((view) => view.package, name)
     }
   }

@@ -1,4 +1,5 @@
 /** API keys for several principals, and requests in their names. */
+import { asWritten } from '../../as-written.ts'
 import { waitFor } from '../../wait.ts'
 
 export const keyOf = (name) => `key-of-${name}-0123456789`
@@ -16,7 +17,11 @@ export async function send(node, who: string, route: string, body?: object) {
     'content-type': 'application/json',
     authorization: `Bearer ${who.includes('.') ? who : keyOf(who)}`,
   }
-  const response = await fetch(`${node.url}/v1${path}`, { method, headers, body: JSON.stringify(body) })
+  const response = await fetch(`${node.url}/v1${path}`, {
+    method,
+    headers,
+    body: JSON.stringify(asWritten(route, body)),
+  })
   const text = await response.text()
   answers.push(text)
   return { status: response.status, text, body: text.startsWith('{') ? JSON.parse(text) : null }

@@ -12,13 +12,15 @@ function keysOf(...given) {
 }
 
 const command = { command: 'c' }
+const team = { home: true, exclude: ['.cache'], bytesMax: '1GiB' }
+const personal = { volume: { ...team, per: 'principal' }, isolation: 'principal', lostState: 'notify' }
 const one = { placement: { replicas: 1 } }
 const spread = { placement: { replicas: 1, users: 'spread' } }
 
 it.each([
   ['stateless', { isolation: 'shared', ...one }],
-  ['stateful', { isolation: 'principal', lostState: 'fail', ...spread }],
-  ['unknown', { isolation: 'principal', lostState: 'notify', ...spread }],
+  ['stateful', { ...personal, lostState: 'fail', ...spread }],
+  ['unknown', { ...personal, ...spread }],
 ])('lets the answer %s decide', (state, keys) => {
   expect(keysOf(command, state)).toEqual(keys)
   expect(keysOf({ transport: command }, state)).toEqual(keys)
@@ -26,18 +28,27 @@ it.each([
 })
 
 it.each([
-  [command, { authentication: false }, one],
+  [command, { authentication: false }, { ...personal, ...one }],
   [{ ...command, volume: true }, {}, one],
-  [{ ...command, placement: { exclusive: true } }, {}, { placement: { exclusive: true, replicas: 1 } }],
-])('keeps the released defaults for %j with %j', (entry, facts, keys) => {
+  [{ ...command, placement: { exclusive: true } }, {}, { volume: team, placement: { exclusive: true, replicas: 1 } }],
+  [{ ...command, placement: { exclusive: true, replicas: 2 } }, {}, {}],
+  [{ ...command, volume: false }, {}, { isolation: 'principal', lostState: 'notify', ...spread }],
+  [{ ...command, env: { HOME: '/h' } }, {}, { ...personal, volume: { bytesMax: '1GiB', per: 'principal' }, ...spread }],
+])('chooses the files for %j with %j', (entry, facts, keys) => {
   expect(keysOf(entry, 'unknown', facts)).toEqual(keys)
 })
 
 it.each([
   [{ isolation: 'shared' }, one],
   [{ isolation: 'principal' }, spread],
-  [{ lostState: 'fail', placement: { replicas: 2 } }, { isolation: 'principal' }],
-  [{ lostState: 'fail', placement: { replicas: null } }, { isolation: 'principal' }],
+  [
+    { lostState: 'fail', placement: { replicas: 2 } },
+    { isolation: 'principal', volume: personal.volume },
+  ],
+  [
+    { lostState: 'fail', placement: { replicas: null } },
+    { isolation: 'principal', volume: personal.volume },
+  ],
   [{ isolation: 'principal', placement: { users: 'replicas' } }, { placement: { users: 'replicas', replicas: 1 } }],
 ])('overrides no choice of %j', (entry, keys) => {
   expect(keysOf({ ...command, ...entry })).toEqual(keys)
@@ -86,4 +97,47 @@ it.each([
 ])('replaces %j by a command with %j, and leaves questions: %s', (stored, keys, questions) => {
   const replacement = { entry: { ...command, ...keys }, stored, state: undefined }
   expect(withKeptDefaults(replacement, { authentication: true }).questions).toBe(questions)
+})
+
+const writing = { ...command, sandbox: { write: ['/srv'] } }
+
+it.each([
+  [{}, { replicas: 1, where: { node: 'n1' } }],
+  [{ where: { disk: 'nfs' } }, { replicas: 1, where: { disk: 'nfs' } }],
+  [{ users: 'spread' }, { replicas: 1, users: 'spread' }],
+  [{ replicas: 3 }, undefined],
+])('keeps a server with a host folder on one node, unless its placement is chosen: %j', (placement, expected) => {
+  expect(keysOf({ ...writing, placement }, 'unknown', { node: 'n1' }).placement).toEqual(expected)
+})
+
+const onNode = (node) => ({ ...writing, placement: { replicas: 1, where: { node } } })
+
+it.each([
+  [onNode('n2'), writing, { node: 'n2' }],
+  [{ ...command, ...spread }, writing, { node: 'n1' }],
+  [{ ...writing, ...one }, writing, undefined],
+  [onNode('n2'), command, undefined],
+  [onNode('n2'), onNode('n3'), { node: 'n3' }],
+])('replaces %j by %j, and leaves it on %j', (stored, entry, where) => {
+  const { placement } = withKeptDefaults({ entry, stored, state: undefined }, { authentication: true, node: 'n1' })
+  expect([placement.where, where && placement.users]).toEqual([where, undefined])
+})
+
+it.each([
+  [personal, {}, undefined, personal],
+  [personal, {}, 'stateful', { ...personal, lostState: 'fail' }],
+  [personal, {}, 'stateless', { isolation: 'shared' }],
+  [personal, { isolation: 'session' }, undefined, { isolation: 'session' }],
+  [personal, { isolation: 'principal' }, undefined, personal],
+  [personal, { volume: true }, undefined, { volume: true }],
+  [personal, { volume: false }, undefined, { ...personal, volume: false }],
+  [{ volume: team }, {}, undefined, { volume: team }],
+  [{ isolation: 'shared' }, {}, undefined, { isolation: 'shared' }],
+  [{ isolation: 'shared' }, {}, 'stateful', { ...personal, lostState: 'fail' }],
+  [{ isolation: 'principal', lostState: 'fail' }, {}, 'stateful', { isolation: 'principal', lostState: 'fail' }],
+  [{}, {}, undefined, {}],
+])('replaces a command with %j by one with %j and state %s, and gives it %j', (before, keys, state, expected) => {
+  const replacement = { entry: { ...command, ...keys }, stored: { ...command, ...before }, state }
+  const { volume, isolation, lostState } = withKeptDefaults(replacement, { authentication: true })
+  expect({ volume, isolation, lostState }).toEqual(expected)
 })

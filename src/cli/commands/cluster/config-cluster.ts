@@ -16,6 +16,7 @@ import { talksToNode, type Invocation } from '../../node-command.ts'
 import { printJson, printRows } from '../../printers/printers.ts'
 import { printSettingChanges } from '../../printers/setting-changes.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { warnOfHostFolders } from './host-folders.ts'
 import { warnOfMachineWork } from './machine-work.ts'
 
 type AdoptOptions = NodeOptions & { readonly node?: string; readonly discard?: boolean; readonly dryRun?: boolean }
@@ -101,6 +102,7 @@ export async function warnOfDeparture(
   { id, isReplaced = false }: { readonly id: string; readonly isReplaced?: boolean },
 ): Promise<void> {
   await warnOfMachineWork(terminal, client, id)
+  await warnOfHostFolders(terminal, client, id)
   const settings = await onlyIn(client, id)
   const stays = (key: string): boolean => isReplaced && /^(?:policies|auth\.(?!apiKeys\.))/.test(key)
   const staying = settings.filter(stays)

@@ -9,7 +9,7 @@ import type { ServerInvocation } from './server.ts'
 
 export const consentOption = [
   '--yes',
-  "do not ask if an API's new tools escape a deny list, a role or a policy",
+  "do not ask if --stateless turns a volume off, or an API's new tools escape a deny list, a role or a policy",
 ] as const
 
 /** `preview` is a dry run of the change. Throws `change-refused`. */

@@ -1,13 +1,9 @@
-/**
- * Chooses the keys that a user has left out of `server add` or `server update`. The main one is whether users may share
- * a process, which the command asks about unless `--stateless` or `--stateful` says so.
- */
+/** Turns the flags of `server add` and `server update` that choose a server's processes and files into keys. */
 import type { ApiClient } from '../../../api/client/client.ts'
 import { authWhoami } from '../../../features/security/access/operations.ts'
 import { serverAdd, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import {
-  dependsOnAnswer,
   hasUserVolumesKey,
   hostsNamedBy,
   isCommand,
@@ -19,8 +15,8 @@ import {
 } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { warn, type Terminal } from '../../printers/terminal.ts'
-import { askChoice } from '../../question.ts'
+import { say, warn, type Terminal } from '../../printers/terminal.ts'
+import { requireConsent } from '../../question.ts'
 import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
@@ -29,7 +25,9 @@ type Invocation = {
   readonly client: ApiClient
   readonly terminal: Terminal
   readonly name: string
-  readonly options: Pick<EntryOptions, 'stateless' | 'stateful' | 'volume'> & { readonly json?: boolean }
+  readonly options: Pick<EntryOptions, 'stateless' | 'stateful' | 'volume'> & {
+    readonly [Flag in 'json' | 'yes' | 'dryRun']?: boolean
+  }
 }
 
 /** The node chooses the defaults. */
@@ -37,7 +35,7 @@ export async function addWithDefaults(
   invocation: Invocation,
   entry: Entry,
 ): Promise<Omit<View<typeof serverAdd.output>, 'hostNotes'>> {
-  const { client, terminal, name, options } = invocation
+  const { client, name, options } = invocation
   const flagged = answerOf(options)
   if (flagged !== null && !isCommand(entry))
     throw new OperatingError('bad-request', `--${flagged} is for a command; for a URL, use --set isolation=...`)
@@ -47,11 +45,7 @@ export async function addWithDefaults(
   }
   if (flagged !== null && entry['isolation'] !== undefined)
     throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
-  const { authentication } = await client.call(authWhoami, {})
-  const asks = authentication && dependsOnAnswer(entry) && options.json !== true
-  const state = flagged ?? (asks ? await ask(terminal, name) : 'unknown')
-  if (state === 'files') return client.call(serverAdd, { ...userVolumeKeys(entry), ...entry, name, state: 'unknown' })
-  return client.call(serverAdd, { ...entry, name, state })
+  return client.call(serverAdd, { ...entry, name, state: flagged ?? 'unknown' })
 }
 
 /** Whether a new server with this entry gets an install without asking for one. See install-fallback.ts. */
@@ -75,19 +69,22 @@ function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer |
   return stateless ? 'stateless' : stateful ? 'stateful' : null
 }
 
-/** Asks only on a terminal. */
-async function ask(terminal: Terminal, name: string): Promise<StateAnswer | 'files'> {
-  const question = `Does ${name} remember anything between calls, such as notes or an open page? [y/n, f if it saves files that should follow each user, Enter if unsure] `
-  const answer = await askChoice(terminal, question, ['yes', 'no', 'files'])
-  return answer === null ? 'unknown' : ({ yes: 'stateful', no: 'stateless', files: 'files' } as const)[answer]
-}
-
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
-export function withAnswer({ options }: Invocation, patch: Entry): Entry {
+export async function withAnswer({ client, terminal, name, options }: Invocation, patch: Entry): Promise<Entry> {
   const answer = answerOf(options)
   if (answer === null) return patch
-  if (answer === 'stateful') return { isolation: 'principal', lostState: 'fail', ...patch }
-  return { isolation: 'shared', lostState: null, ...patch }
+  const { definition, volume, userVolumes } = await client.call(serverShow, { name })
+  const stored = definition ?? {}
+  if (answer === 'stateful') {
+    const getsVolumes = isCommand(stored) && !stored['volume']
+    return { ...(getsVolumes && userVolumeKeys(patch, stored)), isolation: 'principal', lostState: 'fail', ...patch }
+  }
+  const losesVolume = Boolean(stored['volume']) && patch['volume'] === undefined
+  if (losesVolume && !options.dryRun && (hasUserVolumesKey(stored) ? userVolumes : volume)?.entries) {
+    say(terminal, `server ${name} will start without the files in its volumes; the cluster keeps them`)
+    await requireConsent(terminal, options, 'Make it stateless?')
+  }
+  return { isolation: 'shared', lostState: null, ...(losesVolume && { volume: null }), ...patch }
 }
 
 /**

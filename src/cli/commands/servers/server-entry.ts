@@ -45,9 +45,11 @@ export function takesEntry(command: Command): Command {
     .option('--tls-cert <credential>', 'stored credential with the client certificate for the URL')
     .option('--tls-key <credential>', 'stored credential with its private key')
     .option('--tls-ca <credential>', 'stored credential with the CA that the URL has its certificate from')
-    .option('--stateless', 'the command keeps nothing in memory or local files, so users share one process')
+    .option('--stateless', 'it keeps no data, so users share its process, and it has no volume')
     .addOption(
-      new Option('--stateful', 'the command remembers things, so each user gets a process').conflicts('stateless'),
+      new Option('--stateful', "as with no flag, but a user's next call fails if their process was replaced").conflicts(
+        'stateless',
+      ),
     )
     .option(
       '--replicas <n|all>',
@@ -55,15 +57,16 @@ export function takesEntry(command: Command): Command {
     )
     .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
     .option('--spread <label>', 'node label to spread the replicas over')
-    .option('--exclusive', 'stop a replica before starting its replacement')
+    .option('--exclusive', 'stop a replica before starting its replacement; add also implies --volume')
     .option(
       '--volume',
-      'keep its files when it moves to another node: those in ${QUORATE_VOLUME} if the entry names it, else its $HOME',
+      "it keeps the team's data: one process, and one volume at ${QUORATE_VOLUME} if the entry names it, else at $HOME",
     )
     .addOption(
-      new Option('--user-volumes', 'give each user a process, and a $HOME that follows them to another node').conflicts(
-        ['volume', 'stateless'],
-      ),
+      new Option(
+        '--user-volumes',
+        "it keeps each person's data: a process and a volume for each user (default for add)",
+      ).conflicts(['volume', 'stateless']),
     )
     .option('--domain <name>', 'subject area, for discovery (repeatable)', collect)
     .option('--set <key=value>', 'any other key, such as timeoutMs=5000; null removes it (repeatable)', collect)

@@ -61,7 +61,8 @@ async function list(invocation: Invocation<Options>): Promise<void> {
       { title: 'PROBLEM', text: ({ problem }) => problem ?? '-', max: 80 },
       ...(sums.length === 0 ? [] : [{ title: 'USERS', text: ({ users }: (typeof rows)[number]) => String(users) }]),
     ])
-    if (rows.length === 0) say(terminal, 'no volumes: set "volume: true" for a server with a command')
+    if (rows.length === 0)
+      say(terminal, 'no volumes: a command gets one from "server add", or from "volume: true" in a node\'s file')
   })
 }
 
@@ -130,7 +131,9 @@ export async function withVolumeKey<Entry extends Readonly<Record<string, unknow
   if (!(options as EntryOptions).volume || !entry['volume'] || 'home' in given) return entry
   const stored = (verb === 'update' ? (await client.call(serverShow, { name })).definition : null) ?? {}
   const key = defaultVolume([entry, stored])
-  if (key === true) return isObject(stored['volume']) ? { ...entry, volume: given } : entry
-  say(terminal, `the volume is the $HOME of server ${name}; to keep its usual home, use --set volume.home=false`)
-  return { ...entry, volume: { ...given, ...key } }
+  // The limits of a volume that exists stay as they are.
+  const added = stored['volume'] ? { ...(key['home'] === true && { home: true }) } : key
+  if (key['home'] === true)
+    say(terminal, `the volume is the $HOME of server ${name}; to keep its usual home, use --set volume.home=false`)
+  return { ...entry, volume: { ...added, ...given } }
 }

@@ -191,7 +191,10 @@ async function add(invocation: ServerInvocation): Promise<void> {
 async function update(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, options, report, name } = invocation
   const { dryRun, force } = options
-  const input = withAnswer(invocation, await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'))
+  const input = await withAnswer(
+    invocation,
+    await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'),
+  )
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   await noteReplacedEnvironment(invocation, input)

@@ -1,7 +1,7 @@
 /** The dialog that registers a server. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { isCommand, userVolumeKeys, type StateAnswer } from '../../../model/server/server-defaults.ts'
+import { defaultVolume, leavesStateOpen } from '../../../model/server/server-defaults.ts'
 import { call } from '../../client/api.ts'
 import { link, rememberPage } from '../../client/router.ts'
 import { Dialog, DialogButton, Field, Segments, toast, type FormValues } from '../../components/forms.tsx'
@@ -23,16 +23,15 @@ function AddDialog(): VNode {
   const isRead = kind === 'JSON' || kind === 'File'
   const asks = isRead || (kind === 'stdio' && !form.fields.volume && !form.fields.isolation)
   const submit = async (values: FormValues): Promise<'stay' | undefined> => {
-    const { name = '', state = 'unknown' } = values
+    const { name = '', data } = values
     const isOnPage = rememberPage()
     const given = isRead
       ? await fromFile.read(values)
       : await form.read().then(({ entry, isWarned }) => (isWarned ? null : { entry, name: name.trim() }))
     if (given === null) return 'stay'
-    const hasFiles = state === 'files'
-    const keys = hasFiles && isCommand(given.entry) ? userVolumeKeys(given.entry) : {}
-    const answer = hasFiles ? 'unknown' : (state as StateAnswer)
-    const added = await call('server.add', { ...given.entry, ...keys, name: given.name, state: answer })
+    const keys = data === 'team' && leavesStateOpen(given.entry) ? { volume: defaultVolume([given.entry]) } : {}
+    const state = data === 'none' ? 'stateless' : 'unknown'
+    const added = await call('server.add', { ...given.entry, ...keys, name: given.name, state })
     toast.value = ['Server added', ...added.hostNotes].join('; ')
     if (isOnPage()) location.assign(link('servers', added.name))
     return undefined
@@ -62,15 +61,11 @@ function AddDialog(): VNode {
         <ServerFields form={form} isNew />
       )}
       {asks && (
-        <Field
-          label="Does the command remember anything between calls?"
-          hint="Notes or an open page are examples. Data in a database or behind an API is not."
-        >
-          <select name="state">
-            <option value="unknown">Not sure: keep users apart, and tell them when their process was replaced</option>
-            <option value="stateless">No: all users share one process</option>
-            <option value="stateful">Yes: one process for each user, whose next call fails if it was replaced</option>
-            <option value="files">Yes, in files: each user gets a volume, which follows them to any node</option>
+        <Field label="Whose data does the command keep?" hint="Data in a database or behind an API does not count.">
+          <select name="data">
+            <option value="personal">Each person’s: a process and a volume for each user</option>
+            <option value="team">The team’s: one process and one volume</option>
+            <option value="none">No data: all users share its process</option>
           </select>
         </Field>
       )}

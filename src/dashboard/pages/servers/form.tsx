@@ -1,8 +1,9 @@
 /** The fields of a server's entry, for the dialogs that add and edit one. */
-import type { VNode } from 'preact'
+import type { ComponentChildren, VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
-import { programsOf } from '../../../model/server/upload.ts'
+import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { call } from '../../client/api.ts'
+import { Field } from '../../components/forms.tsx'
 import { Notice } from '../../components/status.tsx'
 import { formatBytes } from '../../core/format.ts'
 import type { JsonObject } from '../../core/json.ts'
@@ -92,7 +93,6 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
   })
   const isolation = field('isolation', {
     label: 'Isolation',
-    hint: isCommand && isNew ? 'With authentication, each principal gets its own process by default.' : undefined,
     options: {
       '': 'Default',
       shared: `One ${isCommand ? 'process' : 'connection'} for everybody`,
@@ -165,34 +165,40 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
       <Columns>
         {field('args', { label: 'Arguments', isList: true, hint: 'One per line, without quotes.' })}
         {field('env', { label: 'Environment', isList: true, hint: 'One per line, as NAME=value.' })}
-        {replicas}
-        {isolation}
       </Columns>
-      <Columns>
-        {field('volume', {
-          label: 'Volume',
-          options: { '': 'None: files stay on the node', true: 'Replicated: files follow the server' },
-        })}
-        {field('volume.per', {
-          label: 'Whose files',
-          hint: 'A shared volume means one replica and one process.',
-          options: { '': 'Shared by all users', principal: 'Each user has their own' },
-        })}
-        {field('volume.home', {
-          label: 'Volume location',
-          options: {
-            '': !before['volume'] && 'Home, unless the entry names it',
-            true: 'The server’s home',
-            false: 'Only at ${QUORATE_VOLUME}',
-          },
-        })}
-        {field('volume.bytesMax', {
-          label: 'Volume size limit',
-          placeholder: fields['volume.per'] ? '64MiB' : '256MiB',
-        })}
-        {field('volume.totalBytesMax', { label: 'Limit for all users', placeholder: '8GiB' })}
-        {field('volume.exclude', { label: 'Paths not to store', isList: true, placeholder: 'cache/**' })}
-      </Columns>
+      <details open={!isNew}>
+        <summary>Advanced</summary>
+        <Columns>
+          {replicas}
+          {isolation}
+          {field('volume', {
+            label: 'Volume',
+            options: {
+              '': isNew ? 'Default' : 'None: files stay on the node',
+              true: 'Replicated: files follow the server',
+            },
+          })}
+          {field('volume.per', {
+            label: 'Whose files',
+            hint: 'A shared volume means one replica and one process.',
+            options: { '': 'Shared by all users', principal: 'Each user has their own' },
+          })}
+          {field('volume.home', {
+            label: 'Volume location',
+            options: {
+              '': !before['volume'] && 'Home, unless the entry names it',
+              true: 'The server’s home',
+              false: 'Only at ${QUORATE_VOLUME}',
+            },
+          })}
+          {field('volume.bytesMax', {
+            label: 'Volume size limit',
+            placeholder: fields['volume.per'] ? (before['volume'] ? '64MiB' : '1GiB') : '256MiB',
+          })}
+          {field('volume.totalBytesMax', { label: 'Limit for all users', placeholder: '8GiB' })}
+          {field('volume.exclude', { label: 'Paths not to store', isList: true, placeholder: 'cache/**' })}
+        </Columns>
+      </details>
       <details>
         <summary>Sandbox and network</summary>
         <Columns>

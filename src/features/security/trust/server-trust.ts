@@ -8,7 +8,8 @@ import { callerKeys } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { toPolicy } from '../../../model/server/server-policy.ts'
-import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/server/volume.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { fallbackOf } from '../../servers/registry/core/rollout.ts'
 import type { ChangeAuthority, CodeChange, ServerChange } from '../../servers/registry/credentials-port.ts'
@@ -46,7 +47,10 @@ export class ServerTrust implements ChangeAuthority {
   async authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>> {
     const { access, named } = this.#ports
     const { server, written, stored } = change
-    if (hasUserVolumes(server) && !access.policies.current.isEnabled) throw lacksUsers(server.name)
+    if (hasUserVolumes(server) && !access.policies.current.isEnabled) {
+      const action = `server "${server.name}": a user's volume without authentication (unlike --volume or --stateless)`
+      await this.#ports.registry.state.requireLevel(levelOf.anonymousVolumes, action)
+    }
     const isAdmin = access.allows(request, 'admin')
     if (isAdmin && server.credentials === undefined) return () => Promise.resolve()
     await named.prepare()

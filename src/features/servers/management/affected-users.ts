@@ -22,6 +22,7 @@ import { volumeChangeWarnings, type StoredVolumes } from './volume-warnings.ts'
 export type AffectedUsersParts = ServerViewParts &
   StoredVolumes & {
     readonly rpc: Rpc
+    readonly hasAuthentication: () => boolean
     readonly upstreams: Pick<LocalReplicas, 'get'>
     readonly units: NamedUnits | undefined
   }
@@ -79,7 +80,11 @@ export class AffectedUsers {
       plan: { ...plan, users },
       warnings: [
         ...warnings,
-        ...volumeChangeWarnings(this.#parts, entry.policy, { ...server, hasOtherSecrets }),
+        ...volumeChangeWarnings(this.#parts, entry.policy, {
+          ...server,
+          hasOtherSecrets,
+          hasAuthentication: this.#parts.hasAuthentication(),
+        }),
         ...lost,
       ],
     }

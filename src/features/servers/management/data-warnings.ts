@@ -33,8 +33,8 @@ export const besideCode = 'it writes files beside its code'
 /** The first words of the only warning that is a guess, and so names no file. */
 export const unusedVolume = 'its volume is empty and its entry does not refer to it'
 
-/** Replaces the advice to add a volume, where following it would show each user the others' data. */
-const adviceForUsers = "to make each user's files follow that user, give it --user-volumes (volume.per: principal)"
+/** The first words of the warning about files in a folder that the operator has chosen. */
+export const inHostFolder = 'it writes to a folder in its sandbox.write'
 
 /** The warnings of `server show`. Replicas are alike, so one node speaks for all, except about the files of users. */
 export async function dataWarnings(
@@ -92,44 +92,54 @@ function leftBehind(server: string, node: string, [first, ...more]: readonly Lef
   return `a user has files on ${node} that are not in their volume, in ${directory}; to keep them, unpack "quorate server volume export ${server} --user ${owner}", add them${isHome ? '' : ` under ${place}`}, run "tar -c . | quorate server volume import ${server} --user ${owner}", and delete the originals${also}`
 }
 
+/** As `askForData`, but also null if the node does not answer. */
+export function dataWarning(...question: Parameters<typeof askForData>): Promise<string | null> {
+  return askForData(...question).catch(asNull)
+}
+
 /**
  * Asks one node whether the server keeps files there that no volume stores, and returns a warning with the remedy. Null
- * if there is no evidence, or the node does not answer.
+ * if there is no evidence.
  */
-export async function dataWarning(
+export async function askForData(
   parts: DataWarningParts,
   server: ServerName,
   node: NodeId,
   timeoutMs = answerMs,
 ): Promise<string | null> {
   const { rpc, registry, replicas, volumes, userVolumes } = parts
-  const { policy, update } = registry.entries.get(server) ?? {}
+  const { policy, update, source } = registry.entries.get(server) ?? {}
   if (policy?.transport !== 'stdio') return null
   const isOfUsers = hasUserVolumes(policy)
   // The node may still run the previous version, and would name the files that this update is about to put in volumes.
   if (isOfUsers && update !== undefined && !hasUserVolumes(update.previous.policy)) return null
-  const left = isOfUsers ? await rpc.request(node, readLeftFiles, { server }, { timeoutMs }).catch(asNull) : null
+  const left = isOfUsers ? await rpc.request(node, readLeftFiles, { server }, { timeoutMs }) : null
   if (left !== null && left.length > 0) return leftBehind(server, node, left)
   const stored = isOfUsers ? userVolumesView(userVolumes, server, policy) : volumes.get(server)
   const isVolumeUsed = Boolean(policy.volume) && (stored?.entries ?? 0) > 0
-  const caveat = ['principal', 'session'].includes(policy.isolation) ? adviceForUsers : undefined
-  const beside =
-    policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }).catch(asNull))
+  // One volume for a server that keeps its users apart would show each of them the others' data.
+  const isPerUser = ['principal', 'session'].includes(policy.isolation)
+  const change =
+    source === 'file'
+      ? `set "volume" in its entry`
+      : `run "quorate server update ${server} --${isPerUser ? 'user-volumes' : 'volume'}"`
+  const addVolume = `to keep such files, ${change}`
+  const beside = policy.package && (await rpc.request(node, readFilesBesideCode, { server }, { timeoutMs }))
   if (beside && beside.length > 0) {
     // The node still runs the previous version, whose files this update puts in the volume.
     if (policy.volume && update !== undefined && !update.previous.policy.volume) return null
-    const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : (caveat ?? 'give it a volume')
+    const cure = policy.volume ? `tell it to keep its data in ${volumeReference}` : addVolume
     return `${besideCode} (${beside.join(', ')}), which stay on ${node} when it moves, and which a version with another package, command or environment does not get; ${cure}`
   }
-  const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs }).catch(asNull)
-  if (seen === null) return null
+  const seen = await rpc.request(node, readFiles, { server, isVolumeUsed }, { timeoutMs })
   const remedy = `tell it to keep its data in ${volumeReference}, in an argument or a variable${policy.volume?.home ? '' : ', or set volume.home if it writes to its home'}`
   // The operator has chosen that folder, so its files are not meant for a volume.
+  if (seen.areInWriteFolders === true && policy.placement.where['node'] !== undefined) return null
   if (seen.areInWriteFolders === true)
-    return `it writes to a folder in its sandbox.write, whose files stay on ${node} when it moves (${seen.files.join(', ')}); unless its nodes share that folder, keep the server there: quorate server update ${server} --where node=${node}`
+    return `${inHostFolder}, whose files stay on ${node} when it moves (${seen.files.join(', ')}); unless its nodes share that folder, keep the server there: quorate server update ${server} --where node=${node}`
   if (seen.files.length > 0) {
     const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
-    return `${where}; ${policy.volume ? remedy : (caveat ?? `give it a volume and ${remedy}`)}`
+    return `${where}; ${policy.volume ? remedy : policy.sandbox ? addVolume : `${addVolume}, and unless they are in its home, tell it to keep them in ${volumeReference}`}`
   }
   if (!policy.volume || isVolumeUsed || seen.defaults === null) return null
   if (writingToolsOf(policy, replicas().get(server)?.values() ?? []).length === 0) return null

@@ -7,6 +7,7 @@ import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { DrainPlan } from '../../cluster/membership/schemas.ts'
+import { asNull } from './diagnostics.ts'
 import type { ServerViewParts } from './views.ts'
 import {
   drainHolds,
@@ -43,12 +44,13 @@ export class ServerDrains {
     const written = await this.#dataWarnings(node, effects)
     const plan: Record<keyof DrainPlan, DrainPlan['moves'][number][]> = { moves: [], unavailable: [], losesData: [] }
     for (const { server, kind, reason } of effects) {
-      if (kind === 'moves') plan.moves.push({ server, reason: reason + this.#caveatOfMove(server, node) })
+      const unknown = written.has(server) ? '' : `; ${node} has not said which of its files would stay behind`
+      const caveat = this.#caveatOfMove(server, node) + unknown
+      if (kind === 'moves') plan.moves.push({ server, reason: reason + caveat })
       if (kind === 'shrinks' && this.#spreadsUsers(server))
-        plan.moves.push({
-          server,
-          reason: `its users get new processes on other nodes${this.#caveatOfMove(server, node)}`,
-        })
+        plan.moves.push({ server, reason: `its users get new processes on other nodes${caveat}` })
+      else if (kind === 'shrinks' && unknown !== '')
+        plan.moves.push({ server, reason: `its other replicas go on${unknown}` })
       if (kind === 'stops') plan.unavailable.push({ server, reason })
       if (kind === 'blocks') plan.unavailable.push({ server, reason: `${reason}; only a forced drain would finish` })
       const loss = written.get(server) ?? (kind === 'stops' ? null : this.#lossOfUsers(server, node))
@@ -69,15 +71,19 @@ export class ServerDrains {
     if (changes.length > 0) await placement.propose('commit', firstBatch(changes), { timeoutMs })
   }
 
-  /** A silent node, or one with very many servers, must not use up the time of the request. */
+  /**
+   * A silent node, or one with very many servers, must not use up the time of the request. The result lacks the commands
+   * for which it has not answered.
+   */
   async #dataWarnings(node: string, effects: readonly DrainEffect[]): Promise<Map<string, string | null>> {
-    const { dataWarning, clock } = this.#parts
+    const { askForData, registry, clock } = this.#parts
     const endMs = clock.monotonic() + searchMs
-    const warningOf = async ({ server }: DrainEffect): Promise<[string, string | null]> => [
-      server,
-      clock.monotonic() < endMs ? await dataWarning(server as ServerName, node as NodeId) : null,
-    ]
-    return new Map(await pLimit(searchesMax).map(effects, warningOf))
+    const answers = new Map<string, string | null>()
+    await pLimit(searchesMax).map(effects, async ({ server }) => {
+      if (clock.monotonic() >= endMs && registry.entries.get(server)?.policy.transport === 'stdio') return
+      await askForData(server as ServerName, node as NodeId).then((warning) => answers.set(server, warning), asNull)
+    })
+    return answers
   }
 
   #spreadsUsers(server: string): boolean {
@@ -141,6 +147,6 @@ export type ServerDrainParts = Pick<ServerViewParts, 'registry' | 'replicas' | '
   readonly clock: Pick<Clock, 'monotonic'>
   /** How many users have called a tool that may write on their own process on the node. */
   readonly usersWithState: (server: string, node: string) => number
-  /** A sentence on the files that the server keeps on the node outside a volume, if there is evidence of any. */
-  readonly dataWarning: (server: ServerName, node: NodeId) => Promise<string | null>
+  /** A sentence on the files that the server keeps on the node outside a volume, if there is evidence. May reject. */
+  readonly askForData: (server: ServerName, node: NodeId) => Promise<string | null>
 }

@@ -1,5 +1,5 @@
 import { commandOf } from '../../../config/server-entry.ts'
-import { newServerDefaults, type ClusterFacts } from '../../../model/server/server-defaults.ts'
+import { leavesStateOpen, newServerDefaults, type ClusterFacts } from '../../../model/server/server-defaults.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
@@ -76,16 +76,18 @@ export function handleServerChanges(
   const facts = (): ClusterFacts => ({
     authentication: hasAuthentication(),
     guards: registry.config.registry,
+    node: changes.nodeForHostFolder(),
   })
 
   handleWholeEntries(operations, { registry, changes, queries, affected, facts })
   operations.register(serverAdd, async ({ name, state, ...entry }, context) => {
-    const answer = state ?? (context.via === 'mcp' ? 'unknown' : undefined)
+    const given = { ...entry, ...commandOf(entry) }
+    const answer = state ?? (context.via === 'mcp' || leavesStateOpen(given) ? 'unknown' : undefined)
     const {
       keys = {},
       notes = [],
       hostNotes = [],
-    } = answer === undefined ? {} : newServerDefaults({ ...entry, ...commandOf(entry) }, answer, facts())
+    } = answer === undefined ? {} : newServerDefaults(given, answer, facts())
     const warnings = await changes.add(name, { ...entry, ...keys }, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)

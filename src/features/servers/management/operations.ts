@@ -218,7 +218,7 @@ export const serverAdd = defineOperation({
         .enum(stateAnswers)
         .optional()
         .describe(
-          'Whether a command remembers anything between calls. With it, the node adds the defaults of a new server to the entry. A tool call always gets them.',
+          '`stateless` if a command keeps no data; otherwise each user gets a process and a volume. Without this field, an entry that sets `isolation` or `volume` gets no other defaults either, except in a tool call.',
         ),
     }),
   output: () =>

@@ -1,17 +1,19 @@
 /**
- * A server with a volume may still write files outside it, which a move or a reboot can lose. This file searches for
+ * A server may write files outside a volume, which a move or a reboot can lose. This file searches for
  * such stray files on this node, so that the cluster's status can name the servers. The search runs in the background,
  * so the status never waits for it.
  */
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { namesInWords } from '../../../std/text/short-list.ts'
-import { dataWarning, unusedVolume, type DataWarningParts } from './data-warnings.ts'
+import { dataWarning, inHostFolder, unusedVolume, type DataWarningParts } from './data-warnings.ts'
 
 /** The pause is 100 times as long as the last search, within these bounds. */
 const pauseMs = { atLeast: 10_000, atMost: 300_000 } as const
 const searchMsMax = 60_000
 const namedMax = 5
+
+export type Finding = { readonly severity: 'warning'; readonly message: string; readonly advice: string }
 
 export class StrayWatch {
   readonly #parts: DataWarningParts
@@ -28,7 +30,7 @@ export class StrayWatch {
   }
 
   /** A check of the node itself. It is asked every few seconds, and starts the next search when that is due. */
-  finding(): { readonly severity: 'warning'; readonly message: string; readonly advice: string } | null {
+  finding(): Finding | null {
     if (!this.#isSearching && this.#clock.monotonic() >= this.#dueAtMs) void this.#search()
     const servers = this.#servers.filter((server) => this.#isWatched(server))
     const [first] = servers
@@ -43,7 +45,10 @@ export class StrayWatch {
 
   #isWatched(server: ServerName): boolean {
     const { registry, replicas } = this.#parts
-    return Boolean(registry.entries.get(server)?.policy.volume) && replicas().get(server)?.has(this.#node) === true
+    const { transport, volume, isolation } = registry.entries.get(server)?.policy ?? {}
+    // A shared process without a volume was declared stateless.
+    const keepsFiles = transport === 'stdio' && (Boolean(volume) || isolation !== 'shared')
+    return keepsFiles && replicas().get(server)?.has(this.#node) === true
   }
 
   async #search(): Promise<void> {
@@ -52,7 +57,8 @@ export class StrayWatch {
     this.#isSearching = true
     for (const { name } of [...this.#parts.registry.entries.values()].filter((each) => this.#isWatched(each.name))) {
       const warning = await dataWarning(this.#parts, name, this.#node, searchMsMax)
-      if (warning !== null && !warning.startsWith(unusedVolume)) found.push(name)
+      if (warning !== null && ![unusedVolume, inHostFolder].some((prefix) => warning.startsWith(prefix)))
+        found.push(name)
     }
     const now = this.#clock.monotonic()
     this.#dueAtMs = now + Math.min(Math.max(100 * (now - startedAtMs), pauseMs.atLeast), pauseMs.atMost)

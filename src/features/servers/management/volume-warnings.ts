@@ -14,16 +14,15 @@ export type StoredVolumes = {
 }
 
 type Definition = Pick<ServerPolicy, 'name' | 'volume' | 'sandbox' | 'isolation' | 'package'>
-type NextDefinition = Definition & { readonly hasOtherSecrets: boolean }
+type NextDefinition = Definition & { readonly hasOtherSecrets: boolean; readonly hasAuthentication: boolean }
 
-export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAuthentication = true): string[] {
+export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAuthentication: boolean): string[] {
   const { name, sandbox } = server
   if (!hasUserVolumes(server)) return keptUserVolumes(stored, name)
   const bytes = stored.volumes.get(name)?.bytes ?? 0
   return [
-    !hasAuthentication &&
-      'it refuses all calls, because it keeps a volume for each user and authentication is off; turn that on, or remove volume.per',
-    !sandbox &&
+    hasAuthentication &&
+      !sandbox &&
       "without a sandbox, each user's process can read the volumes of the other users on its node; to keep them apart, give it one (--sandbox)",
     bytes > 0 &&
       `this version does not use the volume that all users shared (${sizeText(bytes)}), which is kept; to give it to a user, run "quorate server volume export ${name} FILE" and "quorate server volume import ${name} FILE --user USER"`,
@@ -36,7 +35,10 @@ export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAut
  */
 export function volumeChangeWarnings(stored: StoredVolumes, before: Definition, after: NextDefinition): string[] {
   if (hasUserVolumes(before) === hasUserVolumes(after)) return []
-  return [...(hasUserVolumes(after) ? [turningOn(stored, before, after)] : []), ...volumeWarnings(stored, after)]
+  return [
+    ...(hasUserVolumes(after) ? [turningOn(stored, before, after)] : []),
+    ...volumeWarnings(stored, after, after.hasAuthentication),
+  ]
 }
 
 function keptUserVolumes({ userVolumes }: StoredVolumes, name: string): string[] {
@@ -56,7 +58,7 @@ function turningOn({ userVolumes }: StoredVolumes, before: Definition, after: Ne
 
 /** The rules are in `volumes/per-user/earlier-files.ts`. */
 function startOf(before: Definition, after: NextDefinition): string {
-  if (before.isolation !== 'principal')
+  if (before.isolation !== 'principal' || !after.hasAuthentication)
     return 'starts empty, because the files that the server has saved so far belong to no single user; they stay where they are'
   if (after.hasOtherSecrets)
     return "starts empty, because this version sees other secrets than the one that saved the users' files; to keep those files, change the secrets in a later update"

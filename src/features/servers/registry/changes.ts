@@ -29,16 +29,28 @@ export class RegistryChanges {
   readonly #replicas: ReplicaIndex
   readonly #fallbacks: Fallbacks
   readonly #revisions: Revisions
+  readonly #nodes: NonNullable<Advisers['nodes']>
   readonly #authority: ChangeAuthority | undefined
   readonly #foresee: Foresee | undefined
 
-  constructor(registry: Registry, replicas: ReplicaIndex = () => new Map(), { authority, foresee }: Advisers = {}) {
+  constructor(
+    registry: Registry,
+    replicas: ReplicaIndex = () => new Map(),
+    { authority, foresee, nodes = () => [] }: Advisers = {},
+  ) {
     this.#authority = authority
     this.#foresee = foresee
+    this.#nodes = nodes
     this.#replicas = replicas
     this.#registry = registry
     this.#fallbacks = new Fallbacks(registry, replicas)
-    this.#revisions = new Revisions(registry, this.#fallbacks)
+    this.#revisions = new Revisions(registry, this.#fallbacks, () => this.nodeForHostFolder())
+  }
+
+  /** This node if it takes servers, because whoever names a folder has most likely made it here. */
+  nodeForHostFolder(): string | undefined {
+    const [first, ...others] = this.#nodes().flatMap(({ id, status }) => (status === 'up' ? id : []))
+    return others.find((id) => id === this.#registry.config.node.id) ?? first
   }
 
   /** Returns warnings about the entry. */
@@ -368,7 +380,11 @@ export class RegistryChanges {
 
 /** Returns warnings about what a change will do to running processes. It is asked before the change is committed. */
 type Foresee = (revision: Revision) => Promise<readonly string[]>
-type Advisers = { readonly authority?: ChangeAuthority; readonly foresee?: Foresee }
+type Advisers = {
+  readonly nodes?: () => readonly { readonly id: string; readonly status: string }[]
+  readonly authority?: ChangeAuthority
+  readonly foresee?: Foresee
+}
 
 type Target = Condition & { readonly version?: number | undefined }
 type Replacement = Condition & { readonly entry: Entry; readonly supplied: Entry }

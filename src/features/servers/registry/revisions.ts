@@ -1,4 +1,5 @@
 import { spreadsUsers, type ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { boundToNode, hostFolderNote } from '../../../model/server/host-folders.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { guessWarnings } from '../../../model/secrets.ts'
@@ -25,8 +26,10 @@ import { requireSendableHeaders } from '../../../model/server/sendable-headers.t
 export class Revisions {
   readonly #registry: Registry
   readonly #fallbacks: Fallbacks
+  readonly #nodeForHostFolder: () => string | undefined
 
-  constructor(registry: Registry, fallbacks: Fallbacks) {
+  constructor(registry: Registry, fallbacks: Fallbacks, nodeForHostFolder: () => string | undefined) {
+    this.#nodeForHostFolder = nodeForHostFolder
     this.#registry = registry
     this.#fallbacks = fallbacks
   }
@@ -75,7 +78,11 @@ export class Revisions {
     const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
     const notes = patch === given ? [] : [endOfSpread]
     const edit = (stored: Entry): Entry => {
-      const patched = patchWithinLimit(stored, withDocumentReset(patch))
+      const merged = patchWithinLimit(stored, withDocumentReset(patch))
+      const node = this.#nodeForHostFolder()
+      const bound = node === undefined ? null : boundToNode(stored, patch, merged, node)
+      if (bound !== null && node !== undefined) notes.push(`this version ${hostFolderNote(node)}`)
+      const patched = bound ?? merged
       if (flags.allowNamedHosts !== true || !patched['sandbox']) return patched
       const hosts = withNamedHosts(patched, this.#registry.config.registry, stored['sandbox'] ? stored : {})
       notes.push(...hosts.notes.map((note) => `this version ${note}`))

@@ -10,7 +10,7 @@ import { timeOf } from '../../../mcp/upstream/server/call-time.ts'
 import { isPassive } from '../../../mcp/upstream/server/passive-calls.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { PolicyLookup, ServerPolicy } from '../../../model/server/server-policy.ts'
-import { hasSharedVolume, hasUserVolumes, lacksUsers } from '../../../model/server/volume.ts'
+import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Stage } from '../../../std/stage.ts'
@@ -63,8 +63,7 @@ export function storeVolumeChanges(parts: StageParts): Stage<Execute> {
 
   async function asUser(call: Call, server: Settings, attempt: Attempt): Promise<Outcome> {
     const { run, cancelled } = attempt
-    const principal = call.context?.principal
-    if (!principal) return isPassive(call) ? run() : { kind: 'rejected', error: lacksUsers(call.server) }
+    const principal = call.context?.principal ?? null
     const users = await userVolumes()
     const { claims } = users
     if (!isPassive(call) && !claims.mayAnswer()) {

@@ -15,7 +15,7 @@
  * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
  * A run with `ownSession` has a connection of its own under `session`, with or without authentication.
  */
-import { callerKeys } from '../../../model/identity/caller.ts'
+import { anonymousKey, callerKeys } from '../../../model/identity/caller.ts'
 import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
@@ -98,10 +98,10 @@ function statelessOwner(server: FixedDefinition, client: PooledClient): Owner {
 }
 
 /** A principal's connection stands in for the server itself, so it does not idle out. */
-export function callerOwner({ isolation }: FixedDefinition, key: string, version: string): Owner {
+export function callerOwner(server: FixedDefinition, key: string, version: string): Owner {
   const node = nodeIdentity(version)
-  if (isolation !== 'principal') return { key, kind: 'caller', identity: node, idleMs: dayMs }
-  const home = key === anonymous ? undefined : key
+  if (server.isolation !== 'principal') return { key, kind: 'caller', identity: node, idleMs: dayMs }
+  const home = key === anonymousKey && !hasUserVolumes(server) ? undefined : key
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
 
@@ -189,7 +189,7 @@ export function hasOneProcessPerUser(server: FixedDefinition): boolean {
 export const activeMs = 600_000
 
 export function callerKeyOf(context: RequestContext | undefined): string {
-  return callerKeys.process(context) ?? anonymous
+  return callerKeys.process(context) ?? anonymousKey
 }
 
 /** Under `auto`, calls lease their connection within one log level, so that level is part of the key. */
@@ -214,7 +214,6 @@ const everyCapability = patched(appsClientCapabilities, {
   roots: toJsonText({ listChanged: true }),
 })
 
-const anonymous = 'anonymous'
 const atWorkMs = 10_000
 const briefMs = 600_000
 const dayMs = 86_400_000

@@ -13,7 +13,7 @@
 import pLimit from 'p-limit'
 import type { Call, Outcome } from '../../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../../mcp/upstream/stdio/volume-link.ts'
-import { credentialKey } from '../../../../model/identity/caller.ts'
+import { anonymousKey, credentialKey } from '../../../../model/identity/caller.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Principal } from '../../../../model/identity/principal.ts'
@@ -148,16 +148,16 @@ export class UserVolumes {
   /** Holds the result of a call until the user's volume is stored. */
   async call(
     { server, context }: Pick<Call, 'server' | 'context'>,
-    principal: Principal,
+    principal: Principal | null,
     call: GatedCall | null,
     run: GatedCall['run'],
   ): Promise<Outcome> {
-    if (context?.workflow !== undefined && isStranded(this.#options, server, principal)) {
+    if (principal !== null && context?.workflow !== undefined && isStranded(this.#options, server, principal)) {
       const error = await refuseStranded(this.#options, server, principal)
       if (error !== null) return { kind: 'rejected', error }
     }
-    const { entry, release } = this.#copies.hold(userVolumeKey(server, credentialKey(principal)))
-    entry.principal = principal.id
+    const { entry, release } = this.#copies.hold(volumeOf(server, principal))
+    entry.principal = principal?.id ?? anonymousKey
     try {
       return await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
     } finally {
@@ -166,9 +166,9 @@ export class UserVolumes {
   }
 
   /** Whether another node has made the last claim of the user's volume, as far as this one knows. */
-  isElsewhere(server: ServerName, principal: Principal): boolean {
+  isElsewhere(server: ServerName, principal: Principal | null): boolean {
     const { state, node } = this.#options
-    return (state.tables.volumes.get(userVolumeKey(server, credentialKey(principal)))?.node ?? node) !== node
+    return (state.tables.volumes.get(volumeOf(server, principal))?.node ?? node) !== node
   }
 
   resize(server: ServerName, bytesMax: number): void {
@@ -246,6 +246,10 @@ export class UserVolumes {
     this.claims.noteChange(name)
     this.#copies.writerChanged(name)
   }
+}
+
+function volumeOf(server: ServerName, principal: Principal | null): string {
+  return userVolumeKey(server, principal === null ? anonymousKey : credentialKey(principal))
 }
 
 function withRemedy(error: unknown): unknown {
