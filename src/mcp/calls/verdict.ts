@@ -66,14 +66,12 @@ export function isShortenedTimeout({ timeoutMs }: Call, durationMs: number, conf
  * not at fault, and the node does not repeat the call.
  */
 export function isCausedByCaller({ error }: { readonly error: OperatingError }): boolean {
-  // `sessionEndedError` is recognized by its message, because it may have come from another node or release.
+  // `sessionEndedError` is recognized by its message, because it may have come from another node.
   const { limit, volume } = error.details ?? {}
   if (limit === 'messageBytesMax' || limit === transitLimit || limit === questionLimit || volume !== undefined)
     return true
-  return error.message.startsWith('the session has ended') || unforwarded.test(error.message)
+  return error.message.startsWith('the session has ended')
 }
 
-/** How a node of release 0.4.0 reports a response that it could not forward. */
-const unforwarded = /^\S+ on \S+ completed, but its response has \d+ bytes/
 const internalError = -32_603
 const timerSlackMs = 2

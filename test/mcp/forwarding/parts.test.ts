@@ -1,7 +1,6 @@
 import { afterEach, expect, it } from 'vitest'
 import { resultOutcome } from '../../../src/mcp/protocol/results.ts'
 import { verdictOf } from '../../../src/mcp/calls/verdict.ts'
-import { OperatingError } from '../../../src/model/operating-error.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { LargeJson } from '../../../src/std/json/large-json.ts'
 import { Transit } from '../../../src/net/flow/transit.ts'
@@ -97,11 +96,4 @@ it("holds back some of a link's calls from the caller that has the most", async 
   })
   forward(a, b, callOf('modest'))
   await waitFor('the modest call', () => b.serving.length === 19)
-})
-
-it('blames no server for a result that a node of release 0.4.0 could not forward', () => {
-  const message =
-    'tools/call on files completed, but its response has 20000000 bytes and the frame limit between nodes is 16777204'
-  const outcome = { kind: 'unknown', error: new OperatingError('outcome-unknown', message) }
-  expect(verdictOf(makeCall(), outcome, 1, 1000)).toBe('neutral')
 })
