@@ -7,7 +7,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { build, type BuildOptions, type Metafile, type Plugin } from 'esbuild'
 import { buildProgram } from './build-program.ts'
-import { asciiOnly, scriptFormat, scriptText } from './lib/script-format.ts'
+import { asciiOnly, scriptFormat, scriptText, withOneParser } from './lib/script-format.ts'
 
 type Options = BuildOptions & { readonly absWorkingDir: string; readonly outdir: string }
 
@@ -54,7 +54,7 @@ export async function buildScripts(options: Options): Promise<Metafile[]> {
   } satisfies BuildOptions
   const entryPoints = { 'cli/stdio': 'src/cli/stdio-process.ts', 'consensus/thread': 'src/cluster/consensus/worker.ts' }
   const [program, scripts] = await Promise.all([
-    buildProgram({ ...options, ...withDependencies, outdir: path.join(options.outdir, 'cli') }),
+    buildProgram({ ...options, ...withDependencies, define: withOneParser, outdir: path.join(options.outdir, 'cli') }),
     build({ ...commonJs, ...withDependencies, ...scriptText, entryPoints, outExtension: { '.js': '.script' } }),
     build({
       ...commonJs,

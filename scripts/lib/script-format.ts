@@ -2,12 +2,14 @@
 import type { CommonOptions } from 'esbuild'
 import { scriptWrapper } from '../../src/std/code-cache.ts'
 
+/** Leaves out undici's experimental second parser, as the build of Node.js does. */
+export const withOneParser = { esbuildDetection: 'true' }
+
 export const scriptFormat = {
   format: 'cjs',
   // A script cannot import, so `import()` becomes `require`.
   supported: { 'dynamic-import': false },
-  // `esbuildDetection` leaves out undici's experimental second parser, as it does in the build of Node.js.
-  define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__url', esbuildDetection: 'true' },
+  define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__url', ...withOneParser },
 } satisfies CommonOptions
 
 const prelude = `'use strict'; const __url = require('node:url').pathToFileURL(__filename).href;`

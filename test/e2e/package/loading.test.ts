@@ -74,7 +74,8 @@ afterAll(() => rmSync(dir, { recursive: true }))
 it('starts a node, and serves a write and a status, from a few files', () => {
   expect(node.files.length).toBeLessThan(10)
   // Our own source grows with each feature. A large library belongs in a module that loads on first use.
-  expect(node.bytes - ownBytesOf(path.join(path.dirname(builtCli), 'program.script'))).toBeLessThan(1_100_000)
+  // The exception is undici's client, of 370 kB: every command needs it, so it must be in the code cache.
+  expect(node.bytes - ownBytesOf(path.join(path.dirname(builtCli), 'program.script'))).toBeLessThan(1_600_000)
   expect(node.chunks).toEqual([])
   expect(matching(consensus.files, /\.node$/)).toHaveLength(2)
   expect(consensus.files.length).toBeLessThan(10)
