@@ -48,7 +48,7 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
     unstoredCode: () => null,
     partsToSeed: () => [undefined],
     leftCopies: async () => [],
-    filesLostBy: async () => [],
+    filesLostBy: async () => ({ files: [] }),
     limitThatStores: async () => null,
     runtimeOf: async () => ({ kind: kindOf(), program: '/usr/bin/node' }),
 

@@ -13,7 +13,7 @@ function withServers(scenario) {
   return simulate({ nodes: 1, scripts: { echo }, config: { registry } }, async (cluster) => {
     const sandboxes = { plain: { allowHosts: ['example.org'] }, reader: { read: ['/srv/a'] } }
     for (const [name, sandbox] of Object.entries(sandboxes)) {
-      await cluster.admin('POST /servers', { name, command: 'echo', sandbox })
+      await cluster.admin('POST /servers', { name, command: 'echo', isolation: 'shared', sandbox })
       await cluster.serverWhen(name, ({ isServing }) => isServing)
     }
     const pidsOf = (server) => cluster.processesOf(server).map(({ pid }) => pid)

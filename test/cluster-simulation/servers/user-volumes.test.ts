@@ -416,10 +416,12 @@ describe("a volume is its user's own", () => {
   it('refuses only the writes of the user who exceeds a limit, and says what to do', () =>
     scenario({ volume: { ...ofUsers, bytesMax: 2048, totalBytesMax: 3072 } }, async ({ cluster, hire }) => {
       const [ada, bob] = [await hire('ada'), await hire('bob')]
-      expect(await ada.add('a'.repeat(3000))).toMatch(/server s handled .*the volume is full: .*raise volume\.bytesMax/)
+      expect(await ada.add('a'.repeat(3000))).toMatch(
+        /server s handled .*the volume is full: .*--set volume\.bytesMax=1MiB/,
+      )
       expect(await bob.add('b'.repeat(2000))).toHaveLength(2000)
       await ada.call('clear')
-      expect(await ada.add('a'.repeat(2000))).toMatch(/all users of server s .*raise volume\.totalBytesMax/)
+      expect(await ada.add('a'.repeat(2000))).toMatch(/all users of server s .*--set volume\.totalBytesMax=/)
       await cluster.admin('PATCH /servers/s', { volume: { totalBytesMax: 8192 } })
       await cluster.time.sleep(1000)
       expect(await ada.add('a')).toHaveLength(2002)
