@@ -10,7 +10,9 @@ const named = (...names: string[]) => names.map((name) => ({ name }))
 
 beforeAll(async () => {
   url = await node.open()
-  node.answers.set('GET /v1/servers', { body: { servers: named('sql', 'search', 'memory') } })
+  node.answers.set('GET /v1/servers', {
+    body: { servers: named('sql', 'search', 'memory').map((each) => ({ ...each, replicas: [{ node: 'n1' }] })) },
+  })
   node.answers.set('GET /v1/tools', { body: { tools: named('sql__query', 'sql__execute', 'sql__$(id)') } })
   node.answers.set('GET /v1/members', { body: { members: [{ id: 'n1' }, { id: 'edge' }] } })
   node.answers.set('GET /v1/workflows', { body: { workflows: named('report') } })

@@ -22,12 +22,12 @@ it('leaves a declined home and empty exclusions out of the definition', () => {
 })
 
 it.each([
-  [[{ command: 'x', args: ['a'] }], { home: true }],
-  [[{ env: { A: '${env:QUORATE_VOLUME}/a' } }], true],
-  [[{}, { cwd: '${QUORATE_VOLUME}' }], true],
-  [[{ env: { HOME: '/srv' } }], true],
+  [[{ command: 'x', args: ['a'] }], { home: true, exclude: ['.cache'] }],
+  [[{ env: { A: '${env:QUORATE_VOLUME}/a' } }], {}],
+  [[{}, { cwd: '${QUORATE_VOLUME}' }], {}],
+  [[{ env: { HOME: '/srv' } }], {}],
 ])('gives %j the volume %j', (entries, volume) => {
-  expect(defaultVolume(entries)).toEqual(volume)
+  expect(defaultVolume(entries)).toEqual({ ...volume, bytesMax: '1GiB' })
 })
 
 it.each([

@@ -87,12 +87,13 @@ describe('an edited entry', () => {
   it('gives each user a volume, and then all users one', () => {
     const stored = { command: 'c', isolation: 'shared' }
     const apart = edit(stored, { volume: 'true', 'volume.per': 'principal', 'volume.totalBytesMax': '1GiB' })
-    const volume = { home: true, per: 'principal', totalBytesMax: '1GiB' }
+    const limits = { exclude: ['.cache'], bytesMax: '1GiB' }
+    const volume = { home: true, ...limits, per: 'principal', totalBytesMax: '1GiB' }
     expect(apart).toEqual({ command: 'c', volume, isolation: 'principal', lostState: 'notify' })
     expect(edit(apart, { args: 'a' })).toEqual({ ...apart, args: ['a'] })
     expect(edit(apart, { 'volume.per': '' })).toEqual({
       command: 'c',
-      volume: { home: true },
+      volume: { home: true, ...limits },
       placement: { replicas: 1 },
     })
   })

@@ -14,7 +14,6 @@ const plain = {
   isSession: false,
   keptUntil: 0,
   route: 'ada',
-  parent: null,
   refusedBy: [],
 }
 const next = (place, state, dueAt = 200) => ({ next: { place, state, dueAt } })
@@ -52,13 +51,6 @@ it.each([
 it("switches a user's processes to another node only together", () => {
   expect(movesOf([next(n2, 'ready'), next(n2, 'starting')], leaving)).toEqual([])
   expect(movesOf([next(n2, 'ready'), next(n2, 'ready')], leaving)).toEqual(['switch', 'switch'])
-})
-
-it('keeps an account until the processes that would end with it have their successors', () => {
-  const client = (state) => ({ owner: 'editor', parent: 'ada', ...next(here, state) })
-  expect(movesOf([next(here, 'ready'), client('starting')], staying)).toEqual([])
-  expect(movesOf([next(here, 'ready'), client('ready')], staying)).toEqual(['switch', 'switch'])
-  expect(movesOf([next(here, 'ready'), client('no-room')], staying)).toEqual(['switch'])
 })
 
 it('lets owners without capacity follow one by one, after the others', () => {

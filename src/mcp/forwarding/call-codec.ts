@@ -133,8 +133,7 @@ function messageOf(type: number, id: CallId, fields: readonly unknown[]): CallMe
       if (origin === undefined || extensions === null) return null
       return {
         kind: 'call-start',
-        // A leading spread would give every call a new hidden class in Node 20.
-        call: Object.assign(extensions, { id, server: a, method: b, params: asJsonText(c), timeoutMs: d, origin }),
+        call: { ...extensions, id, server: a, method: b, params: asJsonText(c), timeoutMs: d, origin },
       }
     }
     case frameTypes['call-resume']:

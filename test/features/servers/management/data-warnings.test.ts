@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { dataWarning } from '../../../../src/features/servers/management/data-warnings.ts'
 
 function warningFor(policy, answer, update) {
-  const entries = new Map([['s', { policy: { transport: 'stdio', ...policy }, update }]])
+  const entries = new Map([['s', { policy: { transport: 'stdio', placement: { where: {} }, ...policy }, update }]])
   const parts = {
     rpc: { request: async () => answer },
     registry: { entries },
@@ -15,11 +15,11 @@ it.each([
   ['beside its code', { package: true }, ['data']],
   ['elsewhere', {}, { files: ['/srv/data'], defaults: null }],
 ])('advises a volume for files %s only if the users share a process anyway', async (_, policy, answer) => {
-  expect(await warningFor({ ...policy, isolation: 'shared' }, answer)).toContain('; give it a volume')
+  expect(await warningFor({ ...policy, isolation: 'shared' }, answer)).toContain('"quorate server update s --volume"')
   for (const isolation of ['principal', 'session']) {
     const warning = await warningFor({ ...policy, isolation }, answer)
     expect(warning).toContain('--user-volumes')
-    expect(warning).not.toContain('give it a volume')
+    expect(warning).not.toContain('--volume')
   }
 })
 
@@ -27,6 +27,8 @@ it('advises no volume for files in a folder of sandbox.write', async () => {
   const warning = await warningFor({}, { files: ['/srv/out/a'], defaults: null, areInWriteFolders: true })
   expect(warning).toMatch(/stay on n1 when it moves \(\/srv\/out\/a\).*server update s --where node=n1$/)
   expect(warning).not.toContain('volume')
+  const bound = { placement: { where: { node: 'n1' } } }
+  expect(await warningFor(bound, { files: ['/srv/out/a'], defaults: null, areInWriteFolders: true })).toBeNull()
 })
 
 it("calls no user's files left behind while the update that puts them in volumes runs", async () => {
