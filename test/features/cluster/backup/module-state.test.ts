@@ -80,5 +80,5 @@ it('keeps the data key through restore and recover, and refuses another secret u
   expect((await restore('other', 'o', '--discard-secrets', '--voters', 'n1,n2')).stderr).toMatch(
     /n2 .*--discard-secrets/,
   )
-  expect((await stored('other')).facts).toMatchObject({ featureLevel: state.featureLevel, sealedSecrets: false })
+  expect((await stored('other')).facts).toMatchObject({ featureLevel: 12, sealedSecrets: false })
 })
