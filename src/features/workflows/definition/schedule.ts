@@ -78,7 +78,19 @@ export function scheduleWarning({ cron }: Schedule): string | null {
  */
 function yearWarning(cron: string, fields: readonly string[]): string | null {
   if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return null
-  return `the first of six fields of a schedule is seconds; if "${cron}" ends with a year, write "${fields.slice(0, 5).join(' ')}"`
+  const days = (fields[4] ?? '').split(',').map(namedAwsDays).join()
+  const meant = [...fields.slice(0, 4), days].map((field) => (field === '?' ? '*' : field)).join(' ')
+  return `the first of six fields of a schedule is seconds; if "${cron}" ends with a year, as at AWS, write "${meant}"`
+}
+
+const dayNames = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT']
+
+/** AWS counts the days of the week from Sunday as 1, and cron from Sunday as 0. Names mean the same in both. */
+function namedAwsDays(part: string): string {
+  if (part.toUpperCase() === 'L') return 'SAT'
+  const named = part.replaceAll(/(?<![#/\d])[1-7]/g, (day) => dayNames[Number(day) - 1] ?? day)
+  // From a single day, cron would step on to 7, which is Sunday again.
+  return named.replace(/^([A-Z]{3})\//i, '$1-SAT/')
 }
 
 /** The six fields. `outer` has the positions of those that choose the periods in which a field applies. */

@@ -1,0 +1,20 @@
+import { expect, it } from 'vitest'
+import { scheduleWarning, upcomingFirings } from '../../../src/features/workflows/definition/schedule.ts'
+
+/** August 2027 begins on a Sunday, so AWS's number of a day is also its first date. */
+const start = Date.UTC(2027, 7, 1)
+
+it.each([
+  ['? * 2-6', 'MON-FRI', [2, 3, 4, 5, 6, 9]],
+  ['? * 1,7', 'SUN,SAT', [1, 7, 8]],
+  ['? * 1-3', 'SUN-TUE', [1, 2, 3, 8]],
+  ['? * 1-7', 'SUN-SAT', [1, 2, 3, 4, 5, 6, 7, 8]],
+  ['? * 2/2', 'MON-SAT/2', [2, 4, 6, 9]],
+  ['? * 3#2', 'TUE#2', [10]],
+  ['? * 6L', 'FRIL', [27]],
+  ['5 * ?', '*', [5]],
+])('advises a schedule that fires when %s does at AWS', (days, named, dates) => {
+  const [, cron] = /write "(.*)"/.exec(scheduleWarning({ cron: `0 6 ${days} *` }))
+  expect(cron.split(' ')[4]).toBe(named)
+  expect(upcomingFirings({ cron }, start, dates.length)).toEqual(dates.map((date) => Date.UTC(2027, 7, date, 6)))
+})
