@@ -1,4 +1,5 @@
 /** Says which settings of an HTTP API have values that are masked in its results, without showing a value. */
+import { OperatingError } from '../operating-error.ts'
 import type { ConfiguredServer } from '../server/configured-server.ts'
 import { referencesIn } from '../server/credential-references.ts'
 import { guessedSecrets, secretsIn, type ServerSettings } from './server.ts'
@@ -38,21 +39,45 @@ export const isGuessWarning = (warning: string): boolean => warning.includes(gue
 
 /** One warning for each value that is masked although nothing declares it as a secret. */
 export function guessWarnings(server: ConfiguredServer, nodeEnv: Environment): string[] {
+  return guessedPlaces(server, nodeEnv, () => true).map((place) => `${place} ${guessPhrase}; ${guessAdvice}`)
+}
+
+/**
+ * An id in an API's URL is usually in its records too, where a client would read the placeholder and write it back.
+ * So a new value there must be declared. `isKnown` says that the stored entry has it already.
+ */
+export function refuseGuessesInUrl(
+  server: ConfiguredServer,
+  nodeEnv: Environment,
+  isKnown: (value: string) => boolean,
+): void {
+  const [place] = guessedPlaces(server, nodeEnv, (key, value) => !key.startsWith('headers.') && !isKnown(value))
+  if (place !== undefined)
+    throw new OperatingError(
+      'bad-request',
+      `${place} may be a secret, and hiding it could damage the API's records; ${guessAdvice}`,
+    )
+}
+
+const guessAdvice = 'if it is no secret, list it in api.public; if it is one, move it into a credential'
+
+function guessedPlaces(
+  server: ConfiguredServer,
+  nodeEnv: Environment,
+  isWanted: (key: string, value: string) => boolean,
+): string[] {
   const settings = settingsOf(server, nodeEnv)
   if (settings === null) return []
   const guesses = new Set(guessedSecrets('inResults', settings).filter(isSearched))
   const places = partsOf(settings).flatMap(({ key, texts, settings: own }) => {
-    const values = guessedSecrets('inResults', own).filter((value) => guesses.has(value))
+    const values = guessedSecrets('inResults', own).filter((value) => guesses.has(value) && isWanted(key, value))
     if (key.startsWith('headers.'))
       return values.length === 0 || texts.some(hasCredential) ? [] : [`the value of ${key}`]
     return texts.flatMap((url, index) =>
       placesInUrl(url, values).map((place) => `${place} of ${key === 'url' ? key : `endpoints[${index}].url`}`),
     )
   })
-  return [...new Set(places)].map(
-    (place) =>
-      `${place} ${guessPhrase}; if it is no secret, list it in api.public; if it is one, move it into a credential`,
-  )
+  return [...new Set(places)]
 }
 
 function placesInUrl(url: string, values: readonly string[]): string[] {

@@ -1,6 +1,6 @@
 /** A run never writes `[redacted]` in place of data. */
 import { expect, it } from 'vitest'
-import { withApi } from './with-api.ts'
+import { addApi, withApi } from './with-api.ts'
 import { nextCommands } from '../../../src/cli/printers/run-hints.ts'
 
 const zone = '023e105f4ecef8ad9ca31a8372d0c353'
@@ -136,7 +136,7 @@ it('writes each item once while the parts of its key are unmasked one by one', (
 it('refuses a masked key only if the items of two servers could share it', () =>
   withApi({ entry }, async ({ cluster, api, run }) => {
     const other = zone.replace('023', '999')
-    await cluster.admin('POST /servers', { name: 't', url: `http://api.test/zones/${other}`, api: true })
+    await addApi(cluster, { name: 't', url: `http://api.test/zones/${other}` })
     await cluster.serverWhen('t', ({ isServing }) => isServing)
     api.serve = (request) => ({
       body: [1, 2].map((id) => ({ ...record, id, zone: request.path.includes(other) ? other : zone })),
@@ -152,7 +152,7 @@ function withTwoZones(scenario) {
   return withApi({ entry }, async (world) => {
     const { cluster, api } = world
     const zones = { s: zone, t: zone.replace('023', '999') }
-    await cluster.admin('POST /servers', { name: 't', url: `http://api.test/zones/${zones.t}`, api: true })
+    await addApi(cluster, { name: 't', url: `http://api.test/zones/${zones.t}` })
     await cluster.serverWhen('t', ({ isServing }) => isServing)
     api.serve = ({ path }) => ({ body: [1, 2].map((id) => ({ env: 'e', id, zone: path.split('/')[2] })) })
     async function unmask() {

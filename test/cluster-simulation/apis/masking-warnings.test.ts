@@ -16,19 +16,56 @@ async function update(cluster, patch) {
   return warnings
 }
 
-it('names the place of a guessed value in add, show, update and apply, until api.public lists it', () =>
+it('refuses a new URL with a guessed value, until that is public or a credential', () =>
   withApi({}, async ({ cluster }) => {
-    const ofZone = [expect.stringMatching(/^segment 2 in the path of url may be a secret.*api\.public.*a credential$/)]
-    const apply = (name: string) => cluster.admin(`PUT /servers/${name}`, { entry: { url, api: true } })
-    expect((await cluster.admin('POST /servers', { name: 't', url, api: true })).warnings).toEqual(ofZone)
-    expect((await cluster.admin('GET /servers/t')).warnings).toEqual(ofZone)
-    expect(await apply('u')).toMatchObject({ action: 'add', warnings: ofZone })
-    // The CLI of 0.9.0 would fail a daily `apply --check --strict` on this warning.
-    expect(await apply('u')).toMatchObject({ action: 'none', warnings: [] })
-    expect(await update(cluster, { url })).toEqual(ofZone)
+    const refusal = async (route: string, body: object) =>
+      (await cluster.send(adminKey, route, body)).body.error?.message
+    const ofZone = expect.stringMatching(/^segment 2 in the path of url may be a secret.*api\.public.*a credential$/)
+    expect(await refusal('POST /servers', { name: 't', url, api: true })).toEqual(ofZone)
+    expect(await refusal('PUT /servers/t?dryRun=true', { entry: { url, api: true } })).toEqual(ofZone)
+    expect(await refusal('PATCH /servers/s', { url })).toEqual(ofZone)
+
+    await cluster.admin('PUT /credentials/zone', { value: 'f'.repeat(8) + zone })
+    const paths = [
+      'v1',
+      'api/v2.1',
+      'repos/ada/application',
+      '2024-10-01/accounts',
+      'v1?region=eu-central-1',
+      'zones/42',
+    ]
+    const entries = [
+      ...paths.map((path) => ({ url: `http://api.test/${path}`, api: true })),
+      { url, api: { public: [zone] } },
+      { url: fromCredential, api: true },
+      { url: 'http://api.test', headers: { 'X-Account': zone }, api: true },
+      { url },
+    ]
+    for (const [at, entry] of entries.entries())
+      expect(await refusal('POST /servers', { name: `t${at}`, disabled: true, ...entry })).toBeUndefined()
+  }))
+
+it('names a guessed value that an entry has already, and lets no client write its placeholder', () =>
+  withApi({ entry: { url } }, async ({ cluster, api, call }) => {
+    const ofZone = [expect.stringMatching(/^segment 2 in the path of url may be a secret, so results show/)]
+    expect((await cluster.admin('GET /servers/s')).warnings).toEqual(ofZone)
+    expect(await update(cluster, { url: `${url}/records` })).toEqual(ofZone)
+    const entry = { url: `${url}/records`, api: {} }
+    // A daily `apply --check --strict` must not see a change.
+    expect(await cluster.admin('PUT /servers/s', { entry })).toMatchObject({ action: 'none', warnings: [] })
+
+    api.serve = () => ({ body: { zone, name: 'www' } })
+    const { body } = (await call('get')).result.structuredContent
+    expect(JSON.stringify(await call('put', { body }))).toMatch(/was not sent.*api\.public/)
+    await call('get', { query: { zone: body.zone } })
+    await call('put', { body: { name: '[REDACTED]' } })
+    expect(api.requests.map(({ method }) => method)).toEqual(['GET', 'GET', 'PUT'])
+
     const listed = { api: { public: [zone] } }
     expect((await cluster.admin('PATCH /servers/s?dryRun=true', listed)).warnings).toEqual([])
     expect(await update(cluster, listed)).toEqual([])
+    await call('put', { body })
+    expect(api.requests.at(-1).json).toEqual(body)
   }))
 
 it("warns in a run, its parent and the workflow's record, until the value is no longer masked", () => {

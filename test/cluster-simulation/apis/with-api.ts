@@ -2,6 +2,14 @@
 import { adminKey, simulate } from '../world/cluster.ts'
 import type { Service, ServiceRequest } from '../world/scripted-service.ts'
 
+/** A new URL with an id is refused unless the id is public. So to get it masked, this declares it and takes that back. */
+export async function addApi(cluster, entry): Promise<void> {
+  const [id] = /[\da-f]{24,}$/.exec(entry.url) ?? []
+  if (id === undefined || entry.api?.public) return cluster.must(adminKey, 'POST /servers', entry)
+  await cluster.must(adminKey, 'POST /servers', { ...entry, api: { ...entry.api, public: [id] }, disabled: true })
+  await cluster.must(adminKey, `PATCH /servers/${entry.name}`, { api: { public: null }, disabled: false })
+}
+
 export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, document = null, disks }, scenario) {
   const api = { requests: [] as ServiceRequest[], serve: (() => ({ body: {} })) as Service, isDown: false }
   const service: Service = (request) => {
@@ -15,8 +23,7 @@ export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, docu
       return { digest: (await cluster.admin('POST /api-documents', given, { headers })).digest }
     }
     const settings = { ...entry.api, ...(document && (await upload(document))) }
-    if (disks === undefined)
-      await cluster.admin('POST /servers', { name: 's', url: 'http://api.test/v1', ...entry, api: settings })
+    if (disks === undefined) await addApi(cluster, { name: 's', url: 'http://api.test/v1', ...entry, api: settings })
     await cluster.serverWhen('s', ({ isServing }) => isServing)
     await cluster.time.sleep(3000)
 

@@ -1,5 +1,5 @@
 /** A simulated cluster with the APIs `s` and `t`. Each lists items with the id of its zone, which the nodes mask. */
-import { withApi } from '../apis/with-api.ts'
+import { addApi, withApi } from '../apis/with-api.ts'
 
 export const zones = { s: '023e105f4ecef8ad9ca31a8372d0c353', t: '999e105f4ecef8ad9ca31a8372d0c353' }
 export const reads = { s: { tool: 's__get' }, t: { tool: 't__get' } }
@@ -13,7 +13,7 @@ export function withZones({ headers = {}, ...options }, scenario) {
   return withApi({ ...options, entry: entryOf('s') }, async (world) => {
     const { cluster, api } = world
     async function add(name: string, entry: object): Promise<void> {
-      await cluster.admin('POST /servers', { name, api: true, ...entry })
+      await addApi(cluster, { name, ...entry })
       await cluster.serverWhen(name, ({ isServing }) => isServing)
     }
     if (options.disks === undefined) await add('t', entryOf('t'))

@@ -2,7 +2,7 @@ import { spreadsUsers, type ConfiguredServer } from '../../../model/server/confi
 import { boundToNode, hostFolderNote } from '../../../model/server/host-folders.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { guessWarnings } from '../../../model/secrets.ts'
+import { guessWarnings, refuseGuessesInUrl } from '../../../model/secrets.ts'
 import { withNamedHosts, withoutDeclinedInstall } from '../../../model/server/server-defaults.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { lostAllowances } from './allowances.ts'
@@ -47,11 +47,15 @@ export class Revisions {
     return entry
   }
 
-  /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
+  /**
+   * `disabled` is stored apart from the entry, so a disabled entry is validated in full too.
+   * `accepted` is the entry whose URLs need no new check.
+   */
   async prepare(
     name: string,
     { disabled, package: packaged, api, ...rest }: Entry,
     earlierDigest?: string | null,
+    accepted: Entry = {},
   ): Promise<Prepared> {
     // `package: false`, `package.install: false` and `api: false` only decline a default, and are not stored.
     const switches = Object.entries({ package: withoutDeclinedInstall(packaged), api }).filter(
@@ -60,6 +64,10 @@ export class Revisions {
     const entry = { ...rest, ...Object.fromEntries(switches) }
     let checked = checkEntry(name, entry, this.#registry)
     requireSendableHeaders(checked.server)
+    // The URLs as they are written, so a variable's value is not in them.
+    const knownUrls = urlsText(accepted)
+    if (urlsText(entry) !== knownUrls)
+      refuseGuessesInUrl(checked.server, this.#registry.env, (value) => knownUrls.includes(value))
     const needed = levelNeededBy(checked.server)
     if (needed !== null)
       await this.#registry.state.requireLevel(needed.level, `server "${name}": ${needed.keys.join(', ')}`)
@@ -118,7 +126,9 @@ export class Revisions {
     const current = state.tables.registered.get(name)
     if (current === undefined) throw notFound(name)
     const stored = openEntry(name, current, this.#registry)
-    const prepared = await this.prepare(name, edit(stored), isRollback ? null : current.policy.api?.digest)
+    const edited = edit(stored)
+    const earlierDigest = isRollback ? null : current.policy.api?.digest
+    const prepared = await this.prepare(name, edited, earlierDigest, isRollback ? edited : stored)
     const isDisabled = disabled ?? entry.disabled
     const warnings = [
       ...prepared.warnings,
@@ -191,3 +201,5 @@ const endOfSpread =
 export function withReference(registration: Registration, reference: Registration['package']): Registration {
   return reference === undefined ? registration : { ...registration, package: reference }
 }
+
+const urlsText = ({ url, endpoints }: Entry): string => JSON.stringify([url, endpoints])

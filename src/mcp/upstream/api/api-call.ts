@@ -12,6 +12,7 @@ import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
 import { ListingFilter } from '../listings/listing-filter.ts'
 import { ApiResponse } from './api-response.ts'
 import type { ApiServer } from './api-server.ts'
+import { refusePlaceholder } from './masked-values.ts'
 import { refuseUnfollowable } from './next-page.ts'
 import { outcomeOf, type ApiOutcome } from './outcomes.ts'
 import { SavedResponse } from './saved-response.ts'
@@ -67,6 +68,8 @@ export class ApiCall {
     measureJson(text)
     this.#given = mapOf('arguments', parseExact(text, exactNumberLimit()) ?? {})
     refuseUnfollowable(this.#given)
+    // A run knows where each placeholder came from, so it has an exact rule of its own (masked-data.ts).
+    if (!this.#isRead && call?.context?.workflow === undefined) refusePlaceholder(text, api.options.mask.guesses?.())
     this.#request = tool.request(this.#given, 'body' in this.#given ? textAt(text, 'body') : undefined, call?.stepFiles)
     this.#requested = api.rules.base.resolve(this.#request)
     const headers = this.#headers()

@@ -3,6 +3,7 @@ import { redacted, type MaskedSetting } from '../../../model/secrets.ts'
 import { asJsonText, editJson, jsonStrings, type JsonEdit } from '../../../std/json/json-text.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { maskJson } from '../connection/mask-message.ts'
+import { ArgumentError } from './tool.ts'
 
 /**
  * `guesses` are those of the `secrets` that only look like secrets, without being declared as such. `settings` says
@@ -60,6 +61,14 @@ export function unmaskableReason({ hidesGuess }: Pick<BodyValue, 'hidesGuess'>):
   return hidesGuess
     ? "holds a value of the server's url or headers, and masking would damage its bytes; if that value is no secret, list it in api.public"
     : "holds one of the server's secrets, and masking would damage its bytes; read it with a credential that it does not contain"
+}
+
+/** A client that saves a record which it has read would store the placeholder in place of a guessed value. */
+export function refusePlaceholder(argumentsText: string, guesses: KnownSecrets | undefined): void {
+  if (guesses?.isEmpty === false && argumentsText.includes(redacted))
+    throw new ArgumentError(
+      `the request was not sent, because it contains ${redacted}, which results show in place of a value from the server's url or headers; leave that field out, or ask an admin to list the value in api.public`,
+    )
 }
 
 export function holds(text: string, secrets: KnownSecrets): boolean {

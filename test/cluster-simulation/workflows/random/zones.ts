@@ -2,6 +2,7 @@
  * Up to two APIs that list the items. Each item holds the id of its server's zone, which the nodes mask until the operator
  * makes it public. A key of `once` then consists of that zone and of the item's id within it.
  */
+import { addApi } from '../../apis/with-api.ts'
 import type { Choices } from './choices.ts'
 
 export const marker = '[redacted]'
@@ -42,11 +43,7 @@ export class Zones {
       const document = { openapi: '3.0.0', info: { title: name, version: '1' }, paths }
       const headers = { 'content-type': 'application/octet-stream' }
       const { digest } = await cluster.must(adminKey, 'POST /api-documents', document, { headers })
-      await cluster.must(adminKey, 'POST /servers', {
-        name,
-        url: `http://zones.test/${zoneIds[name]}`,
-        api: { digest },
-      })
+      await addApi(cluster, { name, url: `http://zones.test/${zoneIds[name]}`, api: { digest } })
     }
     await cluster.time.sleep(this.servers.length * 1500)
   }

@@ -64,9 +64,11 @@ export function serverEntries(url: string, ledger: string) {
   const basic = (login) => ({ headers: { Authorization: `Basic ${btoa(login)}` } })
   const oauth = { grant: 'client_credentials', clientId: 'c', clientSecret: planted['oauth-client'] }
   const remote = (path: string, more = {}) => {
+    // The URL of a new API may hold no secret that is only guessed.
+    const guessed = 'api' in more ? '' : `/${planted['url-path']}`
     const entries = {
       '': {
-        url: `${url}${path}/${planted['url-path']}/\${SERVICE_TOKEN}?api_key=${planted['url-query']}`,
+        url: `${url}${path}${guessed}/\${SERVICE_TOKEN}?api_key=${planted['url-query']}`,
         headers: {
           Authorization: `Bot ${planted['scheme']}`,
           Cookie: `stage=production; sid=${planted['cookie']}`,
