@@ -26,7 +26,7 @@ export type HoldingSource = {
    * has ended.
    */
   readonly onRemove: 'ends' | 'pauses' | 'stays' | 'unlisted'
-  /** It does not end by itself with its key, as after an expiry. `key revoke` calls `end`. */
+  /** It does not end by itself with its key, as after an expiry. `key revoke` calls `end` if it `ends`. */
   readonly outlivesExpiry?: true
   /** Stands for things that cannot be listed from the replicated state. */
   readonly text?: string

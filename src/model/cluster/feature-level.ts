@@ -126,6 +126,8 @@ export const levelOf = {
   codeOutsideCheckpoints: 13,
   /** Without authentication, the one user gets a user's volume. */
   anonymousVolumes: 13,
+  /** `key revoke` leaves the user's volumes, until `person remove`. */
+  volumesOutliveKeys: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -49,7 +49,7 @@ it.for([
     await (end === 'seven days' ? pass(0.2 * dayMs) : cluster.admin(end))
     await cluster.time.sleep(1000)
     expect([onDisks(), accounts(cluster)]).toEqual([[], 0])
-    expect((await cluster.admin('GET /volumes?user=*')).volumes).toHaveLength(end === 'seven days' ? 1 : 0)
+    expect((await cluster.admin('GET /volumes?user=*')).volumes).toHaveLength(end === 'DELETE /people/ada' ? 0 : 1)
   }),
 )
 

@@ -14,6 +14,7 @@ import type { Random } from '../../../std/random.ts'
 import { endsOnLeak, viewsOf, type Holding, type Holdings, type HoldingViews } from '../holdings/holdings.ts'
 import { createdKeyPrefix } from './authenticator.ts'
 import type { Authorizer } from './authorizer.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { principalOf, type KnownKey } from './core/policy.ts'
 import { denial } from './enforcement.ts'
 import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, keyUpdate } from './operations.ts'
@@ -68,7 +69,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     const holders = activeKeysNamed(access, name).map(principalOf)
     const [holder] = holders
     const fated = (fate: 'ends' | 'stays'): HoldingViews =>
-      viewsOf(holders.flatMap((each) => holdings.of(each, ({ onRevoke }) => onRevoke === fate)))
+      viewsOf(holders.flatMap((each) => holdings.of(each, (source) => fateOf(ports, source) === fate)))
     return {
       isActive: holders.length > 0,
       isLastAdmin: adminsBesides(access, name)?.length === 0,
@@ -143,7 +144,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     const admins = force || isEmbedder(request) ? null : adminsBesides(access, name)
     if (admins?.length === 0) throw lastAdmin(name)
     const ids = principalsNamed(ports, name)
-    const doomed = outlivingExpiry(holdings, ids)
+    const doomed = endedByRevocation(ports, ids)
     const result = await state.propose('revokeUnlessLastAdmin', { name, admins }, { timeoutMs })
     if (result === 'last-admin') throw lastAdmin(name)
     if (!result && isListed) throw noSuchKey()
@@ -152,7 +153,9 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
       throw new OperatingError('outcome-unknown', message)
     })
     const deleted = doomed.length === 0 ? {} : { deleted: viewsOf(doomed) }
-    return { name, revoked: true as const, unconfirmed: await confirmEverywhere(), ...deleted }
+    const warnings = keptVolumeWarnings(ports, ids)
+    const kept = warnings.length === 0 ? {} : { warnings }
+    return { name, revoked: true as const, unconfirmed: await confirmEverywhere(), ...deleted, ...kept }
   })
 }
 
@@ -162,15 +165,31 @@ function principalsNamed({ access, keptKeys }: KeyPorts, name: string): string[]
   return [...new Set([`key:${name}`, ...listed, ...keptKeys.trackedIdsOf(name)])]
 }
 
-function outlivingExpiry(holdings: KeyPorts['holdings'], ids: readonly string[]): Holding[] {
-  return ids.flatMap((id) => holdings.of({ id, roles: [] }, ({ outlivesExpiry }) => outlivesExpiry === true))
+function fateOf({ access }: KeyPorts, { kind, onRevoke }: Holding['source']): Holding['source']['onRevoke'] {
+  return kind === 'volumes' && access.policies.state.featureLevel < levelOf.volumesOutliveKeys ? 'ends' : onRevoke
+}
+
+/** What does not end by itself with its key, so that the revocation must end it. */
+function endedByRevocation(ports: KeyPorts, ids: readonly string[]): Holding[] {
+  const isEnded = (source: Holding['source']): boolean =>
+    source.outlivesExpiry === true && fateOf(ports, source) === 'ends'
+  return ids.flatMap((id) => ports.holdings.of({ id, roles: [] }, isEnded))
+}
+
+function keptVolumeWarnings({ holdings }: KeyPorts, ids: readonly string[]): string[] {
+  return ids.flatMap((id) =>
+    viewsOf(holdings.of({ id, roles: [] }, ({ kind }) => kind === 'volumes')).map(
+      ({ text }) =>
+        `the cluster keeps ${text} of ${id}; "quorate person transfer ${id} NEW" gives the files to a successor, and "quorate person remove ${id}" deletes them`,
+    ),
+  )
 }
 
 /** What a revocation deletes if no key of the name is active. */
 function leftByEndedKeys(ports: KeyPorts, name: string): HoldingViews {
   const kept = { kind: 'files', text: 'any sandbox files and accounts that are kept since it ended' } as const
-  const volumes = viewsOf(outlivingExpiry(ports.holdings, principalsNamed(ports, name)))
-  return ports.keptKeys.trackedIdsOf(name).length > 0 ? [...volumes, kept] : volumes
+  const ended = viewsOf(endedByRevocation(ports, principalsNamed(ports, name)))
+  return ports.keptKeys.trackedIdsOf(name).length > 0 ? [...ended, kept] : ended
 }
 
 /**

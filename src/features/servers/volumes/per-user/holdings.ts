@@ -2,13 +2,13 @@
 import { tablesOf, type HoldingSource } from '../../../../state/holding-source.ts'
 import { readUserVolumeKey, userVolumesState } from './state.ts'
 
-/** Volumes are found by the principal's name, so those of its expired keys are listed and deleted with the others. */
+/** Volumes are found by the principal's name, so those of its ended keys are listed and deleted with the others. */
 export const userVolumeHoldings: HoldingSource = {
   kind: 'volumes',
   noun: 'volume',
   tables: tablesOf(userVolumesState, 'volumes', 'blobs'),
   onLeak: 'stays',
-  onRevoke: 'ends',
+  onRevoke: 'stays',
   onRemove: 'ends',
   outlivesExpiry: true,
   list: ({ module }, { id: principal }) =>
