@@ -11,8 +11,8 @@ export type Render = (variables: Variables, budget: CostBudget) => unknown
 type Path = readonly (string | number)[]
 
 export type TemplateCompiler = {
-  /** Throws ValueError. */
-  expression(source: string): { evaluate: Render }
+  /** `isInText`: its value is inserted into a longer text. Throws ValueError. */
+  expression(source: string, isInText: boolean): { evaluate: Render }
   report(path: Path, message: string): void
   readonly depthMax: number
 }
@@ -38,10 +38,11 @@ export function compileValue(value: unknown, path: Path, compiler: TemplateCompi
 }
 
 function compileString(text: string, compiler: TemplateCompiler): Render {
-  const parts = splitTemplate(text).map((part, index) => (index % 2 === 0 ? part : compiler.expression(part)))
+  const isInText = isInterpolated(text)
+  const parts = splitTemplate(text).map((part, index) => (index % 2 === 0 ? part : compiler.expression(part, isInText)))
   const first = parts.find((part) => typeof part !== 'string')
   if (first === undefined) return () => text
-  if (!isInterpolated(text)) return (...scope) => first.evaluate(...scope)
+  if (!isInText) return (...scope) => first.evaluate(...scope)
   return (given, budget) =>
     joinText(
       budget,

@@ -17,6 +17,17 @@ it('submits no default for a prefilled control that was cleared', () => {
   expect(fields.find(({ name }) => name === 'amount').isRequired).toBe(true)
 })
 
+it('leaves out no prefilled choice that has a default', () => {
+  const properties = {
+    level: { enum: ['low', 'high'], default: 'low' },
+    to: { type: 'array', items: { enum: ['a', 'b'] }, default: ['a'] },
+  }
+  const prefill = { level: 'high', to: ['b'] }
+  const fields = withoutFallbacks(plainFieldsOf({ properties }, prefill), prefill)
+  expect(fields[0].isRequired).toBe(true)
+  expect(valueOf(fields, entriesOf(fields, { level: 'low' }))).toEqual({ level: 'low', to: [] })
+})
+
 function submittedUnchanged(schema, prefill) {
   const fields = withoutFallbacks(plainFieldsOf(schema, prefill), prefill)
   return { data: valueOf(fields, entriesOf(fields, prefill)), fields }

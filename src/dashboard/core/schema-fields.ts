@@ -69,11 +69,11 @@ export function plainFieldsOf(
 
 /**
  * Adjusts the fields for a prefill, which is the values that a workflow step proposes, so that the form submits what it
- * shows. A field that is left out would get its default from the schema instead.
+ * shows. A field with a default would get its prefilled value back if it were left out.
  *
  * So a prefilled value that looks like an empty control is submitted too, if the schema allows it. If the user clears a
  * prefilled text or list that has a default, it is submitted as empty. Other prefilled controls with a default must be
- * filled, except a choice, which shows its default as an option.
+ * filled.
  */
 export function withoutFallbacks(fields: readonly SchemaField[], prefill: unknown): SchemaField[] {
   return fields.map((field): SchemaField => {
@@ -85,7 +85,7 @@ export function withoutFallbacks(fields: readonly SchemaField[], prefill: unknow
     if (given === null)
       return field.isNullable && !hasDefault ? { ...field, isRequired: false, whenEmpty: null } : field
     if (kind === 'group') return prefilledGroup({ ...field, isRequired: field.isRequired || hasDefault }, given)
-    if (kind === 'choice' || kind === 'choices') return field
+    if (kind === 'choices') return hasDefault ? { ...field, whenEmpty: field.whenEmpty ?? [] } : field
     if (kind !== 'text' && kind !== 'lines') return hasDefault ? { ...field, schema, isRequired: true } : field
     const whenEmpty = kind === 'text' ? '' : []
     if (entryOf(field, given) === '' && allowsEmpty(schema)) return { ...field, schema, isRequired: false, whenEmpty }

@@ -6,6 +6,8 @@ export type TurnRequest = {
   /** Public names. */
   readonly tools: readonly string[]
   readonly schema: Readonly<Record<string, unknown>> | undefined
+  /** Tool results may be shortened. */
+  readonly truncate: boolean
   readonly earlier: readonly EarlierTurn[]
   /** The model must answer now. */
   readonly isLast: boolean

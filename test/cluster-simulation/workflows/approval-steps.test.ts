@@ -82,7 +82,7 @@ it.each([1, 1000])('prefills a draft of %i lines without secrets, and counts onl
     expect((await send('fay', 'GET /approvals')).text).not.toMatch(/Dear|steps\.draft/)
     expect((await must('cy', `GET /runs/${id}?values=false`)).steps.review.message).toBe('Send?')
 
-    expect((await send('fay', `POST ${route}/approve`)).status).toBe(400)
+    expect((await send('fay', `POST ${route}/approve`, { data: {} })).status).toBe(400)
     await must('fay', `POST ${route}/approve`, { data: { reply: 'Hello', code: 'xyz' }, comment: 'very-secret-pin?' })
     await must('cy', `POST /runs/${id}/signal`, {})
     expect((await reach(id, 'succeeded')).steps.review.output.data).toEqual({ reply: 'Hello', code: 'xyz' })

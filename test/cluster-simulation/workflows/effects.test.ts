@@ -252,13 +252,24 @@ describe('a key', () => {
   })
 })
 
-it('warns an approver who submits a default in place of the prefill', async () => {
+it('submits what an approval shows, and no default in its place', async () => {
   const cluster = await startWorkflows()
-  const properties = { amount: { default: 100 }, pin: { writeOnly: true } }
-  const approval = { schema: { type: 'object', properties }, data: { amount: 5, pin: '4711' } }
-  const start = async () => (await cluster.reach(await cluster.start({ steps: { a: { approval } } }), 'waiting')).id
-  const warnings = ['data.amount was prefilled with 5, but its default 100 was submitted']
-  expect(await cluster.call('run.approve', { id: await start() })).toMatchObject({ warnings })
-  expect(await cluster.call('approval.approve', { id: `${await start()}:a`, data: {} })).toMatchObject({ warnings })
-  expect((await cluster.call('run.approve', { id: await start(), data: { amount: 7 } })).warnings).toBeUndefined()
+  const to = { properties: { bank: { default: 'other' }, name: {} }, default: {} }
+  const properties = { amount: { default: 100 }, note: {}, to, pin: { writeOnly: true }, urgent: { default: false } }
+  const shown = { amount: 20, note: 'rent', to: { bank: 'own' } }
+  const approval = { schema: { type: 'object', properties }, data: { ...shown, pin: '4711' } }
+  async function approve(operation: string, data?: object) {
+    const { id } = await cluster.reach(await cluster.start({ steps: { a: { approval } } }), 'waiting')
+    const { warnings } = await cluster.call(operation, { id: operation === 'run.approve' ? id : `${id}:a`, data })
+    return [(await cluster.reach(id, 'succeeded')).steps.a.output.data, warnings]
+  }
+  for (const operation of ['run.approve', 'approval.approve']) {
+    expect(await approve(operation)).toEqual([{ ...shown, urgent: false }, undefined])
+    expect(await approve(operation, { to: { name: 'Bo' } })).toEqual([
+      { amount: 20, to: { bank: 'own', name: 'Bo' }, urgent: false },
+      [expect.stringMatching(/data\.amount.*data\.to\.bank/)],
+    ])
+  }
+  const given = { amount: 0, to: { bank: 'third' }, urgent: true }
+  expect(await approve('run.approve', given)).toEqual([given, undefined])
 })

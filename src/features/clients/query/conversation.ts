@@ -164,6 +164,8 @@ export class Conversation {
     // The model would probably try again, which could apply the change twice.
     if (status === 'unknown' && tool?.isReadOnly === false)
       throw new OperatingError('outcome-unknown', `the query stopped because ${traced.tool} may have run: ${output}`)
+    if (output !== whole)
+      this.#warnings.add(`the model saw only the start of a result of ${traced.tool}; see query.contextCharsMax`)
     if (failure !== undefined)
       this.#warnings.add(`the model got no result from ${traced.tool}: ${truncate(failure.message, 300)}`)
     this.#append({ role: 'tool', toolCallId: call.id, text: output, isError: status !== 'succeeded' })

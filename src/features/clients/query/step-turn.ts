@@ -60,10 +60,15 @@ async function askWithTools(request: TurnRequest, ports: TurnPorts): Promise<Tur
     offered,
     ports.limits.contextCharsMax - system.length - JSON.stringify(tools).length,
   )
-  if (charsLeft < 0)
+  if (charsLeft < 0) {
+    const hasWholeResults = !request.truncate && request.earlier.some(({ outcomes }) => outcomes.length > 0)
+    const advice = hasWholeResults
+      ? "let the tools return less, raise the limit, or set model.truncate to cut off the end of the tools' results"
+      : 'shorten the prompt, or raise the limit'
     throw generationFailed(
-      `the conversation exceeds query.contextCharsMax by ${-charsLeft} characters; shorten the prompt, or raise the limit`,
+      `the conversation exceeds query.contextCharsMax (${ports.limits.contextCharsMax}) by ${-charsLeft} characters; ${advice}`,
     )
+  }
   const mustAnswer = tools.length > 0 && (request.isLast || charsLeft < roundCharsMin)
   const reply = await generate({ system, messages, tools, toolChoice: mustAnswer ? 'none' : 'auto' }, ports)
   const { text, toolCalls = [], truncated, providerMessage, warning } = reply
@@ -111,7 +116,7 @@ function instructionsOf({ system, tools, schema }: TurnRequest): string {
 }
 
 function messagesOf(
-  { prompt, earlier }: TurnRequest,
+  { prompt, earlier, truncate: mayTruncate }: TurnRequest,
   offered: readonly OfferedTool[],
   charsMax: number,
 ): { messages: ModelMessage[]; charsLeft: number } {
@@ -129,7 +134,7 @@ function messagesOf(
     })
     append({ role: 'assistant', text: reply.text, toolCalls, providerMessage: reply.providerMessage })
     // Half of the remaining context stays free for later requests.
-    const outputMax = Math.floor(charsLeft / 2 / outcomes.length)
+    const outputMax = mayTruncate ? Math.floor(charsLeft / 2 / outcomes.length) : Infinity
     for (const [at, outcome] of outcomes.entries()) {
       const isError = 'error' in outcome
       const text = truncate(isError ? outcome.error : resultOf(asJsonText(outcome.result)).output, outputMax)

@@ -102,7 +102,10 @@ export const approvalApprove = defineOperation({
   input: () => z.strictObject({ id, comment, data: z.unknown().optional().describe('For a step that asks for data.') }),
   output: () =>
     approval.extend({
-      warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
+      warnings: z
+        .array(z.string())
+        .optional()
+        .describe('Names the fields that `data` left out, and that got their prefilled value.'),
     }),
   permission: 'use',
   mutates: true,

@@ -320,7 +320,10 @@ export const runApprove = defineOperation({
   ...control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data })),
   output: () =>
     run.extend({
-      warnings: z.array(z.string()).optional().describe('Prefilled values that were not submitted.'),
+      warnings: z
+        .array(z.string())
+        .optional()
+        .describe('Names the fields that `data` left out, and that got their prefilled value.'),
     }),
 })
 

@@ -13,6 +13,7 @@ import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
 import { endWith, runPart, type Parts } from './parts.ts'
 import { failureOf } from './task.ts'
+import { refuseUnfollowedCursor } from './unfollowed-cursor.ts'
 
 export function* readPages(draft: Draft, ref: TaskRef<PagesAction>): Parts {
   const { hasNext, next, max } = ref.action
@@ -47,8 +48,10 @@ export function* readPages(draft: Draft, ref: TaskRef<PagesAction>): Parts {
       args = draft.read(recorded.input ?? '{}')
       continue
     }
-    if (!failingPage(draft, page, () => evaluateCondition(draft, hasNext, page)))
+    if (!failingPage(draft, page, () => evaluateCondition(draft, hasNext, page))) {
+      if (pages.length === 1 && items.length > 0) refuseUnfollowedCursor(draft, hasNext, page)
       return yield* collect(draft, ref, pages)
+    }
     if (pages.length >= max)
       throw new ValueError(`there are more than ${max} pages; raise pages.max, or ask for larger pages`)
     const changes = failingPage(draft, page, () => evaluate(draft, next, page))

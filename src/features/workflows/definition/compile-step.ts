@@ -166,10 +166,11 @@ export function compileStep(
     schema,
     tools: listed,
     turnsMax = 10,
+    truncate = false,
   }: NonNullable<StepDefinition['model']>): ModelAction {
     const { retry, timeoutMs, onUnknown } = source
     const tools = [...new Set(listed)]
-    generate('turn', { ...toolAction({ retry, timeoutMs, idempotent: true }, []), model: { tools, schema } })
+    generate('turn', { ...toolAction({ retry, timeoutMs, idempotent: true }, []), model: { tools, schema, truncate } })
     // The model is told of a tool's error, and decides what follows.
     if (tools.length > 0) generate('call', toolAction({ timeoutMs, onUnknown }, []), { continueOnError: true })
     const input = template({ prompt, system }, ['model'])

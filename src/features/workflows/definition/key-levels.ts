@@ -11,7 +11,7 @@ import { stepsOf } from './uses.ts'
 type KeyLevels<Part> = { readonly [Key in keyof Part | `${string}.${string}`]?: SyntaxLevel }
 
 const workflowKeys: KeyLevels<Definition> = {}
-const stepKeys: KeyLevels<StepDefinition> = {}
+const stepKeys: KeyLevels<StepDefinition> = { 'model.truncate': 13 }
 
 export function needsOfKeys(definition: Definition): LevelNeeds {
   const needs: LevelNeeds = new Map()

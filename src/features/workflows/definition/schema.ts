@@ -84,6 +84,7 @@ const model = z.strictObject({
     .optional()
     .describe('The tools that it may call. Default: none.'),
   turnsMax: z.int().min(1).max(limits.modelTurns).optional().describe('Requests to the model. Default: 10.'),
+  truncate: z.boolean().optional().describe('Shorten tool results that do not fit. Default: the step fails.'),
 })
 
 const approval = z.strictObject({
@@ -92,7 +93,7 @@ const approval = z.strictObject({
   data: z
     .union([z.record(z.string(), z.unknown()), z.string()], 'expected a map of fields, or an expression')
     .optional()
-    .describe("Values that prefill the approver's form. Only submitted values count."),
+    .describe("Values that prefill the approver's form. An approval without data submits them."),
   roles: z
     .array(
       z.string().refine((role) => accessNamePattern.test(role), 'expected the name of a role, without an expression'),

@@ -56,7 +56,7 @@ export type ToolAction = Common & {
   readonly files: FileTemplates | null
   readonly failWhen: Template | null
   /** Set if the request goes to the model instead of a tool. */
-  readonly model?: Pick<ModelAction, 'tools' | 'schema'>
+  readonly model?: Pick<ModelAction, 'tools' | 'schema'> & { readonly truncate: boolean }
   readonly until: { readonly condition: Template; readonly intervalMs: number; readonly maxPolls: number } | null
 }
 export type ChildWorkflowAction = Common & { readonly kind: 'workflow'; readonly workflow: string }

@@ -1,5 +1,5 @@
 /** JSON values with `${{ }}` expressions. Only the definition is scanned, so text in inputs and results stays text. */
-import { CostBudget } from '../../../expressions/budget.ts'
+import { CostBudget, ValueError } from '../../../expressions/budget.ts'
 import type { Variables } from '../../../expressions/expression.ts'
 import { compileValue } from '../../../expressions/template.ts'
 import { limits } from '../base/limits.ts'
@@ -32,20 +32,39 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
   let readsClock = false
 
   const render = compileValue(root, rootPath, {
-    expression(source) {
-      const expression = parseExpression(quoteStepNames(source, checks.stepNames))
+    expression(source, isInText) {
+      const quoted = quoteStepNames(source, checks.stepNames)
+      const expression = parseExpression(quoted)
       checks.check(expression)
       for (const [name, level] of expression.calls) noteNeed(checks.needs, `the function "${name}"`, level)
       for (const name of expression.steps) steps.add(name)
       for (const name of expression.variables) variables.add(name)
       paths.push(...expression.paths)
       readsClock ||= expression.calls.has('now')
-      return expression
+      return isInText && wholeResult.test(quoted) ? refusingNoResult(expression, source.trim()) : expression
     },
     report: (path, message) => checks.report(path, message),
     depthMax: limits.valueDepth,
   })
   return { steps, variables, paths, readsClock, render: (given, budget = new CostBudget()) => render(given, budget) }
+}
+
+const wholeResult = /^\s*steps(?:\.\w+|\[(["'])[\w-]+\1\])\.(?:output|text|result)\s*$/
+const withoutResult = new Set(['skipped', 'failed', 'cancelled', 'pending'])
+
+/** In a text, the missing result of a step would become the word "null". */
+function refusingNoResult(expression: Expression, source: string): Pick<Expression, 'evaluate'> {
+  const [step = ''] = expression.steps
+  return {
+    evaluate(given, budget) {
+      const value = expression.evaluate(given, budget)
+      const status = (given['steps'] as ReadonlyMap<string, { status: string }> | undefined)?.get(step)?.status ?? ''
+      if (value !== null || !withoutResult.has(status)) return value
+      throw new ValueError(
+        `the text would contain "null", because the status of step "${step}" is ${status}; give a default, as in \${{ ${source} == null ? "none" : ${source} }}`,
+      )
+    },
+  }
 }
 
 /** CEL would read `steps.load-data` as a subtraction. String literals are matched only to skip them. */

@@ -82,7 +82,7 @@ async function conversationOf(ports: Ports, { run, task, call }: Turn): Promise<
   }
   const { prompt, system } = (await read(state.tables.tasks.get(`${run}/${step}`)?.input)) as Record<string, unknown>
   const { isLast } = (await read(call.arguments)) as TurnInput
-  const { tools = [], schema } = call.model ?? {}
-  const request = { prompt: toText(prompt), system: toText(system), tools, schema, earlier, isLast }
+  const { tools = [], schema, truncate = false } = call.model ?? {}
+  const request = { prompt: toText(prompt), system: toText(system), tools, schema, truncate, earlier, isLast }
   return { request, withheldWrites }
 }

@@ -24,7 +24,8 @@ import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 import { rejectionText } from '../core/rejection.ts'
 import { isRunOf } from '../state/run-owner.ts'
-import { unusedPrefillWarnings } from '../views/unused-prefill.ts'
+import { withPrefill } from '../views/prefill.ts'
+import { shortList } from '../../../std/text/short-list.ts'
 import { ApprovalValues } from './approval-values.ts'
 import { isApproverFor } from '../../../model/identity/approvers.ts'
 import { bulkResolutionWarning } from '../views/bulk-resolution.ts'
@@ -125,10 +126,15 @@ export class RunControls {
       if (refusal !== null)
         throw new OperatingError('denied', `${by} may not approve step "${task}", because ${refusal}`)
       const action = workflow.steps.get(stepNameOf(task))?.action as InputAction
-      const output = { approved: true, by, comment, data: checkedData(action, task, decision.data) }
-      const result = await this.#runtime.blobs.put(id, stringifyJson(output))
       const prefill = await this.#prefillOf(waiting.get(task) as WaitingApproval, context)
-      const warnings = unusedPrefillWarnings(prefill, decision.data, output.data)
+      const { data, paths } =
+        decision.data === undefined
+          ? { data: prefill, paths: [] }
+          : withPrefill(prefill, decision.data, checkedData(action, task, decision.data))
+      const output = { approved: true, by, comment, data: checkedData(action, task, data) }
+      const result = await this.#runtime.blobs.put(id, stringifyJson(output))
+      const warnings =
+        paths.length === 0 ? [] : [`the prefill was submitted for ${shortList(paths)}, which you left out`]
       return { ...(await this.request(id, { kind, task, result }, context)), ...(warnings.length > 0 && { warnings }) }
     }
     const message = rejectionText({ by, comment })

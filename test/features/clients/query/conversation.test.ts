@@ -48,8 +48,12 @@ it('keeps large results within the context limit', async () => {
   const large = JSON.stringify({ content: [{ type: 'text', text: 'x'.repeat(100_000) }] })
   const model = ({ toolChoice, messages }) =>
     toolChoice === 'none' ? messages.map(({ text }) => text).join('') : keepsCalling('s__read')()
-  const { answer } = await converse(model, () => Promise.resolve(large), { contextCharsMax: 10_000, roundsMax: 100 })
+  const { answer, warnings } = await converse(model, () => Promise.resolve(large), {
+    contextCharsMax: 10_000,
+    roundsMax: 100,
+  })
   expect(answer).toContain('[truncated]')
+  expect(warnings).toContainEqual(expect.stringContaining('only the start of a result of s__read'))
   expect(answer.length).toBeLessThan(10_000)
 })
 

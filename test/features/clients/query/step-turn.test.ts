@@ -11,9 +11,9 @@ afterAll(() => endpoint.close())
 
 const inputSchema = { properties: { $filter: { items: { properties: { 'a[b]': {} } } } }, required: ['$filter'] }
 
-function ask({ earlier = [], llm = {}, ...ports } = {}) {
+function ask({ earlier = [], truncate = false, llm = {}, ...ports } = {}) {
   return askForTurn(
-    { prompt: 'Hi', system: '', tools: ['s__find'], earlier, isLast: false },
+    { prompt: 'Hi', system: '', tools: ['s__find'], earlier, truncate, isLast: false },
     {
       llm: () => llmSection.parse({ baseUrl: endpoint.baseUrl, model: 'm', ...llm }),
       entries: [{ name: 's__find', text: JSON.stringify({ inputSchema }) }],
@@ -85,4 +85,18 @@ it('names the limit that applied', async () => {
   await expect(ask({ llm: { timeoutMs: 20 }, timeoutMs: 60_000, clock })).rejects.toThrow(/20 ms; see llm.timeoutMs$/)
   const limits = querySection.parse({ timeoutMs: 1 })
   await expect(ask({ model: () => new Promise(() => {}), limits })).rejects.toThrow('raise query.timeoutMs')
+})
+
+it('shortens a result of a tool only if the step allows that', async () => {
+  const contextCharsMax = 10_000
+  async function seen(chars: number, truncate: boolean): Promise<string> {
+    const result = JSON.stringify({ content: [{ type: 'text', text: `${'x'.repeat(chars)}ERROR` }] })
+    const reply = { text: '', calls: [{ id: '1', name: 's__find', arguments: '{}' }] }
+    const model = ({ messages }) => messages.at(-1).text
+    const limits = querySection.parse({ contextCharsMax })
+    return (await ask({ earlier: [{ reply, outcomes: [{ result }] }], truncate, model, limits })).text
+  }
+  await expect(seen(96_000, false)).rejects.toThrow(/query\.contextCharsMax \(10000\).*model\.truncate/)
+  expect(await seen(8000, false)).toMatch(/xERROR$/)
+  expect(await seen(96_000, true)).toMatch(/\[truncated\]$/)
 })

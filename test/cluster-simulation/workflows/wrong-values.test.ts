@@ -1,0 +1,85 @@
+/** A run fails rather than go on with a wrong value. */
+import { expect, it } from 'vitest'
+import { withApi } from '../apis/with-api.ts'
+
+const byLink = { items: 'output.body.items', while: 'output.next != null', next: '${{ output.next }}' }
+const paging = (pages: object) => ({ steps: { a: { tool: 's__get', pages: { ...byLink, ...pages } } } })
+
+it('fails a step that pages by links if the API gives a cursor, and its advice works', () =>
+  withApi({}, async ({ api, run }) => {
+    const cursors = [
+      { next: 'c2' },
+      { next: 'Yz/I+=' },
+      { nextPageToken: 'c2' },
+      { next_page: 2 },
+      { response_metadata: { next_cursor: 'c2' } },
+      { 'next-cursor': 'c2' },
+    ]
+    for (const cursor of cursors) {
+      api.serve = () => ({ body: api.requests.length === 1 ? { items: [1, 2], ...cursor } : { items: [3] } })
+      api.requests.length = 0
+      const { error } = await run(paging({}))
+      const [, condition, value] = /"while: (.*)" and "next: \{ query: \{ CURSOR: '(.*)' \} \}"/.exec(error.message)
+      api.requests.length = 0
+      const followed = await run(paging({ while: condition, next: { query: { after: value } } }))
+      expect(followed.steps.a.output).toEqual([1, 2, 3])
+    }
+    for (const answer of [
+      { body: { items: [1], has_more: true } },
+      { body: { items: [1] }, headers: { 'x-next-page': '2' } },
+    ]) {
+      api.serve = () => answer
+      expect((await run(paging({}))).error.message).toContain('there are more pages')
+    }
+  }))
+
+it('accepts a last page, and a deliberate stop', () =>
+  withApi({}, async ({ api, run }) => {
+    const cases = [
+      [{}],
+      [{ next: null }],
+      [{ next: '' }],
+      [{ next_page: 0 }],
+      [{ next: 'c2', has_more: false }],
+      [{ next: 'c2', items: [] }],
+      [{ next: '/v1/records/8' }],
+      [{ items: [{ next: 'c2' }] }],
+      [{ nextSyncToken: 'c2' }],
+      [{ next: 'c2' }, 'output.next != null && page < 1'],
+      [{ next: 'c2' }, 'size(output.body.items) == 100'],
+      [{ next: 'END' }, 'output.next != null || output.body.next != "END"'],
+    ]
+    for (const [body, condition = byLink.while] of cases) {
+      api.serve = () => ({ body: { items: [1], ...body } })
+      expect([body, (await run(paging({ while: condition }))).status]).toEqual([body, 'succeeded'])
+    }
+  }))
+
+it('puts no missing result into a text', () =>
+  withApi({}, async ({ api, run }) => {
+    const skipped = { tool: 's__get', when: 'false' }
+    const failed = { value: '${{ 1 / 0 }}', continueOnError: true }
+    const sending = (draft: object, text: string) =>
+      run({ steps: { 'a-draft': draft, send: { tool: 's__post', arguments: { body: { text } } } } })
+    for (const draft of [skipped, failed])
+      for (const field of ['output', 'text']) {
+        const { error } = await sending(draft, `Hello! \${{ steps.a-draft.${field} }}`)
+        expect(api.requests).toEqual([])
+        await sending(draft, `Hello! ${/give a default, as in (.*\}\})/.exec(error.message)[1]}`)
+        expect(api.requests.pop().json).toEqual({ text: 'Hello! none' })
+      }
+
+    const cases = [
+      [skipped, '${{ steps.a-draft.output }}', null],
+      [skipped, 'It was ${{ steps.a-draft.status }}', 'It was skipped'],
+      [skipped, 'Error: ${{ steps.a-draft.error }}', 'Error: null'],
+      [skipped, 'JSON: ${{ toJson(steps.a-draft.output) }}', 'JSON: null'],
+      [{ value: '${{ null }}' }, 'It is ${{ steps.a-draft.output }}', 'It is null'],
+      [{ value: '' }, 'Hi${{ steps.a-draft.output }}', 'Hi'],
+      [{ value: 0 }, 'Count: ${{ steps.a-draft.output }}', 'Count: 0'],
+    ]
+    for (const [draft, template, text] of cases) {
+      await sending(draft, template)
+      expect(api.requests.pop().json).toEqual({ text })
+    }
+  }))
