@@ -5,6 +5,7 @@ import { ApiClient } from '../api/client/client.ts'
 import type { NodeAccess } from '../api/client/transport.ts'
 import { machineInterfaces } from '../features/cluster/address/interfaces.ts'
 import { isLoopbackHost } from '../model/addresses.ts'
+import { OperatingError } from '../model/operating-error.ts'
 import { isReachableFrom, loginPassedOver, trustedCa, urlsOf } from './cluster-address.ts'
 import { savedAccess, withoutUnsaved } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
@@ -98,4 +99,10 @@ export function fieldText(row: Readonly<Record<string, unknown>>, name: string):
 export function memberText(object: string, name: string): string {
   const range = jsonMember(object, name)
   return range === undefined ? '-' : sliceJson(object, range)
+}
+
+/** For `catch`. A custom role may have the right to a change, but not to the view before it. */
+export function unlessHidden(error: unknown): undefined {
+  if (error instanceof OperatingError && ['denied', 'not-found'].includes(error.code)) return undefined
+  throw error
 }

@@ -1,8 +1,10 @@
 /** Questions that a command asks at the terminal, and the confirmation that `--yes` skips. */
 import { createInterface } from 'node:readline'
 import { ReadStream } from 'node:tty'
-import { unlessInterrupted, type Terminal } from './printers/terminal.ts'
+import { harmless, unlessInterrupted, type Terminal } from './printers/terminal.ts'
 import { OperatingError } from '../model/operating-error.ts'
+
+export type Consent = { readonly yes?: boolean | undefined }
 
 /** Whether a person is there to answer. */
 export function canAsk(terminal: Terminal): boolean {
@@ -51,15 +53,18 @@ export async function askChoice<Choice extends string>(
   }
 }
 
-/** Throws `cancelled` unless the user agrees, or has given `--yes`. */
+/**
+ * A command that loses more than the object that it names, or repeats an effect, shows that first and then calls this.
+ * Throws `change-refused` unless the user agrees, or has given `--yes`. `advice` is for a caller without a terminal.
+ */
 export async function requireConsent(
   terminal: Terminal,
-  options: { readonly yes?: boolean; readonly json?: boolean },
+  { yes }: Consent,
   question: string,
+  advice = 'to confirm without a terminal, add --yes',
 ): Promise<void> {
-  if (options.yes === true) return
-  if (options.json === true || !canAsk(terminal))
-    throw new OperatingError('cancelled', 'nothing was changed; to confirm without a terminal, add --yes')
-  if ((await askYesOrNo(terminal, `${question} [y/N] `)) !== true)
-    throw new OperatingError('cancelled', 'not confirmed; nothing was changed')
+  if (yes === true) return
+  if (!canAsk(terminal)) throw new OperatingError('change-refused', `nothing was changed; ${advice}`)
+  if ((await askYesOrNo(terminal, harmless(terminal.stderr, `${question} [y/N] `))) !== true)
+    throw new OperatingError('change-refused', 'not confirmed; nothing was changed')
 }

@@ -19,6 +19,8 @@ beforeAll(async () => {
   node.answers.set('GET /v1/groups', { body: { groups: named('support') } })
   node.answers.set('GET /v1/settings', refuse(403, 'denied'))
   node.answers.set('GET /v1/keys', refuse(403, 'denied'))
+  node.answers.set('GET /v1/keys/ada/holdings', refuse(403, 'denied'))
+  node.answers.set('POST /v1/changes/preview', refuse(403, 'denied'))
 })
 afterAll(() => node.close())
 

@@ -173,7 +173,7 @@ describe('node leave', () => {
       0,
       `n1 has left and is shutting down; the voters are n2, n3 now; next: quorate node list --url ${otherUrl}`,
     ])
-    expect(asked(node)).toEqual(['POST /v1/nodes/n1/leave'])
+    expect(asked(node)).toEqual(['POST /v1/nodes/n1/leave?dryRun=true', 'POST /v1/nodes/n1/leave'])
   })
 
   it('says how to remove a node that dies meanwhile, through a node that still answers', async () => {

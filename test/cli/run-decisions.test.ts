@@ -13,7 +13,6 @@ async function decide(verb: string, rest: string[], typed?: string) {
   const node = new FakeNode()
   onTestFinished(() => node.close())
   node.answers.set(`GET /v1/runs/${id}`, { body: run })
-  node.answers.set(`GET /v1/approvals/${id}%3Aask`, { body: { prefill: { amount: 5 }, schema: {} } })
   node.answers.set(`POST /v1/runs/${id}/${verb}`, { body: { ...run, warnings: ['from the node'] } })
   const stdin = new Proxy(Readable.from([`${typed}\n`]), { getPrototypeOf: () => ReadStream.prototype })
   const { stderr } = await runAgainst(await node.open(), ['run', verb, id, ...rest], {
@@ -23,13 +22,8 @@ async function decide(verb: string, rest: string[], typed?: string) {
   return { stderr, sent: node.seen.flatMap(({ method, body }) => (method === 'POST' ? JSON.parse(body) : [])) }
 }
 
-it.each([
-  ['prefill', [{ step: 'ask', data: { amount: 5 } }], '"amount": 5'],
-  ['defaults', [{ step: 'ask' }], 'from the node'],
-  ['', [], 'nothing was approved'],
-  [undefined, [{}], 'from the node'],
-])('approves without --data after the answer %j', async (typed, sent, text) => {
-  expect(await decide('approve', [], typed)).toEqual({ sent, stderr: expect.stringContaining(text) })
+it('leaves the data of an approval to the node, also on a terminal', async () => {
+  expect(await decide('approve', [], '')).toEqual({ sent: [{}], stderr: expect.stringContaining('from the node') })
 })
 
 it.each([

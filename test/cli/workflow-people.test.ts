@@ -16,7 +16,7 @@ it('lists the startable workflows to someone who may not read definitions', asyn
   expect((await list(refuse(404, 'not-found'))).stderr).toContain('message of denied')
 })
 
-it('prints the prefill of an approval, and says that it does not count', async () => {
+it('prints the prefill of an approval, and says how to change it', async () => {
   const body = { arguments: null, requirements: [], decisions: [], createdAt: 0, expiresAt: null, prefill: { n: 1 } }
   const { stdout, stderr } = await run(['approval', 'show', 'a'], { 'GET /v1/approvals/a': { body } })
   expect(stdout).toContain('prefill:\n{\n  "n": 1\n}')

@@ -96,7 +96,7 @@ export class DevUser {
   }
 
   async drain(id: string): Promise<void> {
-    await this.cli('node', 'drain', id)
+    await this.cli('node', 'drain', id, '--yes')
     this.members.get(id).isDrained = true
   }
 
@@ -107,7 +107,7 @@ export class DevUser {
 
   async leave(id: string): Promise<void> {
     const { terminal, pid } = this.members.get(id)
-    await this.cli('node', 'leave', id)
+    await this.cli('node', 'leave', id, '--yes')
     await waitFor(`the end of ${id}`, () => !isAlive(pid))
     this.members.delete(id)
     this.removed.set(id, terminal)

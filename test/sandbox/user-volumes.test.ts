@@ -22,7 +22,7 @@ it("starts each volume with its user's home and the files beside the code", asyn
   await succeeds('server', 'add', 'notes', '--replicas', '1', ...launcher)
   for (const who of users) await append(who, who)
   const { replicas } = await shown()
-  await succeeds('server', 'update', 'notes', '--user-volumes')
+  await succeeds('server', 'update', 'notes', '--yes', '--user-volumes')
   for (const who of users) expect(await read(who)).toEqual(['1.0.0', who, who])
   expect(await warnings()).toEqual([])
   earlierHome = `${cluster.node(replicas[0].node).dataDir}/sandboxes/notes@${(await volumeOf('ada')).owner}`
@@ -45,13 +45,13 @@ it('keeps both kinds of files through a kill and an update', async () => {
   for (const who of users) expect(await read(who)).toEqual(['1.0.0', `${who}+1`, `${who}+1`])
   for (const who of users) await append(who, '+2')
   publish('notes', '2.0.0', {}, { large: randomBytes(100_000).toString('hex') })
-  await succeeds('server', 'update', 'notes', '--', 'npx', '-y', 'notes@2.0.0')
+  await succeeds('server', 'update', 'notes', '--yes', '--', 'npx', '-y', 'notes@2.0.0')
   for (const who of users) expect(await read(who)).toEqual(['2.0.0', `${who}+1+2`, `${who}+1+2`])
   expect(await warnings()).toEqual([])
 })
 
 it('keeps the files although the package is larger than a volume', async () => {
-  await succeeds('server', 'update', 'notes', '--set', 'volume.bytesMax=64KiB', '-e', 'NEW_PROCESS=1')
+  await succeeds('server', 'update', 'notes', '--yes', '--set', 'volume.bytesMax=64KiB', '-e', 'NEW_PROCESS=1')
   for (const who of users) await append(who, '+3')
   for (const who of users) expect(await read(who)).toEqual(['2.0.0', `${who}+1+2+3`, `${who}+1+2+3`])
   expect(await warnings()).toEqual([])
@@ -62,7 +62,7 @@ it("keeps each user's files beside a script below an upload's node_modules", asy
   const source = readFileSync(new URL('../fixtures/volume-server.mjs', import.meta.url), 'utf8')
   const code = `Object.assign(globalThis, { version: 'upload', here: new URL('.', import.meta.url).pathname })\n${source}`
   const upload = directoryWith({ 'node_modules/notes/index.mjs': code })
-  await succeeds('server', 'update', 'notes', '--upload', upload, '--', 'node', 'node_modules/notes/index.mjs')
+  await succeeds('server', 'update', 'notes', '--yes', '--upload', upload, '--', 'node', 'node_modules/notes/index.mjs')
   for (const who of users) await run(who, `fs.writeFileSync(here + 'uploaded', '${who}')`)
   await killNodeOf('ada')
   for (const who of users)

@@ -55,3 +55,10 @@ export function unusedFilesText(server: string, what: string, isLater: boolean, 
     ? `from its next start, ${loss}; ${rollback} and a restart return to them`
     : `${loss}; ${rollback} returns to them`
 }
+
+/** Whether a warning comes from `unusedFilesText`. */
+export const leavesFilesBehind = (warning: string): boolean =>
+  /this version of server \S+ does not use (?:the )?files /.test(warning)
+
+/** The first words of the only warning about a server's files that is a guess, and so names no file. */
+export const unusedVolume = 'its volume is empty and its entry does not refer to it'

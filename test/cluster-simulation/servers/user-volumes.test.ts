@@ -1,5 +1,6 @@
 /** Each user of a server has a volume, which follows that user. The server keeps a list of notes in one file. */
 import { describe, expect, it } from 'vitest'
+import { leavesFilesBehind } from '../../../src/model/server/volume.ts'
 import {
   adminKey,
   isolate,
@@ -313,58 +314,100 @@ describe('turning user volumes on', () => {
 })
 
 describe("a volume is its user's own", () => {
-  it('goes with a revocation or a removal, and stays after an expiry or a change of the definition', () =>
+  const revocationDeletes = { config: { cluster: { featureLevelMax: 12 } } }
+
+  it('goes with a revocation below feature level 13, which says so first', () =>
+    scenario(
+      {},
+      async ({ cluster, hire, owners }) => {
+        await (await hire('ada')).add('note')
+        const volumes = { kind: 'volumes', text: '1 volume (s)' }
+        expect((await cluster.admin('GET /keys/ada/holdings')).deletes).toContainEqual(volumes)
+        expect((await cluster.admin('DELETE /keys/ada')).deleted).toEqual([volumes])
+        expect(owners()).toEqual([])
+      },
+      revocationDeletes,
+    ))
+
+  it('is named by the dry run of an update that would not use it', () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const needsConsent = async (patch: object) =>
+        (await cluster.admin('PATCH /servers/s?dryRun=true', patch)).warnings.some(leavesFilesBehind)
+      const stateless = { isolation: 'shared', lostState: null, volume: null, placement: { users: null } }
+      expect(await needsConsent(stateless)).toBe(false)
+      await (await hire('ada')).add('note')
+      expect(await needsConsent(stateless)).toBe(true)
+      const harmless = [
+        { env: { A: '1' } },
+        { env: { API_KEY: 'another-long-secret' } },
+        { args: ['--verbose'] },
+        { timeoutMs: 5000 },
+        { volume: { totalBytesMax: '1GiB' } },
+      ]
+      for (const patch of harmless) expect(await needsConsent(patch)).toBe(false)
+    }))
+
+  it('goes with a removal, and stays after a revocation, an expiry or a change of the definition', () =>
     scenario({}, async ({ cluster, hire, update, owners }) => {
       const users = [await hire('ada'), await hire('bob'), await hire('eve', { expiresInMs: 20_000 })]
       for (const user of users) await user.add('note')
-      expect((await cluster.admin('GET /keys/ada/holdings')).deletes).toContainEqual({
+      expect((await cluster.admin('GET /keys/ada/holdings')).made).toContainEqual({
         kind: 'volumes',
         text: '1 volume (s)',
       })
-      await cluster.admin('DELETE /keys/ada')
+      expect((await cluster.admin('DELETE /keys/ada')).warnings.join()).toContain('"quorate person remove key:ada"')
       await cluster.time.sleep(25_000)
       await update({ volume: false })
       await update({ volume: ofUsers })
       expect(await users[1].call('read')).toBe('note')
-      expect(owners().toSorted()).toEqual(['key:bob', 'key:eve'])
+      expect(owners().toSorted()).toEqual(['key:ada', 'key:bob', 'key:eve'])
+      await cluster.admin('DELETE /people/key:ada')
       await cluster.admin('DELETE /people/key:eve')
       expect(owners()).toEqual(['key:bob'])
       expect(await (await hire('ada')).call('read')).toBe('')
     }))
 
   it.each(['keys/', 'people/key:'])('is not created again by a call that was queued during DELETE /%sada', (path) =>
-    scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
-      const ada = await hire('ada')
-      await ada.add('note')
-      void ada.call('add', { note: 'slow', ms: 3000 })
-      await cluster.time.sleep(200)
-      const queued = ['one', 'two', 'three'].map((note) => ada.send('add', { note }))
-      await cluster.time.sleep(500)
-      await cluster.admin(`DELETE /${path}ada`)
-      const answers = await Promise.all(queued)
-      expect(owners()).toEqual([])
-      expect(answers.filter(({ error }) => error === undefined)).toEqual([])
-      const { replicas } = await cluster.admin('GET /servers/s')
-      expect(replicas.map(({ isServing }) => isServing)).toEqual([true, true, true])
-      expect(await (await hire('bob')).add('own')).toBe('own')
-    }),
+    scenario(
+      { concurrencyMax: 1 },
+      async ({ cluster, hire, owners }) => {
+        const ada = await hire('ada')
+        await ada.add('note')
+        void ada.call('add', { note: 'slow', ms: 3000 })
+        await cluster.time.sleep(200)
+        const queued = ['one', 'two', 'three'].map((note) => ada.send('add', { note }))
+        await cluster.time.sleep(500)
+        await cluster.admin(`DELETE /${path}ada`)
+        const answers = await Promise.all(queued)
+        expect(owners()).toEqual([])
+        expect(answers.filter(({ error }) => error === undefined)).toEqual([])
+        const { replicas } = await cluster.admin('GET /servers/s')
+        expect(replicas.map(({ isServing }) => isServing)).toEqual([true, true, true])
+        expect(await (await hire('bob')).add('own')).toBe('own')
+      },
+      path === 'keys/' ? revocationDeletes : {},
+    ),
   )
 
   it.each(['/runs', '/workflows/w/runs'])('is not created again by a queued step after POST %s', (path) =>
-    scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
-      const ada = await hire('ada', { roles: ['admin'] })
-      await ada.add('note')
-      void ada.call('add', { note: 'slow', ms: 3000 })
-      await cluster.time.sleep(200)
-      const definition = { name: 'w', steps: { add: { tool: 's__add', arguments: { note: 'late' } } } }
-      await cluster.admin('PUT /workflows/w', definition)
-      const body = path === '/runs' ? { definition } : {}
-      for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, `POST ${path}`, body)
-      await cluster.time.sleep(500)
-      await cluster.admin('DELETE /keys/ada')
-      await cluster.time.sleep(20_000)
-      expect(owners()).toEqual([])
-    }),
+    scenario(
+      { concurrencyMax: 1 },
+      async ({ cluster, hire, owners }) => {
+        const ada = await hire('ada', { roles: ['admin'] })
+        await ada.add('note')
+        void ada.call('add', { note: 'slow', ms: 3000 })
+        await cluster.time.sleep(200)
+        const definition = { name: 'w', steps: { add: { tool: 's__add', arguments: { note: 'late' } } } }
+        await cluster.admin('PUT /workflows/w', definition)
+        const body = path === '/runs' ? { definition } : {}
+        for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, `POST ${path}`, body)
+        await cluster.time.sleep(500)
+        await cluster.admin('DELETE /keys/ada')
+        await cluster.time.sleep(20_000)
+        expect(owners()).toEqual([])
+      },
+      revocationDeletes,
+    ),
   )
 
   it.each([

@@ -88,7 +88,7 @@ it('shows what a release has thrown while it loaded, and upgrades once the cause
 it('asks before a downgrade on a terminal, and only warns a script', async () => {
   const before = await pid()
   const said = await failureOf(`echo n | script --quiet --return --command '${install(first)}' /dev/null`)
-  expect(said).toMatch(/Downgrade\? .*this machine keeps 91\.0\.1/s)
+  expect(said).toMatch(/Downgrade\? .*not confirmed; nothing was changed/s)
   expect(await pid()).toBe(before)
   expect(await on(1, `${install(first)} --yes`)).toMatch(/it downgrades 91\.0\.1 to 91\.0\.0.*downgraded n1/s)
 })

@@ -4,6 +4,7 @@
  */
 import { execFile } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { editConfig, joinThrough } from '../server-api.ts'
 import { policiesOf, staffKeys } from './world.ts'
 
@@ -36,6 +37,9 @@ function quorate(world, ...args) {
   return new Promise((resolve) => execFile(process.execPath, [world.cli, ...args], { env, timeout: 120_000 }, resolve))
 }
 
+/** The releases drain without asking. */
+const consent = ({ cli }) => (cli === builtCli ? ['--yes'] : [])
+
 async function addNode(world) {
   const { nodes, joiners } = world.cluster
   const node = joiners.find(({ pid }) => pid === 0)
@@ -51,7 +55,7 @@ export const events = {
 
   drain: (world, step) =>
     withoutHost(world, async ({ id }) => {
-      await step(() => quorate(world, 'node', 'drain', id))
+      await step(() => quorate(world, 'node', 'drain', id, ...consent(world)))
       await step(() => quorate(world, 'node', 'drain', id, '--cancel'))
     }),
 
@@ -70,7 +74,7 @@ export const events = {
     if (nodes.length === 3) await step(() => addNode(world))
     await withoutHost(world, (node) =>
       step(async () => {
-        const isRefused = await quorate(world, 'node', 'leave', node.id)
+        const isRefused = await quorate(world, 'node', 'leave', node.id, ...consent(world))
         if (isRefused) await quorate(world, 'node', 'drain', node.id, '--cancel')
         else await node.ended().then(() => nodes.splice(nodes.indexOf(node), 1))
       }),

@@ -216,11 +216,11 @@ export const actions: Record<string, Action> = {
     isPossible: ({ members }) => members.length > 1,
     async play(site, random) {
       const machine = pick(random, site.members)
-      const { code, stderr } = await site.try(['node', 'leave', machine.id])
+      const { code, stderr } = await site.try(['node', 'leave', machine.id, '--yes'])
       if (code !== 0) {
         expect(stderr).toContain('it is the only voter')
         await site.run(['raft', 'promote', /raft promote (\S+)/.exec(stderr)[1]])
-        await site.run(['node', 'leave', machine.id])
+        await site.run(['node', 'leave', machine.id, '--yes'])
       }
       await site.stop(machine, 'SIGTERM')
       site.retire(machine)

@@ -122,7 +122,7 @@ describe('isolation: principal', () => {
     const added = await cli('server', 'add', 'added', '--', notebook.command, ...notebook.args)
     expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('one process for each principal') })
     expect((await shown('added')).definition.isolation).toBe('principal')
-    expect(await cli('server', 'update', 'added', '--volume')).toMatchObject({
+    expect(await cli('server', 'update', 'added', '--yes', '--volume')).toMatchObject({
       code: 0,
       stderr: expect.stringContaining('share one process'),
     })

@@ -19,7 +19,7 @@ it.runIf(hasUv)("imports the project from each user's own volume, also after an 
   for (const who of ['ada', 'bob']) await run(who, `${data}.write_text("${who}")`)
   await registry.stop()
   write('notes', { 'src/app/__init__.py': serve(2) })
-  await succeeds('server', 'update', 'notes', '--upload', project)
+  await succeeds('server', 'update', 'notes', '--yes', '--upload', project)
   const read = (who: string) => run(who, `[version, ${data}.read_text()]`, 'read')
   expect([await read('ada'), await read('bob')]).toEqual([
     [2, 'ada'],

@@ -14,11 +14,11 @@ export const add = async (name: string, files: Record<string, string>, script: s
   expect(await quorate('server', 'add', name, '--volume', ...upload, '--', 'node', script)).toMatchObject({ code: 0 })
 }
 export const update = (name: string, files: Record<string, string>, ...flags: string[]) =>
-  quorate('server', 'update', name, '--upload', directoryWith(files), ...flags)
+  quorate('server', 'update', name, '--upload', directoryWith(files), '--yes', ...flags)
 export const write = (name: string, file: string) => run(name, `fs.writeFileSync(${file}, 'mine')`, { tool: 'write' })
 export const read = (name: string, file: string) =>
   run(name, `return fs.existsSync(${file}) && fs.readFileSync(${file}, 'utf8')`)
 export const setLimit = (name: string, limit: string, ...flags: string[]) =>
-  quorate('server', 'update', name, '--set', `volume.bytesMax=${limit}`, ...flags)
+  quorate('server', 'update', name, '--set', `volume.bytesMax=${limit}`, '--yes', ...flags)
 export const warningsOf = async (name: string) =>
   (await api(running(), `GET /servers/${name}`)).body.warnings.join('\n')

@@ -35,13 +35,14 @@ it('lists, exports, imports and deletes them', async () => {
   expect(await read('ada')).toBe('of ada')
   await volume('delete', 'notes', '--user', 'ada', '--yes')
   expect(await read('ada')).toBe(false)
-  expect(await succeeds('key', 'revoke', 'ada')).toMatch(/deleted with it:\n {2}1 volume \(notes\)/)
+  expect(await succeeds('key', 'revoke', 'ada')).toMatch(/keeps 1 volume \(notes\)/)
+  await succeeds('person', 'remove', 'key:ada', '--yes')
 })
 
 it('keeps them through a change of a limit, and through a change to one volume for all', async () => {
   await succeeds('server', 'update', 'notes', '--set', 'volume.totalBytesMax=1GiB')
   expect(await read('bob')).toBe('of ada')
-  expect(await succeeds('server', 'update', 'notes', '--volume')).toMatch(/does not use the volume of 1 user/)
+  expect(await succeeds('server', 'update', 'notes', '--volume', '--yes')).toMatch(/does not use the volume of 1 user/)
   expect(await read('bob')).toBe(false)
   expect(await volume('delete', 'notes', '--user', '*', '--yes')).toContain('deleted 1 volume')
 })

@@ -73,7 +73,7 @@ it.runIf(hasSandbox)(
       rollout: { healthyMs: 0 },
     })
     await read('homely', `fs.writeFileSync(process.env.HOME + '/earlier', 'kept')`)
-    expect((await cli('server', 'update', 'homely', '--volume')).stderr).toContain('the volume is the $HOME')
+    expect((await cli('server', 'update', 'homely', '--yes', '--volume')).stderr).toContain('the volume is the $HOME')
     const busy = `process.chdir(process.env.HOME)
     setInterval(() => { for (const name of ['a-data', 'z-index']) fs.appendFileSync(name, 'x') }, 1)
     for (let count = 0; count < 300; count++) fs.writeFileSync('f' + count, '')`

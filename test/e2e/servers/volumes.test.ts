@@ -56,11 +56,11 @@ it('adds a volume to a running server, and keeps it through an update and a cras
   await api(entry(), 'POST /v1/servers', { name: 'notes', ...scripted, rollout: { healthyMs: 0 } })
   await hostOf('notes')
   expect(
-    await cli('server', 'update', 'notes', '--set', 'volume.bytesMax=1MiB', '--set', 'cwd=${QUORATE_VOLUME}'),
+    await cli('server', 'update', 'notes', '--yes', '--set', 'volume.bytesMax=1MiB', '--set', 'cwd=${QUORATE_VOLUME}'),
   ).toMatchObject({ code: 0 })
   await hostOf('notes')
   await run(`fs.writeFileSync('note', 'kept')`)
-  expect(await cli('server', 'update', 'notes', '--env', 'A=1')).toMatchObject({ code: 0 })
+  expect(await cli('server', 'update', 'notes', '--yes', '--env', 'A=1')).toMatchObject({ code: 0 })
   await expect(run(`fs.truncateSync('note'); process.exit(1)`)).rejects.toThrow('outcome-unknown')
   const read = () =>
     run(`return fs.readFileSync('note', 'utf8')`).then(

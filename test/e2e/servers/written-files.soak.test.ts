@@ -43,7 +43,7 @@ it('keeps a shipped file that the server has changed, through a failed update an
 it('finds its data after an update, or says beforehand that it will not', async () => {
   await add('notes', { 'main.mjs': code }, 'main.mjs')
   await write('notes', `'notes.db'`)
-  expect(await quorate('server', 'update', 'notes', '-e', 'CACHE_DIR=${QUORATE_VOLUME}/cache')).toMatchObject({
+  expect(await quorate('server', 'update', 'notes', '-e', 'CACHE_DIR=${QUORATE_VOLUME}/cache', '--yes')).toMatchObject({
     code: 0,
   })
   expect(await read('notes', `'notes.db'`)).toBe('mine')

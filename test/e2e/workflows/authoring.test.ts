@@ -117,7 +117,7 @@ it("warns before a change ends a webhook's secret, and needs --yes for it", asyn
     await asAdmin('workflow', 'rollback', 'hooked', '2'),
     await cli('workflow', 'rollback', 'hooked'),
   ])
-    expect(refused.stderr).toMatch(/ends its secret.*was not changed.*--yes/s)
+    expect(refused.stderr).toMatch(/ends its secret.*nothing was changed.*--yes/s)
   expect(await hasSecret()).toBe(true)
   expect(await asAdmin('workflow', 'apply', hooked, '--yes')).toMatchObject({ code: 0 })
   expect(await hasSecret()).toBe(false)

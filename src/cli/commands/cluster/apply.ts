@@ -10,10 +10,9 @@ import type { CommandContext, NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
 import { warnOfMachineTriggers } from '../../machine-login.ts'
 import { invocationOf, verbsOf, type Invocation } from '../../node-command.ts'
-import { objectText, printApplyPlan } from '../../printers/apply-plan.ts'
+import { printApplyPlan } from '../../printers/apply-plan.ts'
 import { printJson } from '../../printers/printers.ts'
 import { harmless, say, warn, type Output, type Terminal } from '../../printers/terminal.ts'
-import { askYesOrNo, canAsk } from '../../question.ts'
 import { followRollout } from '../servers/server-rollout.ts'
 import { awaitStart, type ServerInvocation } from '../servers/server.ts'
 import { withUploadedDocument } from '../servers/server-document.ts'
@@ -35,7 +34,10 @@ export function addApply(program: Command, context: CommandContext): void {
       'with --check or --dry-run, also exit with 1 on warnings; with --check, also on objects that no files declare',
     )
     .option('--prune', 'also remove what apply has created from these files and they no longer declare')
-    .option('--yes', "do not ask before pruning, or if an API's new tools escape a deny list, a role or a policy")
+    .option(
+      '--yes',
+      "do not ask before pruning, if files stay behind, or if an API's new tools escape a deny list, a role or a policy",
+    )
     .option('--owner <name>', "name of this set of files (default: the first argument's base name)")
     .option(
       '--take-over',
@@ -77,7 +79,7 @@ async function apply(
   if (prune && given[0] === '-' && options.owner === undefined)
     throw new OperatingError('bad-request', 'stdin has no name that tells its objects from others; add --owner')
   const onlyCompares = options.dryRun === true || options.check === true
-  const { Execution, Findings, makePlan, readDeclarations, readFiles, repositoryOf } =
+  const { confirmPlan, Execution, Findings, makePlan, readDeclarations, readFiles, repositoryOf } =
     await import('../../apply/index.ts')
 
   const findings = new Findings()
@@ -104,8 +106,7 @@ async function apply(
   let isApplied = false
   try {
     if (onlyCompares) return { ...plan, warnings }
-    await confirmLiftedRules(invocation, plan)
-    await confirmPruning(invocation, plan)
+    await confirmPlan(terminal, options, plan)
     await new Execution(plan, {
       client,
       follow: (name, rolloutId, added) =>
@@ -134,23 +135,6 @@ async function apply(
         warnings,
       })
   }
-}
-
-/** The warnings have been printed with the plan. */
-async function confirmLiftedRules({ terminal, options }: Invocation<Options>, { liftedRules }: Plan): Promise<void> {
-  if (liftedRules.length === 0 || options.yes) return
-  const problem = "an API's new tools would escape a restriction"
-  if (await askYesOrNo(terminal, `As the warnings say, ${problem}. Apply anyway? [y/N] `)) return
-  const advice = canAsk(terminal) ? '' : '; correct the rules that the warnings name, or add --yes to apply anyway'
-  throw new OperatingError('change-refused', `nothing was changed, because ${problem}${advice}`)
-}
-
-async function confirmPruning({ terminal, options }: Invocation<Options>, { pruned }: Plan): Promise<void> {
-  if (pruned.length === 0 || options.yes) return
-  const names = pruned.map(objectText).join(', ')
-  if (await askYesOrNo(terminal, harmless(terminal.stderr, `Remove ${names}? [y/N] `))) return
-  const advice = canAsk(terminal) ? '' : `; there is no terminal to ask on, so add --yes to remove ${names}`
-  throw new OperatingError('change-refused', `nothing was changed${advice}`)
 }
 
 /** Waits as `server add` and `server update` do. Their tables are left out, because stdout has the plan. */

@@ -1,10 +1,24 @@
-/** Warns about the costs of a drain that its plan does not show. A caller who may not read servers gets no warning. */
+/** Tells of the costs of a drain: before it, the data that would stay behind, and after it, the moves that have failed. */
 import type { ApiClient } from '../../../api/client/client.ts'
 import { serverList } from '../../../features/servers/management/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { DrainPlan } from '../../../features/cluster/membership/schemas.ts'
+import { unusedVolume } from '../../../model/server/volume.ts'
 import { oneLine, warn, type Terminal } from '../../printers/terminal.ts'
+import { requireConsent } from '../../question.ts'
 
-/** A drain also finishes if a server that should move starts nowhere, not even on the draining node. */
+/** Throws `change-refused`. That a server may write somewhere unseen is only a guess, which stops no drain. */
+export async function confirmLostData(terminal: Terminal, { losesData }: DrainPlan): Promise<void> {
+  const losses = losesData.filter(({ reason }) => !reason.startsWith(unusedVolume))
+  if (losses.length === 0) return
+  for (const { server, reason } of losses) warn(terminal, oneLine(`server ${server} would lose data: ${reason}`))
+  await requireConsent(terminal, {}, 'Go on without that data?')
+}
+
+/**
+ * A drain also finishes if a server that should move starts nowhere, not even on the draining node.
+ * A caller who may not read servers gets no warning.
+ */
 export async function warnOfFailedMoves(
   terminal: Terminal,
   client: ApiClient,

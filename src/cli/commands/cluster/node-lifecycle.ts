@@ -20,23 +20,27 @@ import { selfWithoutKey } from '../../machine-login.ts'
 import type { Invocation, Verb } from '../../node-command.ts'
 import { oneLine, say, type Terminal } from '../../printers/terminal.ts'
 import { announceDrainPlan, printDrainPlan } from '../../printers/drain-plan.ts'
+import type { Consent } from '../../question.ts'
 import { warnOfDeparture } from './config-cluster.ts'
-import { warnOfFailedMoves } from './drain-warnings.ts'
+import { confirmLostData, warnOfFailedMoves } from './drain-warnings.ts'
 
-type LeaveOptions = NodeOptions & { readonly dryRun?: boolean; readonly force?: boolean }
+type LeaveOptions = NodeOptions & Consent & { readonly dryRun?: boolean; readonly force?: boolean }
 type DrainOptions = LeaveOptions & { readonly cancel?: boolean; readonly wait?: boolean }
 
 const dryRunHelp = 'only show which servers would move, become unavailable or lose data'
+const yesHelp = "do not ask if a server's data would stay behind"
 const forceHelp = 'finish at node.drainTimeoutMs, even if a server then has no replica'
 
 export function addNodeLifecycle(verb: Verb): void {
   verb('drain <id>', 'stop sending new work to a node and let its calls finish', drain)
     .option('--dry-run', dryRunHelp)
+    .option('--yes', yesHelp)
     .option('--force', forceHelp)
     .addOption(new Option('--cancel', 'cancel the drain and return the node to service').conflicts(['dryRun', 'force']))
     .option('--no-wait', 'do not wait for the drain to finish')
   verb('leave [id]', 'drain a node, remove it and stop it (default: the node at --url)', leave)
     .option('--dry-run', dryRunHelp)
+    .option('--yes', yesHelp)
     .option('--force', `${forceHelp}, or stored data has too few copies`)
   verb('remove <id>', 'remove a permanently failed node', remove)
     .option('--dry-run', 'only name the settings that would end with it')
@@ -56,7 +60,9 @@ async function drain({ terminal, client, options, report }: Invocation<DrainOpti
     const how = isAwaited ? await servesAgain(terminal, client, id) : `the drain of ${id} is cancelled`
     return report(body, `${how}; next: ${onward(terminal, options, 'node list')}`)
   }
-  const body = await client.call(nodeDrain, { id, force: options.force })
+  const input = { id, force: options.force }
+  if (!options.yes) await confirmLostData(terminal, await client.call(nodeDrain, { ...input, dryRun: true }))
+  const body = await client.call(nodeDrain, input)
   announceDrainPlan(terminal, body)
   const again = onward(terminal, options, `node drain ${id} --cancel`)
   if (!isAwaited) return report(body, `${id} is draining; to cancel: ${again}`)
@@ -110,7 +116,9 @@ async function leave(
   await warnOfDeparture(terminal, client, { id })
   if (options.dryRun === true)
     return report(await client.call(nodeLeave, { id, dryRun: true }), (plan) => printDrainPlan(terminal, plan.id, plan))
-  const body = await client.call(nodeLeave, { id, force: options.force })
+  const input = { id, force: options.force }
+  if (!options.yes) await confirmLostData(terminal, await client.call(nodeLeave, { ...input, dryRun: true }))
+  const body = await client.call(nodeLeave, input)
   announceDrainPlan(terminal, body)
   say(terminal, `${id} is draining and will leave when its calls finish`)
   const others = before.filter((each) => each.id !== id && each.status === 'alive')

@@ -111,10 +111,8 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
     const needsConsent = isIndispensable(status)
     if (needsConsent) {
       warn(terminal, `the cluster has fewer than three voters, so it is down while ${node} restarts`)
-      await requireConsent(terminal, { yes: wanted.acceptsDowntime }, 'Restart it now?').catch((error: unknown) => {
-        if (terminal.interrupted.aborted) throw error
-        throw new OperatingError('cancelled', `${node} was not restarted; to accept the downtime, add --yes`)
-      })
+      const advice = 'to accept the downtime, add --yes'
+      await requireConsent(terminal, { yes: wanted.acceptsDowntime }, 'Restart it now?', advice)
     }
     await upgrade(ports, { ...wanted, node, acceptsDowntime: wanted.acceptsDowntime || needsConsent })
   })

@@ -18,7 +18,6 @@ import { allPages } from '../../pages.ts'
 import { nameColumn, printPairs, printRows, timeText } from '../../printers/printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
 import { approversText } from '../../../model/identity/approvers.ts'
-import { askChoice, canAsk } from '../../question.ts'
 
 export type Approval = Result<typeof approvalShow.output>
 type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
@@ -112,7 +111,7 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
     if (approval.arguments !== null) terminal.stdout.write(`arguments:\n${argumentsText(approval, 2)}\n`)
     if (approval.prefill !== undefined) {
       terminal.stdout.write(`prefill:\n${visible(stringifyExact(approval.prefill, 2))}\n`)
-      say(terminal, 'only submitted values count; to accept the prefill, pass it to "approval approve" with --data')
+      say(terminal, '"approval approve" submits these values; to change them, add --data')
     }
     if (approval.data !== undefined) terminal.stdout.write(`submitted:\n${visible(stringifyExact(approval.data, 2))}\n`)
     if (approval.otherParams !== undefined)
@@ -123,34 +122,11 @@ async function show({ terminal, client, report }: Invocation, id: string): Promi
 async function approve({ terminal, client, options, report }: Invocation<DecideOptions>, id: string): Promise<void> {
   const given = options.data === undefined ? undefined : await argumentText(terminal, options.data)
   if (given !== undefined && !isJson(given)) throw new OperatingError('bad-request', '--data must be JSON')
-  const data = given === undefined ? await askForData({ terminal, client, options }, id) : parseExact(given)
+  const data = given === undefined ? undefined : parseExact(given)
   const approval = await client.call(approvalApprove, { id, comment: options.comment, data })
   for (const warning of approval.warnings ?? []) warn(terminal, warning)
   const unmet = approval.requirements.filter(({ met }) => !met).map((each) => approversText(each.roles))
   report(approval, `approved ${id}${approval.status === 'pending' ? `; it still needs ${unmet.join(', and ')}` : ''}`)
-}
-
-/** On a terminal, lets the approver choose between a step's prefill and its defaults, which are undefined here. */
-export async function askForData(
-  { terminal, client, options }: Pick<Invocation, 'terminal' | 'client' | 'options'>,
-  id: string,
-): Promise<unknown> {
-  if (options.json === true || !canAsk(terminal)) return undefined
-  const { prefill, schema } = (await client.call(approvalShow, { id }).catch(unlessHidden)) ?? {}
-  if (prefill === undefined) return undefined
-  terminal.stderr.write(
-    `prefill:\n${visible(stringifyExact(prefill, 2))}\nschema: ${visible(stringifyExact(schema))}\n`,
-  )
-  const question = "Submit the prefill, or the schema's defaults? [prefill/defaults] "
-  const choice = await askChoice(terminal, question, ['prefill', 'defaults'])
-  if (choice === null) throw new OperatingError('cancelled', 'nothing was approved; give other values with --data')
-  return choice === 'prefill' ? prefill : undefined
-}
-
-/** A custom role may have the right to a decision, but not to the view before it. */
-export function unlessHidden(error: unknown): undefined {
-  if (error instanceof OperatingError && ['denied', 'not-found'].includes(error.code)) return undefined
-  throw error
 }
 
 async function reject({ client, options, report }: Invocation<DecideOptions>, id: string): Promise<void> {

@@ -16,6 +16,7 @@ import {
 } from '../../../features/security/access/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Result } from '../../../operations/operation.ts'
+import { unlessHidden } from '../../client.ts'
 import { urlsOf } from '../../cluster-address.ts'
 import { durationOption, urlOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { exitCodes, type ExitCode } from '../../exit-codes.ts'
@@ -23,7 +24,7 @@ import { verbsOf, type Invocation } from '../../node-command.ts'
 import { allPages } from '../../pages.ts'
 import { printPairs, printRows, timeText } from '../../printers/printers.ts'
 import { say, warn, type Terminal } from '../../printers/terminal.ts'
-import { askYesOrNo, canAsk } from '../../question.ts'
+import { askYesOrNo, canAsk, requireConsent } from '../../question.ts'
 import { SavedLogins } from '../../saved-logins.ts'
 import type { RotateOptions } from './key-rotate.ts'
 
@@ -46,9 +47,9 @@ export function addKey(program: Command, context: CommandContext): void {
   verb('rotate [name]', 'give an API key a new secret (default: your own key)', rotate)
     .option('--overlap <duration>', 'how long the old secret still works, such as 1h (default: it ends at once)')
     .option('--end-grants', 'the key has leaked: end what it has left pending, and list what stays')
-  verb('revoke <name>', 'revoke an API key on all nodes, and delete what it owns, such as its volumes', revoke)
+  verb('revoke <name>', 'revoke an API key on all nodes, and delete its accounts and sandbox homes', revoke)
     .option('--yes', 'do not ask for confirmation')
-    .option('--force', 'revoke it even if it is the last admin key, without asking')
+    .option('--force', 'revoke it even if it is the last admin key; it asks only before deleting volumes')
   key
     .command('print')
     .description('print the key that "connect" or "login" has saved')
@@ -83,7 +84,7 @@ export async function wantsFresh(
   options: NewKeyOptions,
 ): Promise<boolean | undefined> {
   if (options.fresh || options.takeOver) return options.fresh === true
-  const held = await holdingsToAskAbout(terminal, client, name, options)
+  const held = options.json !== true && canAsk(terminal) ? await holdingsOf(client, name) : null
   if (held === null || held.isActive || held.leaves.length === 0) return undefined
   sayHoldings(terminal, `an earlier key ${name} has left`, held.leaves)
   return (await askYesOrNo(terminal, 'Is this the same person, who should take these over? [y/N] ')) !== true
@@ -93,18 +94,9 @@ export function sayHoldings(terminal: Terminal, heading: string, holdings: Holdi
   if (holdings.length > 0) say(terminal, [`${heading}:`, ...holdings.map(({ text }) => `  ${text}`)].join('\n'))
 }
 
-/** Null without a terminal, and if the node is too old or the caller's role too narrow to tell. */
-async function holdingsToAskAbout(
-  terminal: Terminal,
-  client: ApiClient,
-  name: string,
-  { json }: NodeOptions,
-): Promise<Holdings | null> {
-  if (json === true || !canAsk(terminal)) return null
-  return client.call(keyHoldings, { name }).catch((error: unknown) => {
-    if (error instanceof OperatingError && ['not-found', 'upgrade-required', 'denied'].includes(error.code)) return null
-    throw error
-  })
+/** Null if the caller's role is too narrow to tell. */
+async function holdingsOf(client: ApiClient, name: string): Promise<Holdings | null> {
+  return (await client.call(keyHoldings, { name }).catch(unlessHidden)) ?? null
 }
 
 async function create({ terminal, client, options, report }: Invocation<CreateOptions>, name: string): Promise<void> {
@@ -154,15 +146,13 @@ async function update({ terminal, client, options, report }: Invocation<UpdateOp
 
 async function revoke({ terminal, client, options, report }: Invocation<RevokeOptions>, name: string): Promise<void> {
   const { force, yes } = options
-  const held = force || yes ? null : await holdingsToAskAbout(terminal, client, name, options)
-  // The node refuses the last admin key, and says why. An expired key may still have volumes.
-  if (held !== null && !held.isLastAdmin && (held.isActive || held.deletes.length > 0)) {
+  const held = yes ? null : await holdingsOf(client, name)
+  if (held !== null && needsConsent(held, terminal, options)) {
     sayHoldings(terminal, `revoking key ${name} deletes`, held.deletes)
     sayHoldings(terminal, 'it leaves behind', [...held.leaves, ...(held.made ?? [])])
     sayHoldings(terminal, 'only the audit log shows whether it made these', held.unattributed)
     if (held.isActive) say(terminal, `to replace only its secret, use "${terminal.self} key rotate" instead`)
-    if ((await askYesOrNo(terminal, 'Revoke it? [y/N] ')) !== true)
-      throw new OperatingError('cancelled', 'not confirmed; nothing was changed')
+    await requireConsent(terminal, options, 'Revoke it?')
   }
   report(await client.call(keyRevoke, { name, force }), (result) => {
     say(terminal, `revoked key ${name}`)
@@ -170,6 +160,18 @@ async function revoke({ terminal, client, options, report }: Invocation<RevokeOp
     for (const warning of result.warnings ?? []) warn(terminal, warning)
     warnOfUnconfirmed(terminal, result.unconfirmed, 'key')
   })
+}
+
+/** A script must be able to stop a leaked key at once, so it needs consent only if volumes would be deleted. */
+function needsConsent(
+  { isLastAdmin, isActive, deletes }: Holdings,
+  terminal: Terminal,
+  { force, json }: RevokeOptions,
+): boolean {
+  // The node refuses the last admin key, and says why.
+  if (isLastAdmin && !force) return false
+  if (deletes.some(({ kind }) => kind === 'volumes')) return true
+  return !force && !json && canAsk(terminal) && (isActive || deletes.length > 0)
 }
 
 export function warnOfUnconfirmed(terminal: Terminal, nodes: readonly string[], what: string): void {

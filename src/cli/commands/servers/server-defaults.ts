@@ -15,8 +15,7 @@ import {
 } from '../../../model/server/server-defaults.ts'
 import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { say, warn, type Terminal } from '../../printers/terminal.ts'
-import { requireConsent } from '../../question.ts'
+import { warn, type Terminal } from '../../printers/terminal.ts'
 import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
@@ -70,20 +69,16 @@ function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer |
 }
 
 /** The patch with the keys that `--stateless` and `--stateful` stand for. */
-export async function withAnswer({ client, terminal, name, options }: Invocation, patch: Entry): Promise<Entry> {
+export async function withAnswer({ client, name, options }: Invocation, patch: Entry): Promise<Entry> {
   const answer = answerOf(options)
   if (answer === null) return patch
-  const { definition, volume, userVolumes } = await client.call(serverShow, { name })
+  const { definition } = await client.call(serverShow, { name })
   const stored = definition ?? {}
   if (answer === 'stateful') {
     const getsVolumes = isCommand(stored) && !stored['volume']
     return { ...(getsVolumes && userVolumeKeys(patch, stored)), isolation: 'principal', lostState: 'fail', ...patch }
   }
   const losesVolume = Boolean(stored['volume']) && patch['volume'] === undefined
-  if (losesVolume && !options.dryRun && (hasUserVolumesKey(stored) ? userVolumes : volume)?.entries) {
-    say(terminal, `server ${name} will start without the files in its volumes; the cluster keeps them`)
-    await requireConsent(terminal, options, 'Make it stateless?')
-  }
   return { isolation: 'shared', lostState: null, ...(losesVolume && { volume: null }), ...patch }
 }
 

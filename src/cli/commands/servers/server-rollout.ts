@@ -19,7 +19,7 @@ import { oneLine, say, warn } from '../../printers/terminal.ts'
 import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
 import type { ServerInvocation, ServerVerb } from './server.ts'
 import { sayToolsOfVersion } from './server-tools.ts'
-import { confirmLiftedRules, consentOption } from './server-consent.ts'
+import { confirmLosses, consentOption } from './server-consent.ts'
 
 export function addRolloutVerbs(verb: ServerVerb): void {
   verb('history <name>', 'list the last ten versions of a registered server', history)
@@ -49,7 +49,7 @@ async function history({ terminal, client, report, name }: ServerInvocation): Pr
 async function rollback(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, options, report, name, target } = invocation
   const version = target[0] === undefined ? undefined : wholeNumberOption('the version', target[0], 1)
-  await confirmLiftedRules(invocation, () => client.call(serverRollback, { name, version, dryRun: true }))
+  await confirmLosses(invocation, () => client.call(serverRollback, { name, version, dryRun: true }))
   const changed = await client.call(serverRollback, { name, version, dryRun: options.dryRun })
   const { restored, rolloutId, plan } = changed
   for (const warning of changed.warnings) warn(terminal, warning)

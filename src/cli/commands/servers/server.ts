@@ -55,7 +55,7 @@ import { printPlan } from '../../printers/rollout-printers.ts'
 import { listRemoved, restore } from '../security/user-files.ts'
 import { withUploadedDocument } from './server-document.ts'
 import { sayToolsOfVersion } from './server-tools.ts'
-import { confirmLiftedRules, consentOption } from './server-consent.ts'
+import { confirmLosses, consentOption } from './server-consent.ts'
 
 export function addServer(program: Command, context: CommandContext): void {
   const server = program.command('server').description('manage MCP servers')
@@ -200,7 +200,7 @@ async function update(invocation: ServerInvocation): Promise<void> {
   await noteReplacedEnvironment(invocation, input)
   const flags = { dryRun, force, ...namedHostsFlag(input) }
   const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
-  if ('api' in input) await confirmLiftedRules(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
+  await confirmLosses(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
   const changed = await client.call(serverUpdate, change)
   const { plan, rolloutId = null, version } = changed
   if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)

@@ -1,16 +1,15 @@
 /**
- * `quorate run approve` and `run resolve`. On a terminal, `approve` asks which data to submit if the step has a
- * prefill, and `resolve --all` asks before it resolves several items.
+ * `quorate run approve` and `run resolve`. On a terminal, `resolve --all` asks before it resolves several items.
  */
 import { runApprove, runResolve, runShow } from '../../../features/workflows/api/operations.ts'
-import type { RunView, StepView, TaskView } from '../../../features/workflows/api/schemas.ts'
+import type { RunView } from '../../../features/workflows/api/schemas.ts'
 import { isAddressedBy } from '../../../features/workflows/base/task-key.ts'
 import { bulkResolutionWarning } from '../../../features/workflows/views/bulk-resolution.ts'
 import type { NodeOptions } from '../../command.ts'
 import type { Invocation } from '../../node-command.ts'
 import { warn } from '../../printers/terminal.ts'
 import { canAsk, requireConsent } from '../../question.ts'
-import { askForData, unlessHidden } from '../security/approval.ts'
+import { unlessHidden } from '../../client.ts'
 import { jsonArgument } from './workflow-inputs.ts'
 
 export type Target = { readonly id: string; readonly step: string | undefined }
@@ -22,22 +21,12 @@ type ResolveOptions = NodeOptions & {
   yes?: true
 }
 
-export async function approve(invocation: Invocation<DecideOptions>, target: Target): Promise<RunView> {
-  const { terminal, client, options } = invocation
-  let { step } = target
-  let data: unknown
-  if (options.data === undefined) {
-    const waiting = await tasksToAskAbout(
-      invocation,
-      target,
-      ({ status }, { kind }) => kind === 'approval' && status === 'waiting',
-    )
-    if (waiting.length === 1) {
-      step = waiting[0]
-      data = await askForData(invocation, `${target.id}:${step}`)
-    }
-  } else data = await jsonArgument(terminal, '--data', options.data)
-  const approved = await client.call(runApprove, { id: target.id, step, comment: options.comment, data })
+export async function approve(
+  { terminal, client, options }: Invocation<DecideOptions>,
+  target: Target,
+): Promise<RunView> {
+  const data = options.data === undefined ? undefined : await jsonArgument(terminal, '--data', options.data)
+  const approved = await client.call(runApprove, { ...target, comment: options.comment, data })
   for (const warning of approved.warnings ?? []) warn(terminal, warning)
   return approved
 }
@@ -47,7 +36,7 @@ export async function resolve(invocation: Invocation<ResolveOptions>, target: Ta
   const { outcome, all, yes } = options
   const output = await jsonArgument(terminal, '--output', options.output ?? 'null')
   const asks = all && !yes && target.step !== undefined
-  const unknown = asks ? await tasksToAskAbout(invocation, target, ({ status }) => status === 'unknown') : []
+  const unknown = asks ? await tasksToAskAbout(invocation, target) : []
   const shown = bulkResolutionWarning(unknown, outcome)
   if (shown !== null) {
     warn(terminal, shown)
@@ -59,18 +48,14 @@ export async function resolve(invocation: Invocation<ResolveOptions>, target: Ta
 }
 
 /** The keys of the tasks that the command means. None if there is nobody to ask. */
-async function tasksToAskAbout(
-  { terminal, client, options }: Invocation,
-  { id, step }: Target,
-  isMeant: (task: TaskView, step: StepView) => boolean,
-): Promise<string[]> {
+async function tasksToAskAbout({ terminal, client, options }: Invocation, { id, step }: Target): Promise<string[]> {
   if (options.json === true || !canAsk(terminal)) return []
   const run = await client.call(runShow, { id, values: false }).catch(unlessHidden)
   return Object.values(run?.steps ?? {})
     .flatMap((view) =>
       (view.items ?? [view])
         .flatMap((task) => [task, task.compensation ?? []].flat())
-        .filter((task) => isMeant(task, view)),
+        .filter(({ status }) => status === 'unknown'),
     )
     .map(({ key }) => key)
     .filter((key) => step === undefined || isAddressedBy(step, key))

@@ -1,6 +1,6 @@
 /**
- * `quorate run retry`. On a terminal, it first makes a dry run, and asks if that has warnings, for example because a
- * call that may have taken effect would be repeated.
+ * `quorate run retry`. It first makes a dry run, and needs consent if the retry would repeat a call that may have taken
+ * effect. On a terminal, it also asks about the other warnings.
  */
 import { runRetry } from '../../../features/workflows/api/operations.ts'
 import type { NodeOptions } from '../../command.ts'
@@ -15,12 +15,13 @@ export async function retry(
   { terminal, client, options, report }: Invocation<RetryOptions>,
   { id }: { readonly id: string },
 ): Promise<void> {
-  const { latest, keep, dryRun, yes, json } = options
+  const { latest, keep, dryRun, yes } = options
   const input = { id, version: latest && ('latest' as const), keep }
-  const asks = !dryRun && !yes && !json && canAsk(terminal)
-  const { warnings: shown = [] } = asks ? await client.call(runRetry, { ...input, dryRun: true }) : {}
+  const preview = dryRun || yes ? undefined : await client.call(runRetry, { ...input, dryRun: true })
+  const { warnings: shown = [], repeats = [] } = preview ?? {}
   for (const warning of shown) warn(terminal, warning)
-  if (shown.length > 0) await requireConsent(terminal, options, 'Retry anyway?')
+  if (repeats.length > 0 || (shown.length > 0 && canAsk(terminal)))
+    await requireConsent(terminal, options, 'Retry anyway?')
 
   const retried = await client.call(runRetry, { ...input, dryRun })
   for (const warning of retried.warnings ?? []) if (!shown.includes(warning)) warn(terminal, warning)

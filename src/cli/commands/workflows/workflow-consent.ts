@@ -3,12 +3,12 @@
  * its memory is orphaned, for example because a step is renamed, it handles old items again.
  */
 import { lostSecretWarning, lostWebhookWarning } from '../../../features/workflows/webhooks/secrets.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { changePreview } from '../../../features/consequences/operations.ts'
+import { unlessHidden } from '../../client.ts'
+import type { Invocation } from '../../node-command.ts'
 import { warn, type Terminal } from '../../printers/terminal.ts'
-import { askYesOrNo, canAsk } from '../../question.ts'
+import { requireConsent } from '../../question.ts'
 import { isOrphanWarning } from '../../../features/workflows/core/memory/orphans.ts'
-
-export type Consent = { readonly yes?: boolean }
 
 export const consentOption = [
   '--yes',
@@ -21,20 +21,21 @@ export async function confirmLosses(
   workflow: string,
   preview: Promise<{ readonly warnings: readonly string[] }>,
 ): Promise<void> {
-  const { warnings } = await preview.catch((error: unknown) => {
-    // A custom role may have the right to the change, but not to its preview. The first releases have no preview.
-    if (error instanceof OperatingError && ['denied', 'not-found'].includes(error.code)) return { warnings: [] }
-    throw error
-  })
+  const { warnings = [] } = (await preview.catch(unlessHidden)) ?? {}
   const ofSecret = warnings.filter(
     (text) => text === lostSecretWarning(workflow) || text === lostWebhookWarning(workflow),
   )
   const losses = [...ofSecret, ...warnings.filter((text) => isOrphanWarning(workflow, text))]
   if (losses.length === 0) return
   for (const warning of losses) warn(terminal, warning)
-  const endsSecret = ofSecret.length > 0
-  if (await askYesOrNo(terminal, `${endsSecret ? 'End the secret' : 'Change it anyway'}? [y/N] `)) return
-  const purpose = endsSecret ? 'end the secret' : 'change it anyway'
-  const advice = canAsk(terminal) ? '' : `; there is no terminal to ask on, so add --yes to ${purpose}`
-  throw new OperatingError('change-refused', `workflow ${workflow} was not changed${advice}`)
+  await requireConsent(terminal, {}, ofSecret.length > 0 ? 'End the secret?' : 'Change it anyway?')
+}
+
+/** Throws `change-refused` if the workflow remembers something, unless the user agrees. */
+export async function confirmDeletion({ terminal, client }: Invocation, workflow: string): Promise<void> {
+  const forecast = await client.call(changePreview, { workflows: { [workflow]: null } }).catch(unlessHidden)
+  const loss = forecast?.consequences.find(({ text }) => isOrphanWarning(workflow, text))
+  if (loss === undefined) return
+  warn(terminal, loss.text)
+  await requireConsent(terminal, {}, 'Delete it?')
 }

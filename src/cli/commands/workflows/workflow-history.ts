@@ -5,7 +5,8 @@ import { wholeNumberOption, type NodeOptions } from '../../command.ts'
 import type { Invocation, Verb } from '../../node-command.ts'
 import { printRows, timeText } from '../../printers/printers.ts'
 import { harmless, say, warn } from '../../printers/terminal.ts'
-import { confirmLosses, consentOption, type Consent } from './workflow-consent.ts'
+import type { Consent } from '../../question.ts'
+import { confirmLosses, consentOption } from './workflow-consent.ts'
 
 export function addHistoryVerbs(verb: Verb): void {
   verb('history <name> [version]', 'list the last ten versions of a workflow, or print one', history)

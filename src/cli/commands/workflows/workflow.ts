@@ -26,7 +26,8 @@ import { rotateAdvice } from '../../../features/workflows/webhooks/secrets.ts'
 import { addWebhook } from './workflow-webhook.ts'
 import { storedOnlyKeysIn } from '../../../features/workflows/service/planning/core/restrictions.ts'
 import type { CheckInvocation } from './workflow-check.ts'
-import { confirmLosses, consentOption, type Consent } from './workflow-consent.ts'
+import type { Consent } from '../../question.ts'
+import { confirmDeletion, confirmLosses, consentOption } from './workflow-consent.ts'
 import { addHistoryVerbs } from './workflow-history.ts'
 import type { TestInvocation } from './workflow-test.ts'
 import { addMemoryVerb } from './workflow-memory.ts'
@@ -43,7 +44,10 @@ export function addWorkflow(program: Command, context: CommandContext): void {
   )
   verb('list', 'list workflows', list)
   verb('show <name>', 'print the definition of a workflow, and its record on stderr', show)
-  verb('delete <name>', 'delete a workflow with its schedule and webhook; its runs continue', remove)
+  verb('delete <name>', 'delete a workflow with its schedule and webhook; its runs continue', remove).option(
+    '--yes',
+    'do not ask if the workflow remembers items or values',
+  )
   const { workflowPause: pause, workflowResume: resume } = operations
   for (const [action, operation] of Object.entries({ pause, resume }))
     verb(
@@ -100,7 +104,9 @@ async function show({ terminal, client, options }: Invocation, name: string): Pr
   if (shown.record?.warning !== undefined) warn(terminal, shown.record.warning)
 }
 
-async function remove({ terminal, client, report }: Invocation, name: string): Promise<void> {
+async function remove(invocation: Invocation<NodeOptions & Consent>, name: string): Promise<void> {
+  const { terminal, client, options, report } = invocation
+  if (!options.yes) await confirmDeletion(invocation, name)
   const result = await client.call(operations.workflowDelete, { name })
   for (const warning of result.warnings ?? []) warn(terminal, warning)
   report(result, `deleted workflow ${name}`)

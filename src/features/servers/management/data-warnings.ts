@@ -7,7 +7,7 @@ import { ownDirectoryPrefix } from '../../../model/server/package.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import { isWithin } from '../../../model/server/sandbox.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { hasUserVolumes, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
+import { hasUserVolumes, unusedVolume, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { readFilesBesideCode, readUnstoredCode, type UnstoredCode } from '../packages/views.ts'
 import { asNull } from './diagnostics.ts'
@@ -29,9 +29,6 @@ export type DataWarningParts = StoredVolumes & {
 
 /** The first words of the warning about files that a newer package would not get. */
 export const besideCode = 'it writes files beside its code'
-
-/** The first words of the only warning that is a guess, and so names no file. */
-export const unusedVolume = 'its volume is empty and its entry does not refer to it'
 
 /** The first words of the warning about files in a folder that the operator has chosen. */
 export const inHostFolder = 'it writes to a folder in its sandbox.write'

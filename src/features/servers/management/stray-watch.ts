@@ -6,7 +6,8 @@
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { namesInWords } from '../../../std/text/short-list.ts'
-import { dataWarning, inHostFolder, unusedVolume, type DataWarningParts } from './data-warnings.ts'
+import { unusedVolume } from '../../../model/server/volume.ts'
+import { dataWarning, inHostFolder, type DataWarningParts } from './data-warnings.ts'
 
 /** The pause is 100 times as long as the last search, within these bounds. */
 const pauseMs = { atLeast: 10_000, atMost: 300_000 } as const

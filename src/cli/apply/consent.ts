@@ -1,0 +1,56 @@
+/** Asks before a run of `quorate apply` loses something. The warnings have been printed with the plan. */
+import { isOrphanWarning, memoryUseOf } from '../../features/workflows/core/memory/orphans.ts'
+import type { Definition } from '../../features/workflows/definition/schema.ts'
+import { leavesFilesBehind } from '../../model/server/volume.ts'
+import { objectText } from '../printers/apply-plan.ts'
+import type { Terminal } from '../printers/terminal.ts'
+import { requireConsent, type Consent } from '../question.ts'
+import type { Plan } from './plan.ts'
+
+type Losses = Pick<Plan, 'declared' | 'changes' | 'consequences' | 'liftedRules' | 'pruned'>
+
+/** Throws `change-refused`. */
+export async function confirmPlan(terminal: Terminal, consent: Consent, plan: Losses): Promise<void> {
+  const [forgetful] = workflowsThatRepeat(plan)
+  // CI jobs always pass --yes, so it cannot mean that someone has seen this.
+  if (forgetful !== undefined)
+    await requireConsent(
+      terminal,
+      {},
+      `Items that workflow ${forgetful} has handled can be handled again. Apply anyway?`,
+      `items that workflow ${forgetful} has handled could be handled again, which --yes does not allow; to accept that, run this command on a terminal, or first run "${terminal.self} workflow memory ${forgetful} --forget" (with --step for one step's keys)`,
+    )
+  if (plan.liftedRules.length > 0)
+    await requireConsent(
+      terminal,
+      consent,
+      "As the warnings say, an API's new tools would escape a restriction. Apply anyway?",
+      "an API's new tools would escape a restriction; correct the rules that the warnings name, or add --yes",
+    )
+  if (plan.consequences.some(({ text }) => leavesFilesBehind(text)))
+    await requireConsent(
+      terminal,
+      consent,
+      'As the warnings say, a server would leave files behind. Apply anyway?',
+      'a server would leave files behind; to accept that, add --yes',
+    )
+  const names = plan.pruned.map(objectText).join(', ')
+  if (names !== '') await requireConsent(terminal, consent, `Remove ${names}?`, `to remove ${names}, add --yes`)
+}
+
+/** A pruned workflow repeats nothing, unless the run adds one that may be the same under another name. */
+function workflowsThatRepeat({ declared, changes, consequences, pruned }: Losses): string[] {
+  const added = new Set(
+    changes.flatMap(({ kind, name, action }) => (kind === 'workflow' && action === 'add' ? name : [])),
+  )
+  const hasSuccessor = declared.some(({ kind, name, value }) => {
+    if (kind !== 'workflow' || !added.has(name)) return false
+    const { keys, names } = memoryUseOf(value as Definition)
+    return keys.size + names.length > 0
+  })
+  const isPruned = (workflow: string): boolean =>
+    pruned.some(({ kind, name }) => kind === 'workflow' && name === workflow)
+  return consequences
+    .flatMap(({ name, text }) => (name !== null && isOrphanWarning(name, text) ? name : []))
+    .filter((name) => hasSuccessor || !isPruned(name))
+}

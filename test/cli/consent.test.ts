@@ -1,0 +1,217 @@
+/**
+ * A command that loses more than the object that it names, or repeats an effect, shows that first and needs consent.
+ * Every command that changes something must be listed here, as one that asks or with the reason why it need not.
+ */
+import { Readable } from 'node:stream'
+import { ReadStream } from 'node:tty'
+import type { Command } from 'commander'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { confirmPlan } from '../../src/cli/apply/consent.ts'
+import { orphanWarnings } from '../../src/features/workflows/core/memory/orphans.ts'
+import { unusedFilesText, unusedVolume } from '../../src/model/server/volume.ts'
+import { commandTree } from './command-tree.ts'
+import { FakeNode, refuse, runAgainst } from './fake-node.ts'
+
+const onlyReads =
+  /(?:^| )(?:list|show|status|logs|metrics|history|headroom|credentials|diff|export|search|plan|draft|lint|validate|test|schema|download|step|eval|watch|report|inspect|get|read|gather|print|whoami|verify|usage|offer|version|completion|__complete|help)$|^resource resolve$/
+
+/** These ask too. Their own tests need files or a machine. */
+const askElsewhere = `apply, workflow apply, workflow run, run resolve, server restore, server volume delete, person transfer,
+  raft recover, install, uninstall`
+
+const excused = {
+  'it loses nothing': `dev, create, join, init, start, server add, server allow, server enable, server disable,
+    server login, server approve, workflow pause, workflow resume, run pause, run resume, config adopt, config reload,
+    token create, upgrade finalize, snapshot save, secret rotate, raft transfer, raft add-learner, raft promote, connect,
+    client install, login, stdio, invite, key create, person readmit, session mount, precompile`,
+  'it replaces or ends only what it names': `server restart, server free-names, server logout, server unpin,
+    server volume import, workflow webhook, run terminate, run cancel, run delete, token revoke, kv put, kv delete, logout,
+    group apply, group delete, key update, key rotate, grant revoke, credential set, credential delete, session close,
+    session unmount`,
+  'its effect is what the user asks for': `tool call, query, run rerun, run approve, run reject, run signal,
+    approval approve, approval reject`,
+  'it can be undone for 7 days': 'server remove',
+  'it refuses to lose data without --force': 'node remove, node replace, raft remove, snapshot restore',
+}
+
+const id = '01b8dac5-b4d5-7eb9-b0c8-0b4528d2ee38'
+const stored = { keys: new Map([['send', 'item']]), names: [] }
+const [renamed] = orphanWarnings('w', stored, { keys: new Map(), names: [] })
+const [deleted] = orphanWarnings('w', stored, undefined)
+const leftFiles = unusedFilesText('s', 'the files of all users in volumes', false)
+const plan = (reason: string) => ({ moves: [], unavailable: [], losesData: [{ server: 's', reason }] })
+const held = (kind: string) => ({ isActive: true, deletes: [{ kind, text: '1 thing' }], leaves: [] })
+const forecast = (text: string) => ({ consequences: [{ kind: 'workflow', name: 'w', text }] })
+const drain = (verb: string) => ({
+  line: 'n2',
+  change: `POST /v1/nodes/n2/${verb}`,
+  loss: [plan('it writes notes.db'), 'notes.db'],
+  harmless: [{ losesData: [] }, plan(`${unusedVolume}, so`)],
+})
+const serverChange = (line: string, change: string) => ({
+  line,
+  change,
+  loss: [{ warnings: [leftFiles] }, leftFiles],
+  harmless: [{ warnings: [] }, { warnings: ['this change gives 2 users a new process'] }],
+})
+
+/** `loss` is an answer to the preview, and what the command then shows. Without `preview`, that is a dry run. */
+const asking = {
+  'node drain': drain('drain'),
+  'node leave': drain('leave'),
+  'server update': serverChange('s --replicas 2', 'PATCH /v1/servers/s'),
+  'server rollback': serverChange('s', 'POST /v1/servers/s/rollback'),
+  'run retry': {
+    line: id,
+    change: `POST /v1/runs/${id}/retry`,
+    loss: [{ repeats: [{}], warnings: ['the retry can repeat a call'] }, 'can repeat a call'],
+    harmless: [
+      { repeats: [], warnings: [] },
+      { repeats: [], warnings: ['the retry gets a new process'] },
+    ],
+  },
+  'workflow delete': {
+    line: 'w',
+    preview: 'POST /v1/changes/preview',
+    change: 'DELETE /v1/workflows/w',
+    loss: [forecast(deleted), deleted],
+    harmless: [{ consequences: [] }, forecast('workflow parent calls w')],
+  },
+  'workflow rollback': {
+    line: 'w',
+    change: 'POST /v1/workflows/w/rollback',
+    loss: [{ warnings: [renamed] }, renamed],
+    harmless: [{ warnings: ['line 2: unused'] }],
+  },
+  'workflow memory': {
+    line: 'w --forget',
+    change: 'POST /v1/workflows/w/memory/forget',
+    preview: '',
+    loss: [{}, ''],
+    harmless: [],
+  },
+  'key revoke': {
+    line: 'ada --force',
+    preview: 'GET /v1/keys/ada/holdings',
+    change: 'DELETE /v1/keys/ada',
+    loss: [held('volumes'), '1 thing'],
+    harmless: [held('sessions'), held('accounts'), { ...held('sessions'), made: held('volumes').deletes }],
+  },
+  'person remove': {
+    line: 'ada',
+    preview: 'GET /v1/people/ada',
+    change: 'DELETE /v1/people/ada',
+    loss: [{ id: 'ada', name: null, removal: { ends: held('volumes').deletes, runsToUndo: [] } }, '1 thing'],
+    harmless: [],
+  },
+}
+
+function leavesOf(command: Command, path: string[] = []): [string, Command][] {
+  if (command.commands.length === 0) return [[path.join(' '), command]]
+  return command.commands.flatMap((each) => leavesOf(each, [...path, each.name()]))
+}
+
+it('knows of every command that changes something whether it asks', () => {
+  const namesIn = (list: string): string[] => list.split(/,\s+/)
+  const changing = leavesOf(commandTree().program).filter(([name]) => !onlyReads.test(name))
+  const asks = [...Object.keys(asking), ...namesIn(askElsewhere)]
+  const listed = [...asks, ...Object.values(excused).flatMap(namesIn)]
+  expect(changing.map(([name]) => name).toSorted()).toEqual(listed.toSorted())
+  const withYes = changing.filter(([, { options }]) => options.some(({ long }) => long === '--yes'))
+  expect(withYes.map(([name]) => name)).toEqual(expect.arrayContaining(asks))
+})
+
+const typing = (typed?: string) => ({
+  stdin: new Proxy(Readable.from([`${typed}\n`]), { getPrototypeOf: () => ReadStream.prototype }),
+  isTTY: typed !== undefined,
+})
+
+describe.each(Object.entries(asking))('%s', (name, { line, change, preview = change, loss, harmless }) => {
+  const [lossy, shown] = loss
+
+  /** The node refuses the change itself, so that the command ends there. Without `typed`, there is no terminal. */
+  async function run(body: object, flags: string[] = [], typed?: string) {
+    const node = new FakeNode()
+    onTestFinished(() => node.close())
+    node.answers.set('GET /v1/status', { body: { node: 'n1' } })
+    node.answers.set('GET /v1/members', { body: { members: [] } })
+    node.answers.set('GET /v1/settings', { body: { departures: [] } })
+    node.answers.set('GET /v1/servers', { body: { servers: [] } })
+    node.answers.set('GET /v1/servers/s', { body: { definition: { command: 'notes' } } })
+    node.answers.set('POST /v1/changes/preview', refuse(403, 'denied'))
+    node.answers.set(preview, { body })
+    const previews = preview === change && !flags.includes('--yes') ? [{ body }] : []
+    node.answers.set(change, [...previews, refuse(409, 'conflict')])
+    const args = [...`${name} ${line}`.split(' '), ...flags]
+    const { code, stderr } = await runAgainst(await node.open(), args, typing(typed))
+    const isSent = node.seen.some(
+      (seen) => `${seen.method} ${seen.url.split('?')[0]}` === change && !/dryRun\W+true/.test(seen.url + seen.body),
+    )
+    return { code, stderr, isSent }
+  }
+
+  it.each([[[]], [['--json']]])('shows the loss and changes nothing in a script with %j', async (flags) => {
+    const { stderr, ...rest } = await run(lossy, flags)
+    expect(stderr).toMatch(/nothing was changed.*add --yes/)
+    expect(stderr).toContain(shown)
+    expect(rest).toEqual({ code: 1, isSent: false })
+  })
+
+  it.each([
+    [['--yes'], undefined, true],
+    [[], 'y', true],
+    [[], 'n', false],
+    [[], '', false],
+  ])('obeys %j and the answer %j', async (flags, typed, isSent) => {
+    expect(await run(lossy, flags, typed)).toMatchObject({ isSent })
+  })
+
+  for (const body of harmless)
+    it(`needs no consent for ${JSON.stringify(body)}`, async () => {
+      expect(await run(body)).toMatchObject({ isSent: true })
+    })
+})
+
+describe('apply', () => {
+  const w = { kind: 'workflow', name: 'w' }
+  const adding = (step: object) => ({
+    changes: [{ kind: 'workflow', name: 'new', action: 'add' }],
+    declared: [{ kind: 'workflow', name: 'new', value: { steps: { send: { tool: 't', ...step } } } }],
+  })
+
+  function confirm(losses: object, yes: boolean, typed?: string) {
+    const { stdin, isTTY } = typing(typed)
+    const output = { write: () => true, isTTY }
+    const interrupted = new AbortController().signal
+    const terminal = { stdin, stdout: output, stderr: output, env: {}, self: 'quorate', interrupted }
+    const none = { declared: [], changes: [], consequences: [], liftedRules: [], pruned: [] }
+    return confirmPlan(terminal, { yes }, { ...none, ...losses }).then(() => 'applied', String)
+  }
+
+  it.each([
+    ['step', forecast(renamed)],
+    ['workflow', { ...forecast(deleted), pruned: [w], ...adding({ once: 'item' }) }],
+  ])('repeats the items of a renamed %s only after an answer, and not for --yes', async (_, losses) => {
+    expect(await confirm(losses, true)).toContain('quorate workflow memory w --forget')
+    expect(await confirm(losses, true, 'y')).toBe('applied')
+  })
+
+  it.each([
+    ['prunes a workflow that remembers', { ...forecast(deleted), pruned: [w] }],
+    ['also adds one that does not', { ...forecast(deleted), pruned: [w], ...adding({}) }],
+    ['leaves files behind', forecast(leftFiles)],
+    ['lifts a rule', { liftedRules: ['deny restricts get'] }],
+  ])('needs --yes if it %s', async (_, losses) => {
+    expect([await confirm(losses, false), await confirm(losses, true)]).toEqual([
+      expect.stringContaining('add --yes'),
+      'applied',
+    ])
+  })
+
+  it.each([{}, adding({ once: 'item' }), forecast('workflow parent calls w')])(
+    'needs no consent for %j',
+    async (losses) => {
+      expect(await confirm(losses, false)).toBe('applied')
+    },
+  )
+})
