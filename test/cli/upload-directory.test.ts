@@ -2,7 +2,7 @@ import path from 'node:path'
 import { expect, it } from 'vitest'
 import { packForUpload } from '../../src/cli/commands/servers/upload-directory.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
-import { directoryWith } from '../features/servers/packages/archives.ts'
+import { directoryWith, type Files } from '../features/servers/packages/archives.ts'
 
 const files = {
   '.gitignore': 'dist/\n.env\n',
@@ -14,8 +14,8 @@ const files = {
 }
 
 /** `DIR` in the command stands for the directory. Returns what the CLI prints. */
-async function pack(commandLine: string, include: string[] = [], isTTY = false): Promise<string> {
-  const directory = directoryWith(files)
+async function pack(commandLine: string, include: string[] = [], isTTY = false, given: Files = files): Promise<string> {
+  const directory = directoryWith(given)
   const [command, ...args] = commandLine.replace('DIR', directory).split(' ')
   let printed = ''
   const stderr = { isTTY, write: (text) => (printed += text) }
@@ -27,9 +27,36 @@ async function pack(commandLine: string, include: string[] = [], isTTY = false):
 it.each(['node dist/main.js', './dist/main.js', 'node start.js', 'node .', 'npm start', 'npm run start'])(
   'refuses "%s" until its ignored program is included',
   async (command) => {
-    await expect(pack(command)).rejects.toThrow(/which \.gitignore leaves out; to upload it, add: --include dist$/)
-    expect(await pack(command, ['./dist/'])).toBe('left out by .gitignore: ".env"\n')
+    await expect(pack(command)).rejects.toThrow(/which Git ignores; to upload it, add: --include dist$/)
+    expect(await pack(command, ['./dist/'])).toBe(`left out by Git's ignore rules: ".env"\n`)
   },
+)
+
+const python = {
+  '.gitignore': '*.lock',
+  'pyproject.toml': '',
+  'uv.lock': '',
+  'src/a.py': '',
+  'b.py': '',
+  'b.py.lock': '',
+}
+
+it.each([
+  ['uv run --locked src/a.py', 'uv.lock'],
+  ['uv run --frozen --directory src app', 'uv.lock'],
+  ['uv run --locked b.py', 'b.py.lock'],
+])('refuses "%s" until its ignored lock file is included', async (command, lock) => {
+  await expect(pack(command, [], false, python)).rejects.toThrow(`add: --include ${lock}`)
+  expect(await pack(command, [lock], false, python)).not.toContain(`"${lock}"`)
+})
+
+it.each([
+  'uv run src/a.py',
+  'uv run src/a.py --locked',
+  'uv run --no-project --locked src/a.py',
+  'python b.py --frozen',
+])('needs no lock file for "%s"', async (command) =>
+  expect(await pack(command, [], false, python)).toContain('"uv.lock"'),
 )
 
 it('warns of another ignored file, and of a path that exists only on this machine', async () => {

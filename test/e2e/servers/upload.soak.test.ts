@@ -36,7 +36,7 @@ describe('an uploaded server', () => {
     const upload = ['greeter', '--upload', directory]
     const command = ['--set', 'rollout.healthyMs=200', '--', process.execPath, 'dist/main.mjs']
     const refused = await cli('add', ...upload, ...command)
-    expect(refused.stderr).toContain('"dist/main.mjs", which .gitignore leaves out; to upload it, add: --include dist')
+    expect(refused.stderr).toContain('"dist/main.mjs", which Git ignores; to upload it, add: --include dist')
     expect([refused.code === 0, (await api(n1, 'GET /servers/greeter')).status]).toEqual([false, 404])
 
     const added = await cli('add', ...upload, '--include', 'dist', ...command)

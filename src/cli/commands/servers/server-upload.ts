@@ -32,7 +32,7 @@ export function takesUpload(command: Command): Command {
   const limit = `${uploadLimits.bytes / 2 ** 30} GiB`
   return command
     .option('--upload <path>', `directory, or tar or zip file, of at most ${limit}; the command runs in a copy of it`)
-    .option('--include <path>', 'path in that directory to upload although .gitignore lists it (repeatable)', collect)
+    .option('--include <path>', 'path in that directory to upload although Git ignores it (repeatable)', collect)
     .option('--install', "install the upload's dependencies once, for all nodes (default for add with uv run)")
     .option('--no-install', 'run the upload as it is')
 }

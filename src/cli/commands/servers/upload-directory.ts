@@ -6,8 +6,9 @@ import { packTree, scanDirectory } from '../../../features/servers/packages/arch
 import type { PackageTree } from '../../../features/servers/packages/core/tree.ts'
 import { IgnoreRules } from '../../../features/servers/packages/upload/ignore-rules.ts'
 import { namesOf } from '../../../features/servers/packages/upload/review.ts'
-import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
+import { parentOf, quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { readProjectCommand } from '../../../model/server/project-command.ts'
 import { programsOf, relativeWords, uploadLimits } from '../../../model/server/upload.ts'
 import { realClock } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -46,7 +47,8 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
     )
   checkNamedFiles(terminal, source, tree, rules.ignored)
   if (!hasExecuteBits()) markPrograms(terminal, source, tree)
-  if (rules.ignored.length > 0) say(terminal, `left out by .gitignore: ${namesOf(rules.ignored.map(quotedPath))}`)
+  if (rules.ignored.length > 0)
+    say(terminal, `left out by Git's ignore rules: ${namesOf(rules.ignored.map(quotedPath))}`)
   await withProgressLine(terminal, (show) => {
     const onProgress = percentages('packing', tree.bytes, show)
     return pipeline(packTree(directory, tree, { ...options, onProgress }), fs.createWriteStream(file, { mode: 0o600 }))
@@ -109,14 +111,18 @@ function includedPath(directory: string, given: string): string {
 }
 
 /**
- * Checks that .gitignore leaves out no file that the command names. A program that it leaves out is an error. Any other
+ * Checks that Git ignores no file that the command needs. An ignored program or lock file is an error. Any other
  * file only gets a warning, because the server may create it.
  */
 function checkNamedFiles(terminal: Terminal, source: Source, tree: PackageTree, ignored: readonly string[]): void {
   const { directory, entry } = source
   const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
   const words = [entry['command'], ...(Array.isArray(entry['args']) ? (entry['args'] as unknown[]) : [])]
-  const programs = [...programsOf(entry), ...programsOfManifest(path.resolve(directory, cwd), words, cwd)]
+  const programs = [
+    ...programsOf(entry),
+    ...programsOfManifest(path.resolve(directory, cwd), words, cwd),
+    ...requiredLockFile(directory, words, cwd),
+  ]
   const others = relativeWords(words.slice(1)).map((word) => `${cwd}/${word}`)
   const seen = new Set<string>()
   for (const word of [...programs, ...others]) {
@@ -126,7 +132,7 @@ function checkNamedFiles(terminal: Terminal, source: Source, tree: PackageTree, 
     const place = tree.resolve(name) ?? name
     const cause = ignored.find((each) => each === place || (each.endsWith('/') && `${place}/`.startsWith(each)))
     if (cause === undefined) continue
-    const text = `the command needs ${quotedPath(name)}, which .gitignore leaves out; to upload it, add: --include ${shellWord(cause.replace(/\/$/, ''))}`
+    const text = `the command needs ${quotedPath(name)}, which Git ignores; to upload it, add: --include ${shellWord(cause.replace(/\/$/, ''))}`
     if (programs.includes(word)) throw new OperatingError('bad-request', text)
     warn(terminal, text)
   }
@@ -135,6 +141,22 @@ function checkNamedFiles(terminal: Terminal, source: Source, tree: PackageTree, 
     if (name)
       warn(terminal, `${String(word)} is a path on this machine; to use the uploaded copy, write ${shellWord(name)}`)
   }
+}
+
+/** The lock file without which `uv run --locked` and `uv run --frozen` do not start. */
+function requiredLockFile(directory: string, words: readonly unknown[], cwd: string): string[] {
+  const [command = '', ...args] = words.map(String)
+  const read = readProjectCommand({ command, args, cwd })
+  if (typeof read === 'string' || read.staleLock === 'resolve') return []
+  const upward = (folder: string): string[] => [
+    path.posix.join(folder, 'uv.lock'),
+    ...(folder === '' ? [] : upward(parentOf(folder))),
+  ]
+  const places = [
+    ...(read.script === null ? [] : [`${read.script}.lock`]),
+    ...(read.project === null ? [] : upward(read.project)),
+  ]
+  return places.filter((file) => fs.existsSync(path.join(directory, file))).slice(0, 1)
 }
 
 /** What `node .`, `npm start` and `npm run NAME` would run. */

@@ -1,9 +1,10 @@
+import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import path from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { scanDirectory, unpackArchive } from '../../../../src/features/servers/packages/archive.ts'
 import { IgnoreRules } from '../../../../src/features/servers/packages/upload/ignore-rules.ts'
 import { receiveUpload, type ReceiveOptions } from '../../../../src/features/servers/packages/upload/receive.ts'
@@ -23,6 +24,26 @@ async function receive(archive: Buffer, options: Partial<ReceiveOptions> = {}) {
 describe('receiving an archive', () => {
   const main = { path: 'main.js', text: 'main', mode: 0o100644 }
   const link = (name: string, text: string) => ({ path: name, text, mode: 0o120777 })
+
+  it.each([
+    ['files', ['a', 'b', 'c', 'd']],
+    ['directories that only its paths name', ['a/b/c/d']],
+    ['repetitions of one file', ['a', 'a', 'a', 'a']],
+  ])('refuses too many %s before it unpacks any', async (_, names) => {
+    const limits = { bytes: 1000, entries: 3 }
+    for (const pack of [tarOf, zipOf]) {
+      using created = vi.spyOn(fs, 'openSync')
+      const archive = pack(names.map((name) => ({ path: name })))
+      await expect(receive(archive, { limits })).rejects.toThrow('more than 3 files')
+      expect(created.mock.calls.filter(([file]) => String(file).includes('/files/'))).toEqual([])
+    }
+  })
+
+  it('counts neither a repository nor the top of an archive', async () => {
+    const files = ['a', 'b', 'c', '.git/HEAD'].map((name) => ({ path: name }))
+    const archive = tarOf([{ path: './', type: 'Directory' }, ...files])
+    expect((await receive(archive, { limits: { bytes: 1000, entries: 3 } })).files).toEqual({ a: '', b: '', c: '' })
+  })
 
   it('stores the same bytes for a tar, a tar.gz and a zip file, with or without a folder around them', async () => {
     const tarIn = (top: string): Buffer =>
@@ -130,7 +151,9 @@ describe('the warnings about an upload', () => {
 
 describe('the ignore rules of a directory', () => {
   async function kept(files: Files, { below = '', included = [] as string[] } = {}): Promise<string[]> {
-    const directory = path.join(directoryWith(files), below)
+    return keptIn(path.join(directoryWith(files), below), included)
+  }
+  async function keptIn(directory: string, included: string[] = []): Promise<string[]> {
     const rules = new IgnoreRules(directory, included)
     const tree = await scanDirectory(directory, { clock, leaveOut: (...path) => rules.leavesOut(...path) })
     const names = [...tree.entries].filter(([, { kind }]) => kind === 'file').map(([name]) => name)
@@ -168,5 +191,48 @@ describe('the ignore rules of a directory', () => {
     const files = { '.git/': '', '.gitignore': '.env\n/app/tmp\ndist/*', ...empty('app/.env app/tmp app/a dist/a') }
     expect(await kept(files, { below: 'app' })).toEqual(['a'])
     expect(await kept(files, { below: 'dist' })).toEqual(['a'])
+  })
+
+  const git = (cwd: string, line: string): string =>
+    execFileSync('git', ['-c', 'user.name=a', '-c', 'user.email=a@example.org', ...line.split(' ')], {
+      cwd,
+      stdio: 'pipe',
+    }).toString()
+
+  it.each(['', 'app'])('agree with Git on every source of patterns, and on tracked files, in "%s"', async (below) => {
+    vi.stubEnv('XDG_CONFIG_HOME', directoryWith({ 'git/ignore': '*.pem\n*.bak' }))
+    onTestFinished(() => void vi.unstubAllEnvs())
+    const top = directoryWith({
+      '.git/info/exclude': 'service-account.json\n/app/own\n!wanted.bak\n*.csv',
+      '.gitignore': 'dist/\n!public.csv\n*.db',
+      ...empty('app/service-account.json app/own app/a.pem app/a.bak app/wanted.bak app/a.csv app/public.csv own'),
+      ...empty('app/dist/lib/main.js app/dist/lib/other.js app/seed.db app/live.db app/main.js'),
+    })
+    git(top, 'init')
+    git(top, 'add --force app/dist/lib/main.js app/seed.db')
+    const directory = path.join(top, below)
+    const ofGit = git(directory, 'ls-files --cached --others --exclude-standard --exclude=.gitignore')
+      .trim()
+      .split('\n')
+    const names = await keptIn(directory)
+    expect(names.toSorted()).toEqual(ofGit.filter((name) => name !== '.gitignore').toSorted())
+    expect(names).toHaveLength(below === '' ? 6 : 5)
+  })
+
+  it("follow a repository's settings, also in a linked work tree and in a repository below the upload", async () => {
+    const outer = directoryWith({ list: '*.key', 'main/.git/info/exclude': 'secret', 'main/tracked.key': '' })
+    const main = path.join(outer, 'main')
+    for (const line of ['init', 'add .', 'commit -m first', `config core.excludesFile ${outer}/list`]) git(main, line)
+    git(main, 'config core.ignoreCase true')
+    git(main, 'worktree add ../linked')
+    for (const name of ['secret', 'A.KEY', 'a']) fs.writeFileSync(path.join(outer, 'linked', name), '')
+    expect(await keptIn(path.join(outer, 'linked'))).toEqual(['a', 'tracked.key'])
+    expect(await keptIn(outer)).toEqual(['linked/a', 'linked/tracked.key', 'list', 'main/tracked.key'])
+  })
+
+  it('apply a list of allowed files to a folder that has tracked files', async () => {
+    const top = directoryWith({ '.gitignore': '*\n!*/\n!*.js', ...empty('app/a.js app/b.js app/.env') })
+    for (const line of ['init', 'add app/a.js']) git(top, line)
+    expect(await keptIn(path.join(top, 'app'))).toEqual(['a.js', 'b.js'])
   })
 })

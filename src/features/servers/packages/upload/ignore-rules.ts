@@ -1,11 +1,15 @@
-/** Decides which files of a directory an upload leaves out: those that git ignores, except in `node_modules`. */
+/**
+ * Decides which files of a directory an upload leaves out: those that Git ignores, except in `node_modules`. The patterns
+ * are matched here and not by Git, because a `.gitignore` also counts outside a repository.
+ */
 import fs from 'node:fs'
 import path from 'node:path'
 import ignore, { type Ignore } from 'ignore'
 import { decodeText } from '../../../../std/text/decode-text.ts'
 import { parentOf } from '../../volumes/core/image.ts'
+import { repositoryAt } from './git-repository.ts'
 
-/** One `.gitignore`. Its patterns see a path without `below`, and with `above` in front. */
+/** One file of patterns, such as a `.gitignore`. They see a path without `below`, and with `above` in front. */
 type RuleFile = { readonly rules: Ignore; readonly above: string; readonly below: string }
 
 export class IgnoreRules {
@@ -15,16 +19,19 @@ export class IgnoreRules {
   readonly #included: readonly string[]
   /** The files that apply in each directory, innermost first. */
   readonly #files = new Map<string, readonly RuleFile[]>()
-  /** Ignored directories that are entered only to reach an included path. */
+  /** Ignored directories that are entered only to reach an included or tracked path. */
   readonly #passages = new Set<string>()
+  /** What Git tracks, and the directories that hold it. */
+  readonly #tracked = new Set<string>()
+  #ignoresCase = false
 
   /**
    * `included` are normalized paths that are kept with all that they contain. The empty path is the whole directory.
    */
   constructor(directory: string, included: readonly string[] = []) {
-    this.#directory = directory
+    this.#directory = fs.realpathSync(directory)
     this.#included = included
-    this.#files.set('', [...ruleFileIn(directory, '', ''), ...outerFiles(fs.realpathSync(directory))])
+    this.#files.set('', this.#filesOfTop())
   }
 
   /** Must be asked about a directory before its content. */
@@ -35,17 +42,67 @@ export class IgnoreRules {
     if (this.#included.some((each) => each === '' || `${relative}/`.startsWith(`${each}/`))) return false
     const name = isDirectory ? `${relative}/` : relative
     const files = this.#files.get(parentOf(relative)) ?? []
-    if (!this.#passages.has(parentOf(relative)) && !isIgnored(files, name)) {
-      if (isDirectory)
-        this.#files.set(relative, [...ruleFileIn(path.join(this.#directory, name), '', name), ...enter(files, name)])
-      return false
+    const isMatched = this.#passages.has(parentOf(relative)) || isIgnored(files, name)
+    const isTracked = this.#tracked.has(relative.normalize())
+    if (isMatched && !isTracked && !this.#included.some((each) => isDirectory && each.startsWith(name))) {
+      this.ignored.push(name)
+      return true
     }
-    const isPassage = isDirectory && this.#included.some((each) => each.startsWith(name))
-    if (isPassage) this.#passages.add(relative)
-    else this.ignored.push(name)
-    return !isPassage
+    if (!isDirectory) return false
+    const folder = path.join(this.#directory, relative)
+    const ofRepository = (isTracked || !isMatched) && isRepository(folder) ? this.#open(folder, folder, name) : []
+    if (isMatched) this.#passages.add(relative)
+    else this.#files.set(relative, [...this.#gitignoreIn(folder, '', name), ...ofRepository, ...enter(files, name)])
+    return false
+  }
+
+  /**
+   * The files that apply in the directory itself. Those above it do not count if the repository leaves the directory out
+   * as a whole, as it does with the output of a build.
+   */
+  #filesOfTop(): RuleFile[] {
+    const directory = this.#directory
+    const parents: string[] = []
+    let top = directory
+    while (!isRepository(top)) {
+      if (top === path.dirname(top)) return this.#gitignoreIn(directory, '', '')
+      parents.push((top = path.dirname(top)))
+    }
+    const ofRepository = this.#open(top, directory, '')
+    const outer = [
+      ...parents.flatMap((each) => this.#gitignoreIn(each, prefixOf(each, directory), '')),
+      ...ofRepository,
+    ]
+    const isLeftOut = top !== directory && this.#tracked.size === 0 && isIgnored(outer, 'any-file')
+    return [...this.#gitignoreIn(directory, '', ''), ...(isLeftOut ? [] : outer)]
+  }
+
+  /** Notes what a repository tracks in `folder`, which is `below` in the upload. Returns its own files of patterns. */
+  #open(top: string, folder: string, below: string): RuleFile[] {
+    const { excludeFiles, ignoresCase, tracked } = repositoryAt(top, folder)
+    this.#ignoresCase ||= ignoresCase
+    // macOS may spell an accented name in another Unicode form than Git does.
+    for (const file of tracked)
+      for (let at = (below + file).normalize(); at !== '' && !this.#tracked.has(at); at = parentOf(at))
+        this.#tracked.add(at)
+    return excludeFiles.flatMap((file) => this.#read(file, prefixOf(top, folder), below))
+  }
+
+  #gitignoreIn(folder: string, above: string, below: string): RuleFile[] {
+    return this.#read(path.join(folder, '.gitignore'), above, below)
+  }
+
+  #read(file: string, above: string, below: string): RuleFile[] {
+    if (!fs.existsSync(file) || !fs.statSync(file).isFile()) return []
+    const rules = ignore({ ignorecase: this.#ignoresCase, allowRelativePaths: true })
+    return [{ rules: rules.add(decodeText(fs.readFileSync(file))), above, below }]
   }
 }
+
+const isRepository = (folder: string): boolean => fs.existsSync(path.join(folder, '.git'))
+
+const prefixOf = (outer: string, inner: string): string =>
+  outer === inner ? '' : `${path.relative(outer, inner).replaceAll(path.sep, '/')}/`
 
 const seenBy = ({ above, below }: RuleFile, name: string): string => above + name.slice(below.length)
 
@@ -65,25 +122,4 @@ function enter(files: readonly RuleFile[], directory: string): readonly RuleFile
     if (file.rules.ignores(name)) file.rules.add(`!/${name.replaceAll(/[\\*?[\] ]/g, '\\$&')}`)
   }
   return files
-}
-
-/**
- * The files between the top of the repository and the directory. They do not count if they ignore the directory as a
- * whole.
- */
-function outerFiles(directory: string): RuleFile[] {
-  const files: RuleFile[] = []
-  for (let at = directory; !fs.existsSync(path.join(at, '.git'));) {
-    if (at === path.dirname(at)) return []
-    at = path.dirname(at)
-    files.push(...ruleFileIn(at, `${path.relative(at, directory).replaceAll(path.sep, '/')}/`, ''))
-  }
-  return isIgnored(files, 'any-file') ? [] : files
-}
-
-function ruleFileIn(directory: string, above: string, below: string): RuleFile[] {
-  const file = path.join(directory, '.gitignore')
-  if (fs.statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return []
-  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(decodeText(fs.readFileSync(file)))
-  return [{ rules, above, below }]
 }

@@ -8,10 +8,12 @@ import path from 'node:path'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { isZip, serverFileLengthMax, shippedPython, uploadLimits } from '../../../../model/server/upload.ts'
 import { decodeText } from '../../../../std/text/decode-text.ts'
+import { TimeSlice } from '../../../../std/time-slice.ts'
+import { parentOf, pathProblem } from '../../volumes/core/image.ts'
 import { normalized, type Member } from '../../volumes/tar.ts'
 import { packTree, scanDirectory, tarMembers, unpackMembers, type ArchiveOptions } from '../archive.ts'
 import { DiskSpace } from '../disk-space.ts'
-import { invalidPackage, packageTooLarge, type PackageTree } from '../core/tree.ts'
+import { invalidPackage, packageTooLarge, tooManyEntries, type PackageTree, type TreeLimits } from '../core/tree.ts'
 import { reviewUpload } from './review.ts'
 import { zipMembers } from './zip.ts'
 
@@ -43,9 +45,14 @@ export async function receiveUpload<Stored>(
     await mkdir(workspace, { recursive: true, mode: 0o700 })
     const space = new DiskSpace(workspace, options.reserveBytes, 'upload')
     const head = await save(space.guard(archive), file, options)
-    const members = isZip(head) ? zipMembers(file, limits) : tarMembers(createReadStream(file), limits)
     const seen = { namesTop: false }
-    const all = await unpackMembers(space.guard(withoutClutter(members, seen)), unpacked, options)
+    const read = (withContent: boolean): Members =>
+      withoutClutter(
+        isZip(head) ? zipMembers(file, limits, { withContent }) : tarMembers(createReadStream(file), limits),
+        seen,
+      )
+    await checkEntryCount(read(false), options)
+    const all = await unpackMembers(space.guard(read(true)), unpacked, options)
     await rm(file)
     const directory = path.join(unpacked, seen.namesTop ? '' : wrapperOf(all, programs))
     const tree = await scanDirectory(directory, options)
@@ -85,6 +92,30 @@ async function save(
     return (await handle.read(Buffer.alloc(4), 0, 4, 0)).buffer
   } finally {
     await handle.close()
+  }
+}
+
+/**
+ * Creating a file costs far more than reading its header, so the entries are counted before any is unpacked. The count
+ * ends at an entry that the unpacking will refuse for another reason.
+ */
+async function checkEntryCount(
+  members: Members,
+  { clock, signal, limits }: ArchiveOptions & { readonly limits: TreeLimits },
+): Promise<void> {
+  const slice = new TimeSlice(clock)
+  const names = new Set<string>()
+  let count = 0
+  let bytes = 0
+  for await (const member of members) {
+    signal?.throwIfAborted()
+    await slice.yieldIfDue()
+    if (member instanceof Uint8Array) continue
+    const name = normalized(member.path)
+    if (name === '') continue
+    if (pathProblem(name, 'package') !== null || (bytes += member.size) > limits.bytes) return
+    for (let at = name; at !== '' && !names.has(at); at = parentOf(at)) names.add(at)
+    if (Math.max(names.size, (count += 1)) > limits.entries) throw tooManyEntries(limits)
   }
 }
 

@@ -24,7 +24,11 @@ const types: Readonly<Record<number, string>> = {
 const unixSystems = new Set([3, 19])
 const linkBytesMax = 4096
 
-export async function* zipMembers(file: string, limits: TreeLimits): AsyncGenerator<Member | Buffer> {
+export async function* zipMembers(
+  file: string,
+  limits: TreeLimits,
+  { withContent = true }: { withContent?: boolean } = {},
+): AsyncGenerator<Member | Buffer> {
   const handle = await open(file)
   try {
     const zip = await openZip(handle)
@@ -36,9 +40,9 @@ export async function* zipMembers(file: string, limits: TreeLimits): AsyncGenera
       if (entry.isEncrypted()) throw invalidPackage(`${quotedPath(member.path)} is encrypted; zip it with no password`)
       if ((bytes += member.size) > 2 * limits.bytes) throw packageTooLarge(limits)
       const content = contentOf(zip, entry, member.path)
-      const isLink = member.type === 'SymbolicLink' && member.size < linkBytesMax
+      const isLink = withContent && member.type === 'SymbolicLink' && member.size < linkBytesMax
       yield isLink ? { ...member, linkpath: nameOf(await buffer(content)) } : member
-      if (member.type === 'File') yield* content
+      if (withContent && member.type === 'File') yield* content
     }
   } catch (cause) {
     throw damaged(cause)
