@@ -208,7 +208,7 @@ describe.each([10, 11, 12])('npm %i', (major) => {
 
   it('names its runtime and the way out when an install fails', async () => {
     const { error } = await serve(['npx', '-y', 'absent'], { sandbox: true })
-    expect(error).toMatch(new RegExp(`404.*npm ${major}\\.\\S+ and Node\\.js 24\\..*--no-package`))
+    expect(error).toMatch(new RegExp(`404.*npm ${major}\\.\\S+ and Node\\.js 24\\..*check the package's name`))
   })
 })
 

@@ -1,6 +1,6 @@
 /** An uploaded Node.js project whose dependencies the cluster installs. python-projects.soak.test.ts has Python. */
 import { execFile } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
@@ -130,6 +130,7 @@ it('names --install if a module is missing, and a lock file that is out of date'
   write('package.json', JSON.stringify({ dependencies: { part: '1.0.0' } }))
   const stale = await quorate('server', 'update', 'plain', ...upload.slice(1), '--install', '-e', `ACME_TOKEN=${token}`)
   expect(stale.stderr).toContain('package-lock.json does not match package.json')
+  expect(stale.stderr).toMatch(/lock file's part@\S+ does not satisfy part@1\.0\.0/)
   const declined = await quorate('server', 'update', 'plain', '--no-install', '--no-wait')
   expect(declined.code).toBe(0)
   expect((await api(running(), 'GET /servers/plain')).body.definition.package).not.toHaveProperty('install')
@@ -160,4 +161,25 @@ it.runIf(hasSandbox)('sends NPM_TOKEN only where an upload that names a registry
   expect(added.stderr).toMatch(/E?401.*refer to it in the upload's \.npmrc/)
   write('scoped/.npmrc', `${scope}${registry.url.replace('http:', '')}:_authToken=\${NPM_TOKEN}\n`)
   expect(await quorate('server', 'update', ...args)).toMatchObject({ code: 0 })
+})
+
+it('installs from npm-shrinkwrap.json', async () => {
+  write('wrapped/package.json', JSON.stringify({ dependencies: { part: '1.0.0' } }))
+  write('wrapped/main.mjs', `import part from 'part'\nglobalThis.part = part\n${source}`)
+  const cwd = `${project}/wrapped`
+  await promisify(execFile)('npm', ['install', '--package-lock-only', '--no-audit'], {
+    cwd,
+    env: { PATH: process.env.PATH, ...env },
+  })
+  renameSync(`${cwd}/package-lock.json`, `${cwd}/npm-shrinkwrap.json`)
+  const flags = ['--upload', cwd, '--install', '-e', `NPM_TOKEN=${token}`, '-e', 'export FOO="a b"']
+  const added = await quorate('server', 'add', 'wrapped', ...flags, '--', 'node', 'main.mjs')
+  expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('dependencies from npm-shrinkwrap.json') })
+  expect(await run('wrapped', 'return [part, process.env.FOO]')).toEqual(['1.0.0', 'a b'])
+})
+
+it('advises a look at the name of a package that the registry lacks', async () => {
+  const { stderr } = await quorate('server', 'add', 'typo', '-e', `NPM_TOKEN=${token}`, '--', 'npx', '-y', 'prat')
+  expect(stderr).toMatch(/404.*check the package's name and version/)
+  expect(stderr).not.toContain('--no-package')
 })

@@ -168,6 +168,13 @@ describe('the identity of an install', () => {
   it.each([
     ['python a.py', { 'a.py': '' }, 'no requirements.txt'],
     ['node a.js', { 'package.json': '{}' }, 'no package-lock.json'],
+    [
+      'node app/a.js',
+      { 'app/package.json': '{}', 'pnpm-lock.yaml': '' },
+      /"pnpm-lock.yaml"; run "pnpm install".*--no-install$/,
+    ],
+    ['npm start', { 'package.json': '{}', 'yarn.lock': '' }, '"yarn.lock"; run "yarn install"'],
+    ['npm start', { 'package.json': '{"dependencies":{"a":"workspace:*"}}' }, 'upload the top of the workspace'],
     ['node a.js', { ...npm, 'package-lock.json': lock({ '../lib': {} }) }, '"../lib", which is outside the upload'],
     ['uv run a.py', { 'pyproject.toml': '\nsecret = ' }, '"pyproject.toml" is not valid TOML; see its line 2'],
     ['uv run --directory app a.py', { 'a.py': '' }, '"app", which the upload lacks'],

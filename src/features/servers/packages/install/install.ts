@@ -30,7 +30,14 @@ import type { Installed, Installer } from './installer.ts'
 import { npmInstaller } from './npm.ts'
 import { openProject, type Project } from './project/project.ts'
 import { uvInstaller } from './uv.ts'
-import { failure, MissingProgram, Workspace, type InstallSubject, type ProcessPorts } from './workspace.ts'
+import {
+  failure,
+  LauncherFailsToo,
+  MissingProgram,
+  Workspace,
+  type InstallSubject,
+  type ProcessPorts,
+} from './workspace.ts'
 
 export type InstallOrder = {
   /** The request, or the package that needs another build. */
@@ -84,7 +91,7 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
     if (noexec !== null) return { kind: 'failed', error: `the install was denied permission: ${noexec}`, output: [] }
     const remedy = remedyOf(workspace, order)
     const runtime = await describeRuntime(workspace, order.signal, ports)
-    const ending = runtime + wayOut(workspace.subject, order, error instanceof MissingProgram)
+    const ending = runtime + wayOut(workspace.subject, order, error, output)
     const warnings = Array.from(workspace.warnings, (each) => `; ${each}`)
       .join('')
       .slice(0, errorLengthMax)
@@ -97,11 +104,23 @@ export async function install(order: InstallOrder, ports: InstallPorts): Promise
   }
 }
 
-function wayOut({ link, command }: InstallSubject, { origin }: InstallOrder, isMissingProgram: boolean): string {
+/** How npm and uv say that the registry has no such package or version. Older versions of uv wrap their lines. */
+const notInRegistry =
+  /npm (?:error|ERR!) code (?:E404|ETARGET)|not found in the package registry|there is no version of/
+
+function wayOut(
+  { link, command }: InstallSubject,
+  { origin }: InstallOrder,
+  error: unknown,
+  output: readonly string[],
+): string {
   const isUpload = 'form' in command
   const launcher = isUpload ? command.installer : path.basename(link.command)
   // Without its launcher, the server could not run outside a package either.
-  if (isMissingProgram) return `; install ${launcher} on the nodes, or in their image`
+  if (error instanceof MissingProgram) return `; install ${launcher} on the nodes, or in their image`
+  if (error instanceof LauncherFailsToo) return ''
+  if (!isUpload && notInRegistry.test(output.join(' ').replaceAll(/\s+/g, ' ')))
+    return "; check the package's name and version, and for a private package also its registry and token"
   // Only a launcher would install by itself. `python` and `node` would just lack their modules.
   if (isUpload && command.form !== 'uv run') return ''
   const [key, flag] = isUpload ? ['package.install', '--no-install'] : ['package', '--no-package']

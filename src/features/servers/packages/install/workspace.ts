@@ -268,6 +268,13 @@ function causeIn(lines: readonly string[]): string {
 
 export const failure = (message: string): OperatingError => new OperatingError('server-failed', message)
 
+/** The command would fail in the same way without an install, so that is no way out. */
+export class LauncherFailsToo extends OperatingError {
+  constructor(message: string) {
+    super('server-failed', message)
+  }
+}
+
 /** The node lacks a program that the install needs. */
 export class MissingProgram extends OperatingError {
   constructor(message: string) {

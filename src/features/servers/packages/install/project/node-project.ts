@@ -49,9 +49,27 @@ function lockFileOf(files: UploadFiles, start: string): string {
   const found = ['npm-shrinkwrap.json', 'package-lock.json'].flatMap((name) => files.upward(start, name))
   const [nearest] = found.toSorted((a, b) => parentOf(b).length - parentOf(a).length)
   if (nearest !== undefined) return nearest
-  throw failure(
-    'the upload has no package-lock.json; make one with "npm install --package-lock-only", and check that .gitignore does not list it',
-  )
+  throw failure(`the upload has no package-lock.json${adviceWithoutLock(files, start)}`)
+}
+
+/** The lock files of other package managers, with the command that fills `node_modules` from each. */
+const otherLockFiles = {
+  'pnpm-lock.yaml': '"pnpm install"',
+  'yarn.lock': '"yarn install" (from Yarn 2, with nodeLinker: node-modules)',
+  'bun.lock': '"bun install"',
+  'bun.lockb': '"bun install"',
+}
+
+function adviceWithoutLock(files: UploadFiles, start: string): string {
+  for (const [name, install] of Object.entries(otherLockFiles)) {
+    const [file] = files.upward(start, name)
+    if (file !== undefined)
+      return `, and npm cannot install from its ${quotedPath(file)}; run ${install} yourself, and upload the directory with --no-install`
+  }
+  const [manifest = ''] = files.upward(start, 'package.json')
+  if (/"(?:workspace|catalog):/.test(files.read(manifest) ?? ''))
+    return `, and ${quotedPath(manifest)} refers to a workspace that npm cannot install; install the dependencies yourself, and upload the top of the workspace with --no-install`
+  return '; make one with "npm install --package-lock-only", or if Git ignores it, add: --include package-lock.json'
 }
 
 function hasInstallScript(manifest: Readonly<Record<string, unknown>> | undefined): boolean {

@@ -21,6 +21,10 @@ import { wholeUpload } from './upload-files.ts'
 /** `npm ci` runs these too. They usually build the project, which needs the tools that `--omit=dev` leaves out. */
 const buildScripts = ['prepublish', 'preprepare', 'prepare', 'postprepare']
 
+const errorPrefix = /^npm (?:error|ERR!)\s*/
+const errorLinesMax = 20
+const errorLineLengthMax = 300
+
 export function npmProjectInstaller(parts: ProjectParts, project: NodeProject, site: NpmSite): Installer {
   const { workspace, files, adopt } = parts
   const { directory, lockFile, locked, manifests } = project
@@ -33,23 +37,39 @@ export function npmProjectInstaller(parts: ProjectParts, project: NodeProject, s
   const modules = path.posix.join(directory, 'node_modules')
   const browsers = Object.entries(downloads).map(([name, place]) => [name, `${modules}/${place}`] as const)
 
-  async function npmCi(more: readonly string[], ...rest: Rest): Promise<void> {
+  // npm 12 no longer reads npm-shrinkwrap.json, which has the same format.
+  const npmLockFile = path.posix.join(directory, 'package-lock.json')
+  const isShrinkwrap = lockFile !== npmLockFile
+  const lockText = files.read(lockFile) ?? ''
+
+  async function npmCi(more: readonly string[], ...[env, signal, onLine]: Rest): Promise<void> {
+    const errors: string[] = []
+    const noteLine = (line: string): void => {
+      if (errorPrefix.test(line) && errors.length < errorLinesMax)
+        errors.push(workspace.mask(line).slice(0, errorLineLengthMax))
+      onLine?.(line)
+    }
     try {
-      await workspace.run(workspace.installer, [...args, ...more], ...rest)
+      await workspace.run(workspace.installer, [...args, ...more], env, signal, noteLine)
     } catch (error) {
-      if (!workspace.output.some((line) => line.includes('Run "npm help ci"'))) throw error
-      // The last lines are only the usage of the command.
-      workspace.output.length = 0
-      throw failure(`${lockFile} does not match package.json; run "npm install", and upload again`)
+      if (!errors.some((line) => line.endsWith(' code EUSAGE'))) throw error
+      // npm's last lines are only the usage of the command. The cause comes before them.
+      const usageAt = errors.findIndex((line) => line.endsWith(' Clean install a project'))
+      const lines = errors.slice(0, usageAt === -1 ? undefined : usageAt)
+      workspace.output.splice(0, Infinity, ...lines.filter((line) => line.replace(errorPrefix, '') !== ''))
+      if (lines.some((line) => line.includes(' are in sync')))
+        throw failure(`${lockFile} does not match package.json; run "npm install", and upload again`)
+      throw failure(`npm ci failed: ${workspace.output.map((line) => line.replace(errorPrefix, '')).join(' ')}`)
     }
   }
 
   return {
-    resolve: () => Promise.resolve(withoutUrlCredentials(files.read(lockFile) ?? '')),
+    resolve: () => Promise.resolve(withoutUrlCredentials(lockText)),
 
     async install(onStep, signal) {
       workspace.directory = path.join(workspace.project, directory)
       for (const [file, manifest] of manifests) await workspace.write(file, JSON.stringify(withoutBuild(manifest)))
+      if (isShrinkwrap) await workspace.write(npmLockFile, lockText)
       if (workspace.tokens.size > 0) {
         await workspace.write(npmrc, npmrcOf({ ...access.settings, ...access.proxies, ...access.credentials }))
         await npmCi(['--ignore-scripts', '--no-strict-allow-scripts'], withoutScripts, signal)
@@ -84,7 +104,8 @@ export function npmProjectInstaller(parts: ProjectParts, project: NodeProject, s
         python: null,
         kind: isBuilt || locked.some(([, each]) => isPlatformSpecific(each)) ? kind : anyKind,
         directories: Object.fromEntries(browsers.filter(([, place]) => isReal(path.join(workspace.code, place)))),
-        leaveOut: (file) => leaveOut(file) || file === `${modules}/.package-lock.json`,
+        leaveOut: (file) =>
+          leaveOut(file) || file === `${modules}/.package-lock.json` || (isShrinkwrap && file === npmLockFile),
         project: { source: lockFile },
         ...(isBuilt && { builtAt: workspace.project }),
         ...(skipped !== '' && {

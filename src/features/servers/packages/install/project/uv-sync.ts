@@ -18,7 +18,7 @@ import { isReal } from '../../safe-paths.ts'
 import type { InstallPorts } from '../install.ts'
 import { urlCredentialsIn, type Installer } from '../installer.ts'
 import { isOfThisMachine, pythonVersionIn, uvVariablesFor } from '../uv.ts'
-import { failure, type Workspace } from '../workspace.ts'
+import { failure, LauncherFailsToo, type Workspace } from '../workspace.ts'
 import { changedRequirements } from './exported-requirements.ts'
 import type { ProjectParts } from './project.ts'
 import type { PythonProject } from './python-project.ts'
@@ -32,6 +32,8 @@ type Versions = {
 
 /** With `UV_NO_EDITABLE`, a copy of the project's code in the package would outlive the next upload. */
 const unwantedSwitches = ['UV_FROZEN', 'UV_LOCKED', 'UV_NO_EDITABLE']
+
+type Variables = Readonly<Record<string, string>>
 
 type Machine = Pick<InstallPorts, 'pythonsOfNodes'> & { readonly site: UvSite; readonly interpreter: string | null }
 
@@ -60,7 +62,7 @@ class UvInstall {
   readonly #project: PythonProject
   readonly #machine: Machine
   readonly #environment: string
-  readonly #variables: Readonly<Record<string, string>>
+  readonly #variables: Variables
   /** The options that choose the project or the script, and those that choose the Python. */
   readonly #scope: readonly string[]
   readonly #python: readonly string[]
@@ -109,7 +111,7 @@ class UvInstall {
     if (declaredIn !== null) {
       const target = declaredIn.kind === 'script' ? ['--active'] : command.selection
       const python = `--python=${this.#environment}`
-      await this.#uv(['sync', '--frozen', ...this.#scope, ...target, python, ...command.options], signal, {
+      await this.#uvFrozen('sync', [...this.#scope, ...target, python, ...command.options], signal, {
         VIRTUAL_ENV: this.#environment,
       })
     }
@@ -164,6 +166,7 @@ class UvInstall {
     const { workspace, command } = this.#parts
     if (stored !== null) await workspace.write(stored.file, stored.text)
     const given = this.#readLock()
+    if (given === null && command.staleLock !== 'resolve') throw this.#missingLock()
     const before = given === null ? null : await this.#export(signal).catch(() => '')
     const update = async (): Promise<string[]> => {
       await this.#uv(['lock', ...this.#scope, ...this.#python, ...command.options], signal)
@@ -188,6 +191,16 @@ class UvInstall {
     return this.#readLock()
   }
 
+  #missingLock(): Error {
+    const { declaredIn, lockFiles } = this.#project
+    const [file = 'uv.lock'] = lockFiles
+    const flag = this.#parts.command.staleLock === 'use' ? '--frozen' : '--locked'
+    const create = declaredIn?.kind === 'script' ? `uv lock --script ${declaredIn.file}` : 'uv lock'
+    return new LauncherFailsToo(
+      `uv run ${flag} needs ${file}, which the upload lacks; create it with "${create}", or if Git ignores it, add: --include ${file}`,
+    )
+  }
+
   #readLock(): Versions['locked'] {
     const { workspace } = this.#parts
     for (const file of this.#project.lockFiles) {
@@ -199,7 +212,7 @@ class UvInstall {
 
   #export(signal: AbortSignal): Promise<string> {
     const selection = this.#project.declaredIn?.kind === 'project' ? this.#parts.command.selection : []
-    return this.#uv(['export', '--frozen', '--no-header', ...this.#scope, ...selection, ...this.#python], signal)
+    return this.#uvFrozen('export', ['--no-header', ...this.#scope, ...selection, ...this.#python], signal)
   }
 
   async #createEnvironment(signal: AbortSignal): Promise<void> {
@@ -273,8 +286,17 @@ class UvInstall {
     ])
   }
 
-  #uv(args: readonly string[], signal: AbortSignal, more: Readonly<Record<string, string>> = {}): Promise<string> {
+  /** uv refuses `--frozen` beside `--no-sources`, as a flag or a variable. The lock file already reflects that option. */
+  #uvFrozen(verb: string, args: readonly string[], signal: AbortSignal, more: Variables = {}): Promise<string> {
     const { workspace } = this.#parts
-    return workspace.run(workspace.installer, args, { ...this.#variables, ...more }, signal)
+    const { UV_NO_SOURCES: _, ...variables } = this.#variables
+    const ofNode = 'UV_NO_SOURCES' in process.env && { UV_NO_SOURCES: '0' }
+    const words = [verb, '--frozen', ...args.filter((arg) => arg !== '--no-sources')]
+    return workspace.run(workspace.installer, words, { ...variables, ...ofNode, ...more }, signal)
+  }
+
+  #uv(args: readonly string[], signal: AbortSignal): Promise<string> {
+    const { workspace } = this.#parts
+    return workspace.run(workspace.installer, args, this.#variables, signal)
   }
 }
