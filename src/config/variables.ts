@@ -1,4 +1,7 @@
-/** Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. `$${` is a literal `${`. */
+/**
+ * Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. A default may hold further references,
+ * as in a shell. `$${` is a literal `${`.
+ */
 import { mayReferToCredentials, referenceProblem } from './credential-references.ts'
 import type { Path } from './document/tree.ts'
 import { packageReference, packageVariable } from '../model/server/package.ts'
@@ -24,6 +27,8 @@ export type Expansion = {
   readonly errors: readonly string[]
 }
 
+const nestingMax = 8
+
 const escapedCredential = /^\$\$\{(?:credential|personal):[\w.-]+\}$/
 
 const editorVariables = new Map<string, () => string>([
@@ -40,7 +45,9 @@ const editorVariables = new Map<string, () => string>([
 export function expand(template: string, { env, allowed, allowsVolume }: VariableScope, at: Path = []): Expansion {
   const names: string[] = []
   const errors: string[] = []
-  const text = template.replaceAll(/\$?\$\{[^}]*\}?/g, (reference, offset: number) => {
+  const expandPart = (start: number, end: number, depth: number): string =>
+    replaceReferences(template.slice(start, end), (reference, offset) => valueOf(reference, start + offset, depth))
+  function valueOf(reference: string, offset: number, depth: number): string {
     if (reference.startsWith('$$'))
       return mayReferToCredentials(at) && escapedCredential.test(reference) ? reference : reference.slice(1)
     const fail = (error: string): string => {
@@ -65,13 +72,40 @@ export function expand(template: string, { env, allowed, allowsVolume }: Variabl
       return fail(`environment variable ${name} is not listed in registry.allowEnv${nodeExpands(name)}`)
     names.push(name)
     const value = Object.hasOwn(env, name) ? env[name] : undefined
-    const result = (value === '' ? fallback : value) ?? value ?? fallback ?? editorVariables.get(name)?.()
+    if (!value && fallback !== undefined) {
+      if (depth === nestingMax) return fail(`defaults are nested more than ${nestingMax} levels deep`)
+      const end = offset + reference.length - 1
+      return expandPart(end - fallback.length, end, depth + 1)
+    }
+    const result = value ?? editorVariables.get(name)?.()
     if (result !== undefined) return result
     if (input !== undefined) return fail(`input "${input}" has no value; set the environment variable ${name}`)
     if (allowed !== undefined) return fail(`environment variable ${name} is not set on this node${nodeExpands(name)}`)
     return fail(`environment variable ${name} is not set; set it, or write \${${name}:-default}`)
-  })
-  return { text, names, errors }
+  }
+  return { text: expandPart(0, template.length, 0), names, errors }
+}
+
+/** An unclosed reference extends to the end of the text. */
+function replaceReferences(text: string, replace: (reference: string, offset: number) => string): string {
+  const pattern = /\$?\$\{[^}]*\}?/g
+  let result = ''
+  let done = 0
+  for (let found = pattern.exec(text); found !== null; found = pattern.exec(text)) {
+    const { 0: head, index } = found
+    if (!head.startsWith('$$') && head.includes(':-')) pattern.lastIndex = closingOf(text, index)
+    result += text.slice(done, index) + replace(text.slice(index, pattern.lastIndex), index)
+    done = pattern.lastIndex
+  }
+  return result + text.slice(done)
+}
+
+/** The position after the brace that closes the reference at `start`, or the end of the text. */
+function closingOf(text: string, start: number): number {
+  let open = 0
+  for (const { 0: mark, index } of text.slice(start).matchAll(/\$\{|\}/g))
+    if ((open += mark === '}' ? -1 : 1) === 0) return start + index + 1
+  return text.length
 }
 
 /** An entry from the API was written on another machine, where the variable may well be set. */

@@ -326,3 +326,18 @@ describe('node settings', () => {
     )
   })
 })
+
+it.each([
+  [{ timeout: '30' }, 30_000],
+  [{ timeout: '60000' }, 60_000],
+  [{ timeout: '90s' }, 90_000],
+  [{ tool_timeout_sec: '1.5' }, 1500],
+  [{ timeout: '30', description: null }, 30_000],
+])('reads the quoted timeout of %j', (keys, timeoutMs) => {
+  expect(servers({ mcpServers: { db: { ...db, ...keys } } }).db).toMatchObject({ timeoutMs })
+})
+
+it("expands a variable in the default of a client's input", () => {
+  const inputs = [{ id: 'dir', default: '${env:DIR}/new' }]
+  expect(servers({ inputs, servers: { db: { ...db, args: ['${input:dir}'] } } }).db.args).toEqual(['books/new'])
+})

@@ -14,7 +14,7 @@ import { collectGooseServers } from './goose.ts'
 import { normalizeOrchestration } from './orchestration.ts'
 import { translateClientRestrictions } from './restrictions.ts'
 import { ignoreSharedAllowRules } from './sandbox.ts'
-import { normalizeServer } from './server.ts'
+import { normalizeServer, unquoteNumber } from './server.ts'
 
 /** The keys under a client's `mcp` that apply to all its servers. */
 export const sharedMcpKeys = ['allowed', 'excluded', 'inputs', 'sandbox']
@@ -120,6 +120,7 @@ function collectOpencodeServers(root: MapEditor): boolean {
       if (text.includes('{file:')) mcp.reject(name, "opencode's {file:...} is not supported; use {env:NAME} or envFile")
       return text.replaceAll(/(?<!\$)\{env:(\w+)\}/g, '$${$1}')
     })
+    unquoteNumber(server, 'timeout')
     server.rename('timeout', 'startTimeoutMs')
     mcp.move(name, root.section('mcpServers'))
   }
@@ -159,7 +160,8 @@ function applyInputDefaults(root: MapEditor, servers: MapEditor): void {
   servers.mapStrings((text) =>
     text.replaceAll(/(?<!\$)\$\{input:([^{}]+)\}/g, (reference, id: string) => {
       const fallback = defaults.get(id)
-      return typeof fallback === 'string' && !fallback.includes('}') ? `\${input:${id}:-${fallback}}` : reference
+      const isUsable = typeof fallback === 'string' && !/\}|\$\{/.test(fallback.replaceAll(/\$\{[\w:]+\}/g, ''))
+      return isUsable ? `\${input:${id}:-${fallback}}` : reference
     }),
   )
 }

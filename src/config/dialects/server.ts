@@ -4,6 +4,7 @@
  */
 import { isLoopbackRedirect } from '../../model/server/oauth-settings.ts'
 import { isObject } from '../../std/is-object.ts'
+import { parseDuration } from '../../std/text/duration.ts'
 import { walk } from '../document/tree.ts'
 import { passThrough } from '../pass-through.ts'
 import { namesUnder } from '../schema.ts'
@@ -122,13 +123,24 @@ function splitCommand(server: MapEditor): void {
   args.items = [...rest, ...args.items]
 }
 
+/** Many clients also take a number in quotes. */
+export function unquoteNumber(server: MapEditor, name: string): void {
+  const value = server.value(name)
+  if (typeof value === 'string' && /^\d+(?:\.\d+)?$/.test(value)) server.set(name, Number(value))
+}
+
 function translateTimeouts(server: MapEditor): void {
+  for (const name of ['timeout', 'tool_timeout_sec', 'startup_timeout_sec']) unquoteNumber(server, name)
   const timeout = server.value('timeout')
   if (typeof timeout === 'number') {
     const isSeconds = timeout <= timeoutSecondsMax
     server.warn('timeout', `read as ${timeout} ${isSeconds ? 'seconds' : 'milliseconds'}; use timeoutMs to be explicit`)
     if (isSeconds) fromSeconds(server, 'timeout', 'timeoutMs')
-  } else if (typeof timeout === 'string') server.reject('timeout', 'the unit is unclear; use timeoutMs')
+  } else if (typeof timeout === 'string') {
+    const ms = parseDuration(timeout)
+    if (ms === null) server.reject('timeout', 'the unit is unclear; use timeoutMs')
+    else server.set('timeout', ms)
+  }
   server.rename('timeout', 'timeoutMs')
   fromSeconds(server, 'tool_timeout_sec', 'timeoutMs')
   fromSeconds(server, 'startup_timeout_sec', 'startTimeoutMs')

@@ -5,6 +5,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../base/limits.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from './compile.ts'
+import { withoutEmptyKeys } from './empty-keys.ts'
 import { requirementsAmong } from './graph.ts'
 import { checkSize, lint } from './lint.ts'
 import { DefinitionError, type Path, type Problem } from './problems.ts'
@@ -44,7 +45,7 @@ export function parseWorkflow(
     if (Buffer.byteLength(JSON.stringify(value)) > limits.definitionBytes)
       throw problem([], `the definition exceeds the limit of ${limits.definitionBytes} bytes as JSON`)
     checkSize(value)
-    const workflow = compileWorkflow({ name, ...value })
+    const workflow = compileWorkflow({ name, ...withoutEmptyKeys(value) })
     const mistakes = [...lint(workflow.definition, (path) => source[lineOf(parsed, path) - 1] ?? '')]
     if (mistakes.length > 0) throw new DefinitionError(mistakes)
     return applyRequirements(workflow, requirementsAmong(workflow.tools, requires))
