@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../model/operating-error.ts'
 import { jsonKind } from '../../std/json/json-text.ts'
-import { jsonFields, measureFields, parseFields } from '../../operations/json-input.ts'
+import { jsonFields, measureFields, parseFields, refuseTooManyValues } from '../../operations/json-input.ts'
 import { jsonSchemaOf } from '../../operations/json-schema.ts'
 import type { JsonSchema } from '../../operations/json-schema.ts'
 import type { Operation } from '../../operations/operation.ts'
@@ -71,6 +71,7 @@ export class InputReader {
     const { body, bodyRequired = false } = operation
     if (body?.format === 'text') return [[body.field, text]]
     if (body === undefined && text === '' && !bodyRequired) return []
+    refuseTooManyValues(operation, 'the request body', text)
     const json = checkedJson(text)
     if (body === undefined && jsonKind(json) !== 'object') throw badRequest('the request body must be a JSON object')
     const isLarge = text.length > smallBodyBytes

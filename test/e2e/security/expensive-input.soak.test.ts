@@ -135,7 +135,11 @@ describe('input over a limit', { timeout: 120_000 }, () => {
   })
 
   it.each([
-    ['values', () => shapes['empty objects'](10_000_000), /^413.*inputs: exceeds the limit of 1000000 values/],
+    [
+      'values',
+      () => shapes['empty objects'](10_000_000),
+      /^413.*the request body: exceeds the limit of 1000000 values/,
+    ],
     ['layouts', () => shapes['new layouts'](15_000_000), /^413.*limit of 1000000 values/],
     ['depth', () => '['.repeat(8_000_000) + ']'.repeat(8_000_000), /^400.*limit of 128 levels/],
     ['key length', () => `{"${'k'.repeat(20_000)}":1}`, /^413.*limit of 16000 characters in a key/],

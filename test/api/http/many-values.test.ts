@@ -1,0 +1,24 @@
+import { Readable } from 'node:stream'
+import { expect, it } from 'vitest'
+import { z } from 'zod'
+import { InputReader } from '../../../src/api/http/operation-input.ts'
+
+function read(body: string, more = {}) {
+  const input = z.strictObject({ inputs: z.unknown() })
+  const incoming = Object.assign(Readable.from([Buffer.from(body)]), { url: '/a', headers: {} })
+  const operation = { method: 'POST', path: '/a', input, bodyBytesMax: 2 ** 25, ...more }
+  return new InputReader(operation).read(incoming, {}, { take() {}, async turn() {} })
+}
+
+const list = (length: number): string => `{"inputs":[${'0,'.repeat(length)}`
+
+it('stops counting the values of a body before it reaches the broken end', async () => {
+  await expect(read(`${list(3_000_000)}broken`)).rejects.toThrow(
+    'the request body: exceeds the limit of 1000000 values',
+  )
+})
+
+it('does not count the values of a raw field, or the commas of a text', async () => {
+  expect(await read(`${list(3_000_000)}0]}`, { rawFields: ['inputs'] })).toHaveProperty('inputs.text')
+  expect((await read(JSON.stringify({ inputs: ','.repeat(5_000_000) }))).inputs).toHaveLength(5_000_000)
+})
