@@ -76,15 +76,8 @@ const wholeHost = new RegExp(String.raw`^${host}(?::(\d{1,5}))?$`, 'i')
  * The hosts that the entry certainly means the server to use, as patterns of `allowHosts`: those of its URLs, and the
  * values of settings such as `PGHOST` or `--host`. `source` names the place without its text.
  */
-export function namedHosts({ args, env }: Mentioning): { pattern: string; source: string }[] {
-  const settings = [
-    ...Object.entries(env).map(([name, value = '']) => ({ name, value, source: `env.${name}` })),
-    ...args.map((arg, at) => {
-      const [, name = /^--?[\w-]+$/.exec(args[at - 1] ?? '')?.[0] ?? '', value = arg] =
-        /^(--?[\w-]+)=(.*)$/s.exec(arg) ?? []
-      return { name, value, source: 'args' }
-    }),
-  ].filter(({ name, value }) => !notOfTheServer.test(name) && value.length <= textLengthMax)
+export function namedHosts(entry: Mentioning): { pattern: string; source: string }[] {
+  const settings = settingsOf(entry)
   const found = settings.flatMap(({ name, value, source }) => {
     const inUrls = [...value.matchAll(urlHosts)].flatMap(([, scheme = '', hosts = '']) => {
       const usual = Object.hasOwn(portsByScheme, scheme) ? String(portsByScheme[scheme]) : undefined
@@ -96,6 +89,40 @@ export function namedHosts({ args, env }: Mentioning): { pattern: string; source
     return [...inUrls, ...(isHostSetting ? patternOf(value, port, false) : [])].map((pattern) => ({ pattern, source }))
   })
   return [...new Map(found.map((each) => [each.pattern, each])).values()].slice(0, hostsMax)
+}
+
+/** The variables and arguments that may name a host of the server. An argument's `name` is its option, or empty. */
+function settingsOf({ args, env }: Mentioning): { name: string; value: string; source: string }[] {
+  return [
+    ...Object.entries(env).map(([name, value = '']) => ({ name, value, source: `env.${name}` })),
+    ...args.map((arg, at) => {
+      const [, name = /^--?[\w-]+$/.exec(args[at - 1] ?? '')?.[0] ?? '', value = arg] =
+        /^(--?[\w-]+)=(.*)$/s.exec(arg) ?? []
+      return { name, value, source: 'args' }
+    }),
+  ].filter(({ name, value }) => !notOfTheServer.test(name) && value.length <= textLengthMax)
+}
+
+const reference = /\$\{(?!QUORATE_)[^}]*\}/g
+const addressName = /(?:ur[il]s?|dsn|host(?:name)?s?|endpoint|addr(?:ess)?|conn(?:ection)?(?:[_-]?str(?:ing)?)?)\}?$/i
+/** A NUL stands for a reference. */
+// oxlint-disable-next-line no-control-regex
+const referenceAsHost = /:\/\/(?:[^\s/]*@)?[^\s/@?#;]*\0[^\s/@?#;]*(?:$|[\s/?#;])|\b(?:host|server)=\0/i
+
+/**
+ * The places in which a credential or a variable probably supplies a host, which `namedHosts` cannot see. This is a guess
+ * from names, so it may only word a note.
+ */
+export function placesOfHiddenHosts(entry: Mentioning): string[] {
+  const hiding = settingsOf(entry).filter(({ name, value }) => {
+    const text = value.replaceAll(reference, '\0')
+    if (!text.startsWith('\0')) return referenceAsHost.test(text)
+    const isWholeArgument = name === '' && text === '\0' && /^\$\{(?:credential|personal):/.test(value)
+    return (
+      addressName.test(name) || addressName.test(value) || (isWholeArgument && !/key|token|secret|pass/i.test(value))
+    )
+  })
+  return [...new Set(hiding.map(({ source }) => source))]
 }
 
 /** The authority of a URL such as `s3://bucket` or `file://name` is no host, so an unknown scheme needs a port. */

@@ -7,7 +7,7 @@ import { timeoutMaxDefaultMs } from './configured-server.ts'
 import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../hosts.ts'
 import { choosesNodes, hostFolderNote, writesToHost } from './host-folders.ts'
 import { packageDefaultOf } from './launcher-command.ts'
-import { namedHosts } from './mentions.ts'
+import { namedHosts, placesOfHiddenHosts, type Mentioning } from './mentions.ts'
 import { installDefaultOf } from './project-command.ts'
 import { loopbackAdvice } from './sandbox.ts'
 import { volumeVariable } from './volume.ts'
@@ -192,7 +192,7 @@ export function withNamedHosts(
   const { allowHosts, denyHosts } = settings
   if (allowHosts !== undefined && (!Array.isArray(allowHosts) || allowHosts.length === 0)) return { notes: [] }
   const known = new Set(hostsNamedBy(earlier).map(({ pattern }) => pattern))
-  const notes: string[] = []
+  const notes = allowHosts === undefined ? hiddenHostNotes(entry, earlier) : []
   const added = hostsNamedBy(entry).flatMap(({ pattern, source }) => {
     const host = splitHostPattern(pattern)
     const isIn = (patterns: readonly string[]): boolean => patterns.some((each) => matchesHost(each, host))
@@ -211,9 +211,22 @@ export function withNamedHosts(
 
 const texts = (list: unknown): string[] => (Array.isArray(list) ? list.map(String) : [])
 
-export function hostsNamedBy({ args, env }: Entry): ReturnType<typeof namedHosts> {
+function mentioningOf({ args, env }: Entry): Mentioning {
   const variables = Object.entries(isObject(env) ? env : {}).map(([name, value]) => [name, String(value)] as const)
-  return namedHosts({ args: texts(args), env: Object.fromEntries(variables) })
+  return { args: texts(args), env: Object.fromEntries(variables) }
+}
+
+export const hostsNamedBy = (entry: Entry): ReturnType<typeof namedHosts> => namedHosts(mentioningOf(entry))
+
+export const hostsHiddenIn = (entry: Entry): string[] => placesOfHiddenHosts(mentioningOf(entry))
+
+function hiddenHostNotes(entry: Entry, earlier: Entry): string[] {
+  const known = hostsHiddenIn(earlier)
+  const places = hostsHiddenIn(entry).filter((place) => !known.includes(place))
+  if (places.length === 0) return []
+  return [
+    `cannot reach a host that a credential or a variable supplies in ${places.join(', ')}, because its sandbox does not know that host; name it with --allow-host HOST:PORT, or later with "server allow"`,
+  ]
 }
 
 /** A path of the host may differ between nodes, and a reservation would be made on each of them. */

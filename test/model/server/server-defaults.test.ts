@@ -141,3 +141,32 @@ it.each([
   const { volume, isolation, lostState } = withKeptDefaults(replacement, { authentication: true })
   expect({ volume, isolation, lostState }).toEqual(expected)
 })
+
+const guards = { allowCommands: 'sandboxed', allowHosts: [] }
+const hiddenHostNotes = (keys) =>
+  newServerDefaults({ command: 'db', ...keys }, 'stateless', { authentication: false, guards }).hostNotes.filter(
+    (note) => note.includes('--allow-host'),
+  )
+
+it.each([
+  [{ env: { DATABASE_URI: '${credential:db}' } }, 'env.DATABASE_URI'],
+  [{ env: { PGHOST: '${DB}' } }, 'env.PGHOST'],
+  [{ env: { MDB_CONNECTION_STRING: '${personal:db}' } }, 'env.MDB_CONNECTION_STRING'],
+  [{ env: { DB: '${credential:db-url}' } }, 'env.DB'],
+  [{ env: { DB: 'postgres://app:${credential:password}@${credential:where}/app' } }, 'env.DB'],
+  [{ args: ['server-postgres', '${credential:db}'] }, 'args'],
+  [{ args: ['--dsn', '${credential:db}'] }, 'args'],
+])('says that the sandbox does not know the host in %j', (keys, place) => {
+  expect(hiddenHostNotes(keys)).toEqual([expect.stringContaining(`in ${place}, because its sandbox does not know`)])
+})
+
+it.each([
+  { env: { API_TOKEN: '${credential:token}' } },
+  { env: { DATABASE_URL: 'postgres://app:${credential:password}@db.example.org/app' } },
+  { env: { API_URL: 'https://api.example.org?key=${credential:key}' } },
+  { env: { DATABASE_URL: 'sqlite:///${QUORATE_VOLUME}/app.db' } },
+  { env: { UV_INDEX_URL: '${credential:index}' } },
+  { args: ['--api-key', '${credential:a}'] },
+  { env: { DATABASE_URL: '${credential:db}' }, sandbox: { allowHosts: ['db.example.org:5432'] } },
+  { env: { DATABASE_URL: '${credential:db}' }, sandbox: false },
+])('sees no unknown host in %j', (keys) => expect(hiddenHostNotes(keys)).toEqual([]))

@@ -34,7 +34,7 @@ function parseEntry(line: string): { text: string; priority: number; isOutput: b
   return { text: typeof text === 'string' ? text : '', priority: Number(priority), isOutput: transport === 'stdout' }
 }
 
-/** The last line is incomplete if journalctl was stopped at its time limit. */
+/** A line is incomplete if journalctl was stopped at its time limit. */
 function parsedOrNull(line: string): unknown {
   try {
     return JSON.parse(line)

@@ -158,7 +158,16 @@ export async function startedAt(): Promise<number> {
 
 /** The service's last lines since that time, without its routine log. */
 export async function journalSince(ms: number): Promise<string[]> {
-  return lastLinesIn(await journal(ms, `--unit=${name}`, `--lines=${journalEntriesMax}`, '--output=json', '--all'))
+  // Without --reverse, --lines beside --since selects the first entries in systemd before 254.
+  const newestFirst = await journal(
+    ms,
+    `--unit=${name}`,
+    '--reverse',
+    `--lines=${journalEntriesMax}`,
+    '--output=json',
+    '--all',
+  )
+  return lastLinesIn(newestFirst.split('\n').toReversed().join('\n'))
 }
 
 /** systemd's line covers a node whose log level hides its own. */

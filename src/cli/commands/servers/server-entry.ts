@@ -2,6 +2,7 @@
 import { Option, type Command } from 'commander'
 import { parseOrThrow } from '../../../config/document/parse.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { isExported, withoutShellSyntax } from '../../../model/server/typed-variable.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { wholeNumberOption } from '../../command.ts'
 import type { Terminal } from '../../printers/terminal.ts'
@@ -83,7 +84,7 @@ export async function entryFrom(
   const set = (path: readonly string[], value: unknown): void => {
     if (value !== undefined) Object.assign(entry, withValue(entry, path, value))
   }
-  for (const [key, value] of pairs('--env', given.env, /=/)) set(['env', key], value)
+  for (const [key, value] of variablesOf(given.env)) set(['env', key], value)
   for (const [key, value] of pairs('--header', given.header, /[:=]/)) set(['headers', key], value.trim())
   for (const [key, value] of pairs('--where', given.where, /=/)) set(['placement', 'where', key], value)
   if (given.replicas !== undefined) set(['placement', 'replicas'], replicasOption(given.replicas, given))
@@ -144,7 +145,7 @@ async function fromFile(terminal: Terminal, name: string, given: EntryOptions & 
     if ((from ?? input) === undefined) return {}
     throw new OperatingError('bad-request', '--from and --input need --file')
   }
-  const provided = [...pairs('--env', env, /=/), ...pairs('--header', header, /[:=]/)].map(([key]) => key)
+  const provided = [...variablesOf(env), ...pairs('--header', header, /[:=]/)].map(([key]) => key)
   return entryFromFile(terminal, {
     name,
     file,
@@ -154,6 +155,11 @@ async function fromFile(terminal: Terminal, name: string, given: EntryOptions & 
     takesOnly: isNew,
     inputs: pairs('--input', input, /=/),
   })
+}
+
+/** The shell has removed its own quotes, so those that are left belong to the value, unless a whole line was pasted. */
+function variablesOf(texts: readonly string[] | undefined): [string, string][] {
+  return pairs('--env', texts, /=/).map((pair) => (isExported(pair[0]) ? withoutShellSyntax(pair) : pair))
 }
 
 /** The error does not quote the text, which may be a secret. */

@@ -1,10 +1,11 @@
 /** The part of `quorate join` that reads the link and talks to the cluster. */
 import { randomBytes } from 'node:crypto'
 import { parseAddress } from '../../../model/addresses.ts'
-import { certifiableHost } from '../../../model/hosts.ts'
+import { certifiableHost, parseIp } from '../../../model/hosts.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Enrolment, EnrolmentRequest, JoinGrant } from '../../../model/cluster/join.ts'
 import { parseJoinLink, type JoinLink } from '../../../model/cluster/join-link.ts'
+import { howToAdvertise } from '../../../model/cluster/source-address.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { parseJoinToken } from '../../../net/identity/join-token.ts'
 import { connectOnce } from '../../../net/peers/connect-once.ts'
@@ -59,9 +60,18 @@ export async function reachCluster({ addresses }: Link): Promise<string> {
   return Promise.any(attempts).catch(() => {
     throw new OperatingError(
       'connection-failed',
-      `cannot reach the cluster at ${failures.join(', ')}; check that its nodes run, and that the firewalls allow this port and the next one between the machines`,
+      `cannot reach the cluster at ${failures.join(', ')}; check that its nodes run, and that the firewalls allow this port and the next one between the machines${adviceForNat(addresses)}`,
     )
   })
+}
+
+/** Behind NAT, `create` finds only the machine's private address, and puts that in the link. */
+function adviceForNat(addresses: readonly string[]): string {
+  const isPrivate = (address: string): boolean =>
+    (parseIp(parseAddress(address)?.host ?? '')?.range() ?? 'unicast') !== 'unicast'
+  if (!addresses.every(isPrivate)) return ''
+  const change = howToAdvertise('that address', 'its cluster.yaml')
+  return `; the link has only private addresses, so if the first machine is in another network, as behind NAT, "create" there needs --host with its public address; since it has run already, ${change}; then get a new link from "token create"`
 }
 
 export async function askToJoin(
