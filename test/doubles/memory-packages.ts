@@ -63,7 +63,7 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
       const [name, asked] = command.specs[0].split(/(?<=.)@|==/)
       const version = builds?.version ?? (hasExactVersions(command) ? asked : String(registry.latest))
       const kind = kindOf()
-      const lock = `${name}@${version}`
+      const lock = JSON.stringify({ packages: { [`node_modules/${name}`]: { version } } })
       const failed = (error) => ({ kind: 'failed', error, output: [] })
       const store = async (content) => {
         const blob = await blobs.write(packagePrefix(id), content)
@@ -80,7 +80,8 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
       const down = 'the registry is down'
       if (!registry.isUp) return basis ? { kind: 'kept', package: basis.id, note: down } : failed(down)
       if (basis?.package.lock.key.endsWith(hashOf(lock))) return { kind: 'kept', package: basis.id }
-      if (registry.broken.has(version) || registry.broken.has(`${version}/${kind}`)) return failed(`${lock} is broken`)
+      if (registry.broken.has(version) || registry.broken.has(`${version}/${kind}`))
+        return failed(`${name}@${version} is broken`)
       const archive = await store([archiveOf({ [upload ? 'dependencies' : 'release']: version, kind })])
       const build = { ...archive, program: name, own: null, directories: {} }
       if (builds !== undefined) return { kind: 'built', build }

@@ -45,6 +45,7 @@ import { ToolRecorder } from '../../features/servers/tool-history/recorder.ts'
 /** Starts the registry and placement: this node's servers, its declarations, the scheduler, and their operations. */
 export function startServers(
   parts: Parts<
+    | 'blobs'
     | 'consensus'
     | 'cluster'
     | 'catalog'
@@ -233,6 +234,7 @@ function serveOperations(
     | 'trust'
     | 'programs'
     | 'access'
+    | 'blobs'
   >,
 ): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
@@ -288,6 +290,7 @@ function serveOperations(
     changedEntries: serveChangedEntries({ node: parts.node, rpc: peers.rpc, registry, reloader }),
     queries,
     views,
+    readBlob: (blob) => parts.blobs.read(blob),
     seesAllTools: (request) => parts.access.allows(request, 'read'),
     userSearch: (server, { request, signal }) =>
       parts.access.allows(request, 'admin')

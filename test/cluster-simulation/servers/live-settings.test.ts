@@ -234,7 +234,7 @@ it('says beforehand how many users would get a new process', () =>
     { nodes: 3 },
   ))
 
-it('looks for a newer package only if the update could not keep the processes', () =>
+it('looks for a newer package only if the update is empty or names the command', () =>
   simulate({ nodes: 1, scripts: new Proxy({}, { get: () => counter }) }, async (cluster) => {
     const npm = Object.assign(cluster.registry, { latest: 1 })
     const releaseAfter = async (route, body) => {
@@ -251,10 +251,19 @@ it('looks for a newer package only if the update could not keep the processes', 
       { package: { timeoutMs: 5000 } },
     ])
       expect(await releaseAfter('PATCH /servers/s', patch)).toEqual(first)
+    for (const patch of [{ env: { KEY: 'new' } }, { env: { KEY: 'new' } }, { args: ['s'], env: { KEY: 'newer' } }])
+      expect(await releaseAfter('PATCH /servers/s', patch)).toMatchObject([{ packageRelease: '1' }])
     expect(npm.resolved).toHaveLength(1)
     expect(await releaseAfter('PATCH /servers/s', {})).toMatchObject([{ packageRelease: '2' }])
     npm.latest = 3
     expect(await releaseAfter('POST /servers/s/restart', {})).toMatchObject([{ packageRelease: '3' }])
+    npm.latest = 4
+    expect(await releaseAfter('PATCH /servers/s', { args: ['s'] })).toMatchObject([{ packageRelease: '4' }])
+    npm.latest = 5
+    expect(await releaseAfter('PATCH /servers/s', { args: ['s', '-v'] })).toMatchObject([{ packageRelease: '5' }])
+    const { version } = await cluster.admin('GET /servers/s')
+    const changesOf = async (of) => (await cluster.admin(`GET /servers/s/versions?packagesOf=${of}`)).packageChanges
+    expect([await changesOf(version), await changesOf(version - 4)]).toEqual([[{ name: 's', from: '4', to: '5' }], []])
   }))
 
 it('warns of a newer package only in the dry run of an update that would look for one', () =>
@@ -275,8 +284,9 @@ it('warns of a newer package only in the dry run of an update that would look fo
       await cluster.serverWhen('s', ({ isServing }) => isServing)
       const warns = async (key, patch) =>
         (await cluster.must(key, 'PATCH /servers/s?dryRun=true', patch)).warnings.join().includes('a newer version')
-      expect(await warns(adminKey, { isolation: 'principal' })).toBe(true)
-      expect(await warns(operator, { isolation: 'principal' })).toBe(false)
+      expect(await warns(adminKey, {})).toBe(true)
+      expect(await warns(operator, {})).toBe(false)
+      expect(await warns(adminKey, { isolation: 'principal' })).toBe(false)
       expect(await warns(adminKey, { disabled: true })).toBe(false)
     },
   ))

@@ -52,12 +52,12 @@ it.each(placements.flatMap((placement) => [false, true].map((force) => ({ placem
       await settle()
       const before = pids()
       npm.broken.add(String((npm.latest = 2)))
-      await update({ env: { A: '1' }, force })
+      await update({ args: ['s', '--verbose'], force })
       await settle()
       expect(pids()).toEqual(before)
       expect(current()).toMatchObject({ version: 1, rollout: { status: 'rolled-back' } })
       npm.latest = 3
-      await update({ env: { A: '1' }, force })
+      await update({ args: ['s', '--verbose'], force })
       await settle()
       expect([versions(), current().rollout?.status]).toEqual([['3'], force ? undefined : 'complete'])
     }),
@@ -69,7 +69,7 @@ it('keeps the version if a node that serves cannot build the next one', () =>
     const before = pids()
     npm.latest = 2
     npm.broken.add('2/arm')
-    await update({ env: { A: '1' } })
+    await update({ args: ['s', '--verbose'] })
     await settle()
     expect([before.length, pids(), current().version]).toEqual([4, before, 1])
   }))
@@ -88,7 +88,7 @@ it('replaces no process for an update of other settings that finds the same pack
 it('does not resolve an exact version again', () =>
   withPackage(5, { args: ['s@1.0.0'] }, async ({ npm, settle, update, restart, versions }) => {
     await settle()
-    await update({ env: { A: '1' } })
+    await update({ args: ['s@1.0.0', '--verbose'] })
     await settle()
     await restart()
     await settle()
@@ -157,7 +157,7 @@ it.each(seeds)('runs the package of its version through crashes, lost disks and 
       const wasInstalled = [...answers.values()].includes(String(npm.latest))
       if (random.below(4) === 0 && !wasInstalled) npm.broken.add(String(npm.latest))
       losses.percent = 4
-      const patch = { env: { ROUND: String(round) }, force: random.below(4) === 0 }
+      const patch = { args: ['s', String(round)], force: random.below(4) === 0 }
       const rollback = () => world.request('POST /servers/s/rollback')
       await random.pick([() => update(patch), () => update({}), world.restart, rollback])()
       await time.sleep(random.below(1200))

@@ -65,9 +65,8 @@ it('does not let an operator give newer code a secret of the admin', async () =>
   publish('notes', '2.0.0')
   const warnings = [expect.stringContaining('was not resolved again')]
   expect(await ok('ops', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
-  expect((await ok('ops', 'PATCH /servers/apart', { protocol: 'legacy' })).warnings).toEqual(
-    expect.arrayContaining(warnings),
-  )
+  expect((await ok('ops', 'PATCH /servers/apart', {})).warnings).toEqual(expect.arrayContaining(warnings))
+  await ok('ops', 'PATCH /servers/apart', { protocol: 'legacy' })
   expect(await settled('apart')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
   await ok('admin', 'POST /servers/apart/restart', {})
   expect(await settled('apart')).toMatchObject({ version: 3, package: { version: '2.0.0' } })

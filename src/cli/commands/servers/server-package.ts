@@ -2,6 +2,7 @@
 import type { Command } from 'commander'
 import type { InstallView } from '../../../features/servers/packages/operations.ts'
 import { serverShow } from '../../../features/servers/management/operations.ts'
+import { serverHistory } from '../../../features/servers/rollout/operations.ts'
 import { readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -22,6 +23,7 @@ export type PackageOptions = {
 }
 
 const pollMs = 200
+const changesShownMax = 30
 
 export function takesPackage(command: Command): Command {
   const collect = (value: string, values: string[] = []): string[] => [...values, value]
@@ -111,4 +113,23 @@ export function sayPackage({ terminal, name }: ServerInvocation, { package: inst
       terminal,
       oneLine(`server ${name} has its dependencies from ${source} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`),
     )
+}
+
+/** Lists the versions that a new install has changed. One of them may be why the rollout has failed. */
+export async function sayChangedVersions(
+  { terminal, client, name }: ServerInvocation,
+  { package: installed }: Server,
+  version: number | null,
+): Promise<void> {
+  if (version === null || !installed?.name) return
+  // The list must not hide the outcome of the update, if the caller may not read it or the node cannot.
+  const history = await client.call(serverHistory, { name, packagesOf: version }).catch((error: unknown) => {
+    if (error instanceof OperatingError) return null
+    throw error
+  })
+  const changes = history?.packageChanges ?? []
+  if (changes.length > 0) say(terminal, `version ${version} has other packages than the version before it:`)
+  for (const { name: each, from, to } of changes.slice(0, changesShownMax))
+    say(terminal, `  ${oneLine(`${each} ${from ?? '(none)'} -> ${to ?? '(none)'}`)}`)
+  if (changes.length > changesShownMax) say(terminal, `  and ${changes.length - changesShownMax} more`)
 }

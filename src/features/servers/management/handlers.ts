@@ -7,6 +7,7 @@ import type { OperationRegistry } from '../../../operations/registry.ts'
 import { EventStream } from '../../../operations/streams.ts'
 import type { AffectedUsers } from './affected-users.ts'
 import { historyView } from '../rollout/history.ts'
+import { changedVersionsOf, type ReadBlob } from '../packages/changed-versions.ts'
 import { serverHistory } from '../rollout/operations.ts'
 import { isGuessWarning } from '../../../model/secrets.ts'
 import { besideCode } from './data-warnings.ts'
@@ -62,6 +63,7 @@ export function handleServerChanges(
     seesAllTools,
     userSearch,
     changedEntries,
+    readBlob,
     clock,
   }: ChangeParts,
 ): void {
@@ -118,14 +120,18 @@ export function handleServerChanges(
     const changed = await changes.rollback(name, target, context)
     return { ...changed, ...(await show(queries, name, changed.warnings)) }
   })
-  operations.register(serverHistory, async ({ name }, context) => {
+  operations.register(serverHistory, async ({ name, packagesOf }, context) => {
     const view = await queries.find(name)
     const { toolHistoryGap } = await import('../registry/tool-history-gap.ts')
     const gap = toolHistoryGap(registry, name)
     if (gap !== null && registry.entries.get(name)?.source !== 'api')
       throw new OperatingError('conflict', `${gap}; it has no versions either; for its current tools, see "tool list"`)
     changes.registered(name)
-    const versions = historyView(views, name, view?.isServing === true)
+    const packageChanges = packagesOf && (await changedVersionsOf(registry, { name, version: packagesOf }, readBlob))
+    const versions = {
+      ...historyView(views, name, view?.isServing === true),
+      ...(packageChanges && { packageChanges }),
+    }
     if (!seesAllTools(context.request))
       return { ...versions, toolsNote: 'changes of the tools are shown only to those who may see all tools' }
     const { toolHistoryView } = await import('../tool-history/views.ts')
@@ -151,6 +157,7 @@ export function handleServerChanges(
 }
 
 type ChangeParts = {
+  readonly readBlob: ReadBlob
   readonly changes: RegistryChanges
   readonly queries: ServerQueries
   readonly views: ServerViewParts

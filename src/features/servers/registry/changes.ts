@@ -10,7 +10,7 @@ import { checkInput } from './entry-patch.ts'
 import { alreadyExists, notFound, notRegistered } from './errors.ts'
 import { Fallbacks } from './fallback.ts'
 import { firstRequest, isFloating, keptByTrustRule, maySeeSecrets, newRequest } from './package-changes.ts'
-import { keptReference, referenceFor, requestRefresh, retryInstalls } from './package-changes.ts'
+import { asksForLatest, keptReference, referenceFor, requestRefresh, retryInstalls } from './package-changes.ts'
 import { openEntry } from './registration.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import { Revisions, withReference, type Condition, type Entry, type Flags, type Revision } from './revisions.ts'
@@ -123,7 +123,7 @@ export class RegistryChanges {
       if (patch === null) return { warnings: [`its sandbox ${verb} that already`], rolloutId: null }
       checkInput(patch)
       const revision = await this.#revisions.patched(name, patch, {})
-      // The code stays as it is, also where an update would look for a newer package.
+      // The code stays as it is.
       return this.#commit(
         {
           ...revision,
@@ -304,6 +304,7 @@ export class RegistryChanges {
       kept === undefined &&
       !revision.isDisabled &&
       isFloating(revision.server) &&
+      asksForLatest(this.#registry, revision) &&
       (await this.#authority?.mayReplaceCode(revision, request)) !== false
     const caveats = mayMove ? ['a newer version of its package would also replace its processes'] : []
     const registration = withReference(revision.registration, reference)
@@ -323,11 +324,14 @@ export class RegistryChanges {
         { ...revision, registration: withReference(registration, current.package) },
         write,
       )
-      const { warnings = [] } = changed === null || isDisabled ? {} : await this.resolveAgain(entry.name, write)
+      const isLookUp = asksForLatest(registry, revision) || entry.package?.failure !== null
+      const { warnings = [] } =
+        changed === null || isDisabled || !isLookUp ? {} : await this.resolveAgain(entry.name, write)
       return changed && { ...changed, warnings: [...changed.warnings, ...warnings] }
     }
-    const isRefused = isFloating(server) && (await this.#authority?.mayReplaceCode(revision, write.request)) === false
-    const facts = { resolvesAgain: isFloating(server) && !isRefused, newRequest: newRequest(this.#registry) }
+    const looksForNewer = isFloating(server) && asksForLatest(registry, revision)
+    const isRefused = looksForNewer && (await this.#authority?.mayReplaceCode(revision, write.request)) === false
+    const facts = { resolvesAgain: looksForNewer && !isRefused, newRequest: newRequest(this.#registry) }
     const reference = await referenceFor(registry, server, facts)
     // Even a forced update leaves the running version alone until its package is installed.
     const isForced =

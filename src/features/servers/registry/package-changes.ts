@@ -7,12 +7,11 @@ import { passwordsInCommand, secretsInCommand } from '../../../model/secrets.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { hasExactVersions, readLauncherCommand } from '../../../model/server/launcher-command.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { partOf } from '../../../model/server/server-keys.ts'
 import { runsAlike } from '../../../replica/spec.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
-import type { Registration } from './state/registry.ts'
+import type { Revision } from './revisions.ts'
 import { historyOf } from './state/versions.ts'
 import { missingUpload, nextReference, type PackageReference } from './core/package-status.ts'
 import { removalsOf } from './state/removed.ts'
@@ -58,19 +57,29 @@ export async function referenceFor(
 }
 
 /**
- * The server's present reference, if an update names or changes only keys that need no new process. A patch that is
- * empty, or that repeats the command and changes nothing, asks for the latest version instead. A failed install begins
- * again with any update.
+ * Whether an update looks for a newer package: it changes the command, or it changes nothing and is empty or repeats the
+ * command. Any other update keeps the installed package, so that a new release cannot break a change of a setting.
+ */
+export function asksForLatest(
+  { state }: Registry,
+  { entry, registration, stored, written, patch = {} }: Update,
+): boolean {
+  const keys = ['command', 'args']
+  if (Object.keys(patch).length === 0 || keys.some((key) => !sameValue(stored[key], written[key]))) return true
+  const isSame = state.tables.registered.get(entry.name)?.sealed === registration.sealed
+  return isSame && keys.some((key) => key in patch)
+}
+
+/**
+ * The server's present reference, if an update needs no new process, and does not repeat the entry in order to get the
+ * latest version. A failed install begins again with any update.
  */
 export function keptReference(registry: Registry, update: Update): PackageReference | undefined {
-  const { entry, registration, patch = {} } = update
+  const { entry, registration } = update
   const current = registry.state.tables.registered.get(entry.name)
   if (current?.package === undefined || entry.package?.failure !== null) return undefined
   const isSame = current.sealed === registration.sealed
-  const namesProcessKey = Object.entries(partOf(patch, (rule) => rule.needsNewProcess)).some(
-    ([, value]) => !sameValue(value, {}),
-  )
-  if (isSame && (namesProcessKey || Object.keys(patch).length === 0)) return undefined
+  if (isSame && asksForLatest(registry, update)) return undefined
   const { isForced: _isForced, ...unforced } = current.package
   const reference = isSame ? current.package : unforced
   const before = entry.resolve()
@@ -78,11 +87,7 @@ export function keptReference(registry: Registry, update: Update): PackageRefere
   return 'server' in before && 'server' in after && runsAlike(before.server, after.server) ? reference : undefined
 }
 
-type Update = {
-  readonly entry: RegistryEntry
-  readonly registration: Registration
-  readonly patch?: Readonly<Record<string, unknown>>
-}
+type Update = Pick<Revision, 'entry' | 'registration' | 'stored' | 'written' | 'patch'>
 
 /** Lets the failed installs of a request begin again now. */
 export async function retryInstalls({ packages }: Registry, request: string): Promise<void> {

@@ -71,7 +71,11 @@ export const serverHistory = defineOperation({
   summary: 'List the last ten versions of a registered server, oldest first',
   method: 'GET',
   path: '/v1/servers/{name}/versions',
-  input: () => z.strictObject({ name: z.string() }),
+  input: () =>
+    z.strictObject({
+      name: z.string(),
+      packagesOf: z.int().min(1).optional().describe('A version, for which the answer then has `packageChanges`.'),
+    }),
   output: () =>
     z.object({
       versions: z.array(
@@ -87,6 +91,12 @@ export const serverHistory = defineOperation({
           definition: z.record(z.string(), z.unknown()).nullable().describe('The entry with its secrets masked.'),
         }),
       ),
+      packageChanges: z
+        .array(z.object({ name: z.string(), from: z.string().nullable(), to: z.string().nullable() }))
+        .optional()
+        .describe(
+          'The npm or PyPI packages whose versions differ from those of the version that `packagesOf` replaced.',
+        ),
       toolChanges: z.array(toolChange).optional().describe('Oldest first.'),
       toolsNote: z.string().optional().describe('Why changes of the tools are not recorded or not shown.'),
       toolsVersion: z.int().nullable().optional().describe('The version whose tools were recorded last.'),

@@ -102,7 +102,7 @@ type Earlier = {
 export type NextFacts = {
   /** The current version, and then the others from the newest. */
   readonly earlier: readonly Earlier[]
-  /** False if the command names exact versions, or the caller may not change the server's code. */
+  /** False if the update does not ask for it, the command names exact versions, or the caller may not change the server's code. */
   readonly resolvesAgain: boolean
   readonly newRequest: string
 }
