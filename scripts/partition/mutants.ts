@@ -32,7 +32,7 @@ const ownMutants: readonly Mutant[] = [
     // A joining node is accepted but never added to the configuration.
     name: 'joiner-is-not-added',
     file: 'features/cluster/membership/joining/joins.ts',
-    search: "await cluster.change({ kind: 'add-learner', node, promote: false, ...place }, stepMs)",
+    search: "await cluster.change({ kind: 'add-learner', node, promote: false, isVacant: true }, stepMs)",
     replace: '',
   },
   {

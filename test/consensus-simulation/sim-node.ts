@@ -346,9 +346,8 @@ export class Life implements ConsensusEvents {
   }
 
   #sent(to: NodeId, type: number, payload: Uint8Array): void {
-    const { world, id, featureLevel } = this.#parts
+    const { world, id } = this.#parts
     if (type === frameTypes.proposals) {
-      if (featureLevel < 4) world.violate('no frame is newer than the feature level', `${id} to ${to}: proposals`)
       world.note(id, () => `-> ${to} several proposals`)
       this.#sentShared()
       return

@@ -22,6 +22,7 @@ const thread: Consensus = {
   read: done,
   transfer: done,
   learnPeer: done,
+  requireLevel: done,
   applied: done,
   saveSnapshot: done,
   markForDeletion: done,

@@ -146,10 +146,13 @@ export function diskConformance(name: string, makePlace: () => DiskPlace): void 
     it("seeds a volume from a sandbox's home", async () => {
       const directory = (await disk.volumes()).directoryAt(at('volumes/s'))
       await directory.replace([], () => [])
-      expect(await directory.copyFrom(at('home'))).toBe(false)
+      expect(await directory.copyFrom(at('home'), () => false)).toBe(false)
       await mkdir('home/notes')
       await write('home/notes/one', '1')
-      expect([await directory.copyFrom(at('home')), await textOf('volumes/s/notes/one')]).toEqual([true, '1'])
+      expect([await directory.copyFrom(at('home'), () => false), await textOf('volumes/s/notes/one')]).toEqual([
+        true,
+        '1',
+      ])
     })
 
     it('stores an upload by its content, and makes copies of it from a spare', async () => {

@@ -219,6 +219,7 @@ it("keeps a new server's defaults, unless the file sets the keys", () =>
     const defaults = {
       isolation: 'principal',
       lostState: 'fail',
+      volume: { home: true, exclude: ['.cache'], bytesMax: '1GiB', per: 'principal' },
       placement: { users: 'spread', replicas: 1 },
       questions: true,
       timeoutMaxMs,

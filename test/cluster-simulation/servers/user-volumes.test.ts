@@ -306,10 +306,10 @@ describe('turning user volumes on', () => {
       expect(result.content.at(-1).text).toContain(`left on node ${host.id}; with --user-volumes`)
     }))
 
-  it('is refused without authentication', () =>
-    simulate({ nodes: 1, scripts, config: { auth: {} } }, async (cluster) => {
-      const { status, text } = await cluster.send(null, 'POST /servers', { name: 's', ...plain, volume: ofUsers })
-      expect([status, text]).toEqual([400, expect.stringContaining('without authentication there are no users')])
+  it('is refused without authentication while the cluster is held at feature level 12', () =>
+    simulate({ nodes: 1, scripts, config: { auth: {}, cluster: { featureLevelMax: 12 } } }, async (cluster) => {
+      const { body } = await cluster.send(null, 'POST /servers', { name: 's', ...plain, volume: ofUsers })
+      expect(body.error).toMatchObject({ code: 'upgrade-required', message: expect.stringContaining('--stateless') })
     }))
 })
 

@@ -218,15 +218,15 @@ describe('a server-initiated request', () => {
     const calls = [await requested(test, a), await requested(test, a), await requested(test, a)]
     const [first] = calls
     expect(await answered(first?.call ?? Promise.reject(new Error('no call')))).toMatchObject({
-      answer: { error: { code: -32_603, message: '2 newer server-initiated requests are pending' } },
+      answer: { result: { action: 'cancel' } },
     })
     expect(test.connections.serverRequests.count).toBe(2)
   })
 
-  it('on a shared process is rejected, because it cannot be attributed', async () => {
+  it('on a shared process is rejected unless it is a question, because it cannot be attributed', async () => {
     const { test, a } = await start({ isolation: 'shared' })
     const received: Received[] = []
-    const outcome = await test.call(name, 'ask', serverRequest, { session: a, received })
+    const outcome = await test.call(name, 'ask', { method: 'tasks/list', params: {} }, { session: a, received })
     expect(resultOf(outcome).structuredContent).toMatchObject({ answer: { error: { code: -32_601 } } })
     expect([received, test.notified]).toEqual([[], []])
   })

@@ -4,7 +4,7 @@ import { defaultLimits } from '../../../../src/mcp/gateway/shared/limits.ts'
 import { callTime, timeOf } from '../../../../src/mcp/upstream/server/call-time.ts'
 
 describe('the timeout of a call', () => {
-  const server = { timeoutMs: 60_000, timeoutMaxMs: 600_000 }
+  const server = { timeoutMs: 60_000, timeoutMaxMs: 600_000, tools: {} }
 
   it.each([
     ['its own, which progress extends', 'tools/call', null, 60_000, 600_000],
@@ -19,6 +19,7 @@ describe('the timeout of a call', () => {
       timeoutMs: first,
       leftMaxMs: longest,
       overrunMs: server.timeoutMaxMs,
+      unfinishedMs: timeoutMs === null ? first : server.timeoutMs,
     })
   })
 })
