@@ -148,7 +148,7 @@ it('guards a credential that is written in the headers of an HTTP server', () =>
 it('leaves everything to the operator who has set the credential', () =>
   play(async ({ ops }) => {
     await ops('PUT /credentials/own', { value: 'the-token-of-ops' })
-    await ops('POST /servers', { ...notes, name: 'mine', env: { TOKEN: '${credential:own}' } })
+    await ops('POST /servers', { ...notes, name: 'mine', isolation: 'auto', env: { TOKEN: '${credential:own}' } })
     expect(await ops('PATCH /servers/mine', { deny: null, isolation: 'shared', groups: ['guests'] })).toBe('accepted')
   }))
 

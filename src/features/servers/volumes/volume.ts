@@ -6,7 +6,8 @@
  * Invariants:
  * - The result of a call that changed files is released only if a committed checkpoint was read after the call had
  *   ended, from the directory that the call wrote to.
- * - A checkpoint is one instant at which no writing call was in the process. A cancelled call counts for `abandonedMs`.
+ * - A checkpoint is one instant at which no writing call was in the process. A cancelled call counts for `abandonedMs`,
+ *   and one that waits for its user's answer does not count.
  * - Nothing is committed for a process that never became ready.
  * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call or start, is far over
  *   its  limit, may have suffered a power cut or a disk without space, or if another node or an import has taken the volume
@@ -98,6 +99,7 @@ export class Volume {
         },
         processReady: () => session.ready(),
         callSent: (tool) => (this.#isWriting(tool) ? session.callSent() : null),
+        questionAsked: () => this.#questionAsked(),
         processEnded: () => session.end(),
         detach: () => this.#detach(session),
       }
@@ -196,6 +198,14 @@ export class Volume {
     if (mayPass) return this.#gate.reopened
     this.#session?.hurry()
     return Promise.allSettled(this.#storing)
+  }
+
+  #questionAsked(): ReturnType<AttachedVolume['questionAsked']> {
+    const resume = this.#gate.ask()
+    return () => {
+      resume()
+      return this.#gate.reopened
+    }
   }
 
   #noteDuration(tool: string, tookMs: number): void {

@@ -5,9 +5,10 @@
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
+import { isQuestion } from '../../../model/server/questions.ts'
 import { volumeReference, volumeVariable } from '../../../model/server/volume.ts'
-import { jsonScalarAt } from '../../../std/json/json-text.ts'
-import { readServerMessages } from '../../protocol/server-messages.ts'
+import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
+import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
 import type { Programs } from '../programs.ts'
@@ -39,6 +40,11 @@ export type AttachedVolume = {
   processReady(): void
   /** Called before the process can see a call of the tool. Null if the tool is read-only. */
   callSent(tool: string): SentCall | null
+  /**
+   * A writing call waits for its user. Returns the function to call when that ends. The answer must then wait for the
+   * promise, if there is one, because a checkpoint is being read.
+   */
+  questionAsked(): () => Promise<void> | null
   /** Called before the calls in flight learn that the process is ending. */
   processEnded(): void
   /** Called once the process is gone. Never rejects. */
@@ -96,6 +102,8 @@ class VolumeLink implements Link {
   /** The requests of the handshake, until the process starts. */
   readonly #waiting = new Map<number, RawMessage>()
   readonly #calls = new Map<number, SentCall>()
+  /** The open questions that arrived during writing calls, by their ids. */
+  readonly #questions = new Map<unknown, ReturnType<AttachedVolume['questionAsked']>>()
   #volume: AttachedVolume | null = null
   #process: Link | null = null
   readonly #ended = new AbortController()
@@ -127,7 +135,9 @@ class VolumeLink implements Link {
   }
 
   answer(text: string): void {
-    this.#process?.answer(text)
+    const reading = this.#questions.size === 0 ? null : this.#endQuestion(jsonScalarAt(asJsonText(text), 'id'))
+    if (reading === null) this.#process?.answer(text)
+    else void reading.then(() => this.#process?.answer(text))
   }
 
   withdraw(id: number): boolean {
@@ -175,6 +185,7 @@ class VolumeLink implements Link {
     this.#volume?.processEnded()
     if (this.#process === null) this.#endUnstarted('was stopped')
     else await this.#process.close()
+    this.#endQuestions()
     await this.#attaching
     await this.#volume?.detach()
   }
@@ -184,9 +195,7 @@ class VolumeLink implements Link {
     const events = this.#events
     this.#process = links.open({
       message: (text, requestId) => {
-        if (this.#calls.size > 0)
-          for (const message of readServerMessages(text))
-            if (message.kind !== 'request' && 'id' in message) this.#answered(message.id)
+        if (this.#calls.size > 0) for (const message of readServerMessages(text)) this.#observe(message, volume)
         events.message(text, requestId)
       },
       failed: (requestId, failure) => {
@@ -215,9 +224,30 @@ class VolumeLink implements Link {
     link.request(id, text)
   }
 
+  #observe(message: ServerMessage, volume: AttachedVolume): void {
+    if (message.kind === 'request') {
+      const id = jsonScalarAt(message.text, 'id')
+      if (isQuestion(message.method) && !this.#questions.has(id) && this.#questions.size < this.#calls.size)
+        this.#questions.set(id, volume.questionAsked())
+    } else if ('id' in message) this.#answered(message.id)
+    else if (message.kind === 'notification' && message.method === 'notifications/cancelled')
+      void this.#endQuestion(jsonScalarAt(message.text, 'params', 'requestId'))
+  }
+
+  #endQuestion(id: unknown): Promise<void> | null {
+    const end = this.#questions.get(id)
+    this.#questions.delete(id)
+    return end?.() ?? null
+  }
+
   #answered(id: number): void {
     this.#calls.get(id)?.answered()
     this.#calls.delete(id)
+    if (this.#calls.size === 0) this.#endQuestions()
+  }
+
+  #endQuestions(): void {
+    for (const id of this.#questions.keys()) void this.#endQuestion(id)
   }
 
   #endUnstarted(reason: string): void {

@@ -72,6 +72,27 @@ describe('a call whose client has given up', () => {
   })
 })
 
+describe('a call that waits for its user', () => {
+  it('holds up no other write until it has its answer', async () => {
+    const { start, record, clock, until, moved } = setUp()
+    const server = await start()
+    const [asked, finished] = [Promise.withResolvers(), Promise.withResolvers()]
+    const asking = server.call(async () => (asked.resolve(server.attached.questionAsked()), await finished.promise))
+    const resume = await asked.promise
+    expect(await server.write('a', '1')).toBe(result)
+    await resume()
+    fs.writeFileSync(server.file('b'), 'half')
+    const later = server.write('c', '1')
+    await vi.waitFor(() => expect(fs.existsSync(server.file('c'))).toBe(true), 30_000)
+    await until(() => expect(clock.monotonic()).toBeGreaterThan(2 * checkpointIntervalMs))
+    expect(record().sequence).toBe(1)
+    fs.writeFileSync(server.file('b'), 'whole')
+    finished.resolve()
+    expect(await Promise.all([asking, later])).toEqual([result, result])
+    expect((await moved()).b).toMatch(/ whole$/)
+  })
+})
+
 describe('a call that changes nothing', () => {
   it('succeeds in a full volume, also after a restart', async () => {
     const server = await setUp().start(0, { bytesMax: MiB })

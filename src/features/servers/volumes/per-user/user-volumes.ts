@@ -142,7 +142,14 @@ export class UserVolumes {
     const { directoryAt } = await this.#options.disk.volumes()
     await directoryAt(directory).replace([], () => [])
     const detach = (): Promise<void> => this.#copies.removeScratch(directory)
-    return { processStarted: ignore, processReady: ignore, callSent: () => null, processEnded: ignore, detach }
+    return {
+      processStarted: ignore,
+      processReady: ignore,
+      callSent: () => null,
+      questionAsked: () => () => null,
+      processEnded: ignore,
+      detach,
+    }
   }
 
   /** Holds the result of a call until the user's volume is stored. */
