@@ -33,42 +33,47 @@ export function* matchesIn(text: string, pattern: string, budget: CostBudget): G
   const firstGroup = program.groupCount() - length + 1
   const costPerRead = program.programSize() / 8
   budget.charge(5 + costPerRead * (1 + text.length))
-  const counted = new CountedText(text)
-  const matcher = program.matcher(counted as unknown as string)
+  const matcher = program.matcher(text)
   let paidReads = readsPerCharacter * text.length
-  for (let previousEnd = -1; matcher.find(); previousEnd = matcher.end()) {
+  for (let previousEnd = -1; ; previousEnd = matcher.end()) {
+    const before = reads
+    if (!matcher.find()) return
     const start = matcher.start()
     const end = matcher.end()
     const captured = Array.from({ length }, (_, index) => matcher.group(firstGroup + index) ?? '')
-    budget.charge(10 + length + (costPerRead * Math.max(0, counted.reads - paidReads)) / readsPerCharacter)
-    paidReads = Math.max(paidReads, counted.reads)
+    paidReads += readsPerMatch - (reads - before)
+    budget.charge(10 + length + costPerRead * Math.max(0, -paidReads))
+    paidReads = Math.max(paidReads, 0)
     if (end > previousEnd) yield { start, end, groups: [text.slice(start, end), ...captured] }
   }
 }
 
-/** The engine reads a character once to match it, and twice more to find word and line boundaries. */
+/** The engine reads a match once to find it, and again for its groups. Each time, it also looks a little ahead. */
 const readsPerCharacter = 3
+const readsPerMatch = 8
 
-/** One search is linear, but each of many may read to the end of the text. This counts what they have read. */
-class CountedText extends String {
-  reads = 0
-  readonly #text: string
+/** How many characters all searches have covered. */
+let reads = 0
 
-  constructor(text: string) {
-    super(text)
-    this.#text = text
+type EngineInput = { step(position: number): number }
+type Engine = { executeEngine(input: EngineInput, start: number, ...rest: unknown[]): unknown }
+
+/** One search is linear, but each of many may read to the end of the text. re2js has no public way to show that. */
+function countReads(program: RE2JS): RE2JS {
+  const engine = program.re2() as unknown as Engine
+  const execute = engine.executeEngine.bind(engine)
+  engine.executeEngine = (input, start, ...rest) => {
+    const step = input.step.bind(input)
+    let furthest = start
+    input.step = (position) => {
+      if (position > furthest) furthest = position
+      return step(position)
+    }
+    const groups = execute(input, start, ...rest)
+    reads += furthest - start
+    return groups
   }
-
-  override charCodeAt(index: number): number {
-    this.reads += 1
-    return this.#text.charCodeAt(index)
-  }
-
-  override indexOf(part: string, from = 0): number {
-    const found = this.#text.indexOf(part, from)
-    this.reads += ((found === -1 ? this.#text.length : found) - from) / 64
-    return found
-  }
+  return program
 }
 
 /** A budget pays once for each pattern, whether or not this process has compiled it before. Throws ValueError. */
@@ -94,7 +99,7 @@ function prefixOf(pattern: string): string {
 function compile(pattern: string): RE2JS {
   const prefix = prefixOf(pattern)
   try {
-    return RE2JS.compile(prefix + pattern)
+    return countReads(RE2JS.compile(prefix + pattern))
   } catch (error) {
     throw new ValueError((error as Error).message.replace(`\`${prefix}`, '`').slice(0, 300))
   }

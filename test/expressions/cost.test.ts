@@ -30,6 +30,16 @@ describe('the cost of expressions', () => {
     )
   })
 
+  it('charges searches for what they read again, and only those', () => {
+    const countWith = (pattern) =>
+      compileExpression('size(regex.extractAll(text, pattern))').evaluate(
+        { text: 'ab'.repeat(1000), pattern },
+        new CostBudget(100_000),
+      )
+    expect(countWith('[cd]+|[ab]')).toBe(2000)
+    expect(() => countWith('[ab]*[cd]|[ab]')).toThrow(/limit of/)
+  })
+
   it('keeps no variable alive after an evaluation', async () => {
     const expression = compileExpression('cel.bind(y, x, y.map(a, [a].sortBy(b, 1)).size())')
     const reference = new WeakRef([{}])
