@@ -50,7 +50,10 @@ it('makes a version of a restart only if the result differs, and keeps the data'
   expect(await versions()).toHaveLength(2)
   publish('notes', '2.0.0')
   publishPart('1.1.0')
-  expect(await server('restart', 'notes')).toMatchObject({ code: 0, stderr: expect.stringContaining('notes 2.0.0') })
+  expect(await server('restart', 'notes')).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/part 1\.0\.0 -> 1\.1\.0[^]*notes 2\.0\.0/),
+  })
   expect(await run('notes', state)).toEqual(['2.0.0', '1.1.0', 'kept'])
   expect(await run('notes', `return fs.existsSync(here + 'only-in-1')`)).toBe(false)
   expect((await versions()).at(-1)).toMatchObject({ version: 3, changed: ['package'], package: { version: '2.0.0' } })

@@ -5,6 +5,7 @@ import { serverAdd, serverShow, serverUpdate } from '../../../features/servers/m
 import { OperatingError } from '../../../model/operating-error.ts'
 import {
   hasUserVolumesKey,
+  hostsHiddenIn,
   hostsNamedBy,
   isCommand,
   leavesInstallOpen,
@@ -61,7 +62,8 @@ export async function mayInvoke(client: Caller, { name }: { readonly name: strin
 
 /** Has the node allow the hosts that an update names, as it does for a new entry. */
 export function namedHostsFlag(patch: Entry): { allowNamedHosts?: true } {
-  return hostsNamedBy(patch).length > 0 || patch['sandbox'] === true ? { allowNamedHosts: true } : {}
+  const hasHosts = hostsNamedBy(patch).length + hostsHiddenIn(patch).length > 0
+  return hasHosts || patch['sandbox'] === true ? { allowNamedHosts: true } : {}
 }
 
 function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer | null {

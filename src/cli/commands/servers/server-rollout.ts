@@ -16,7 +16,7 @@ import {
 } from '../../../model/server/package.ts'
 import { printServers, warnOfRefusals } from '../../printers/server-printers.ts'
 import { oneLine, say, warn } from '../../printers/terminal.ts'
-import { followInstall, printInstallOutput, sayPackage } from './server-package.ts'
+import { followInstall, printInstallOutput, sayChangedVersions, sayPackage } from './server-package.ts'
 import type { ServerInvocation, ServerVerb } from './server.ts'
 import { sayToolsOfVersion } from './server-tools.ts'
 import { confirmLosses, consentOption } from './server-consent.ts'
@@ -87,6 +87,7 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   const isFailure = rollout.status !== 'complete' && rollout.status !== 'none'
   const final = await settled(invocation)
   print(invocation, final)
+  await sayChangedVersions(invocation, final, rollout.version)
   for (const warning of final.warnings)
     if (
       warning.startsWith(unseenFilesPrefix) ||
