@@ -2,7 +2,6 @@
 import { Option, type Command } from 'commander'
 import { parseOrThrow } from '../../../config/document/parse.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { isExported, withoutShellSyntax } from '../../../model/server/typed-variable.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { wholeNumberOption } from '../../command.ts'
 import type { Terminal } from '../../printers/terminal.ts'
@@ -157,9 +156,14 @@ async function fromFile(terminal: Terminal, name: string, given: EntryOptions & 
   })
 }
 
-/** The shell has removed its own quotes, so those that are left belong to the value, unless a whole line was pasted. */
+/** Quotes belong to the value, unless the text is a whole line of a shell script, such as `export NAME="a b"`. */
 function variablesOf(texts: readonly string[] | undefined): [string, string][] {
-  return pairs('--env', texts, /=/).map((pair) => (isExported(pair[0]) ? withoutShellSyntax(pair) : pair))
+  return pairs('--env', texts, /=/).map(([name, value]) => {
+    const [, exported] = /^\s*export\s+(\S+)$/.exec(name) ?? []
+    if (exported === undefined) return [name, value]
+    const [, quote, inner = value] = /^(["'])(.*)\1$/s.exec(value) ?? []
+    return [exported, quote === '"' ? inner.replaceAll(/\\(["\\])/g, '$1') : inner]
+  })
 }
 
 /** The error does not quote the text, which may be a secret. */
