@@ -210,3 +210,23 @@ it('refuses a mistyped server, but answers for an unused and a removed one', () 
       expect(error).toMatchObject({ code: 'not-found', message: expect.stringContaining('did you mean spare?') })
     }
   }))
+
+it.each([{ replicas: 1 }, {}])("counts the calls that fail because their server's node is drained, with %j", (count) =>
+  simulate({ scripts: { a: script() }, config }, async (cluster) => {
+    const machine = cluster.machine('n1')
+    const placement = { ...count, where: { node: 'n2' } }
+    await cluster.admin('POST /servers', {
+      name: 'a',
+      command: 'a',
+      placement,
+      ...(!count.replicas && { isolation: 'auto' }),
+    })
+    await cluster.serverWhen('a', ({ isServing }) => isServing)
+    await cluster.admin('POST /nodes/n2/drain', {}, { machine })
+    await cluster.serverWhen('a', ({ isServing }) => !isServing)
+    for (let sent = 0; sent < 10; sent += 1)
+      expect((await cluster.send(adminKey, 'POST /tools/a__echo/call', {}, { machine })).status).toBe(503)
+    const { rows } = await cluster.admin('GET /usage?by=tool', undefined, { machine })
+    expect(rows).toMatchObject([{ key: 'a__echo', calls: 10, failures: 10 }])
+  }),
+)

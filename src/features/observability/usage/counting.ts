@@ -71,7 +71,8 @@ function goesOn({ approval, context, continuation }: Call, { isProbe }: Caller, 
   if (outcome.kind === 'result') return awaitsRetry(resultOutline(outcome))
   if (outcome.kind !== 'not-sent' && outcome.kind !== 'rejected') return false
   const { code, retry, said } = outcome.error
-  if (code === 'draining' || code === 'stopped') return true
+  // This node is stopping, so the client goes to another one.
+  if (code === 'stopped') return true
   const isRepeatedByNode = (approval ?? context?.workflow ?? continuation?.node) !== undefined
   return isRepeatedByNode && said === undefined && (outcome.kind === 'not-sent' || retry !== 'never')
 }

@@ -152,10 +152,13 @@ it('names a node that was upgraded days later, and a lost disk, only for the day
 describe('counting', () => {
   const result = (text) => ({ kind: 'result', result: text })
   const unsent = { kind: 'not-sent', error: new OperatingError('server-unavailable', 'down') }
+  const drained = { kind: 'rejected', error: new OperatingError('draining', 'drained', { retry: 'elsewhere' }) }
   const unknown = { kind: 'error', error: '{"code":-32602}' }
   it.each([
     ['bytes, not characters', {}, result('{"a":"é"}'), ['a t', 0, 10]],
     ['a server that is down', {}, unsent, ['a t', 1, 0]],
+    ['a server whose node is drained', {}, drained, ['a t', 1, 0]],
+    ['no step that waits for a drain', { context: { principal: null, workflow: {} } }, drained, null],
     ['a client that left', {}, { kind: 'left' }, ['a t', 0, 0]],
     ['an invented tool', { tool: 'x' }, unknown, ['a (other)', 1, 0]],
     ['the fallback that answered', { answeredBy: 'b' }, result('{}'), ['b t', 0, 2]],
