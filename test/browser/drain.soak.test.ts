@@ -35,6 +35,7 @@ it('shows the plan before a drain, and afterwards why a server does not serve', 
   await button(dialog, 'stdio').click()
   const fields = { Name: 'stored', Command: echo.command, Arguments: echo.args[0] }
   for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value)
+  await dialog.getByText('Advanced').click()
   await dialog.getByLabel('Volume', { exact: true }).selectOption('true')
   await button(dialog, 'Add server').click()
   await page.waitForURL(/servers\/stored/)

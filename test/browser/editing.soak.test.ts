@@ -143,6 +143,7 @@ describe('a credential', () => {
     await save('Add credential', { Name: 'licence', Value: 'accidental-value' })
     await expectText(dialog.getByRole('alert'), 'already set')
     await expectAccessible(page, 'credential-add')
+    page.once('dialog', (question) => question.accept())
     await button(dialog, 'Close').click()
     await save('Replace', { Value: 'second-licence-value' })
     await expect.poll(() => readFileSync(startFile, 'utf8')).toContain('second-licence-value')

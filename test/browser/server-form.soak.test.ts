@@ -102,6 +102,7 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
     placement: { replicas: 1, users: 'spread' },
     isolation: 'principal',
     lostState: 'notify',
+    volume: { home: true, per: 'principal', bytesMax: '1GiB', exclude: ['.cache'] },
     questions: true,
     timeoutMaxMs: 1_800_000,
   })

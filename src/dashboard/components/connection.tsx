@@ -20,6 +20,20 @@ export function connectionOf({ error, data }: Heartbeat): Connection {
   return alive < needed ? 'No quorum' : 'No leader'
 }
 
+const linksMax = 3
+
+/** Links to the current page on other nodes that accept work. */
+export function linksToOtherNodes(status: Status | undefined): VNode[] {
+  return (status?.members ?? [])
+    .filter((member) => member.id !== status?.node && member.status === 'alive' && member.draining === 'no')
+    .slice(0, linksMax)
+    .map(({ id, addresses }) => (
+      <a key={id} class="button" href={`${location.protocol}//${addresses.http}/${linkWith({})}`}>
+        Open {id}
+      </a>
+    ))
+}
+
 type BannerProps = {
   heartbeat: Heartbeat
   /** The page itself says that there is no leader. */
@@ -35,25 +49,26 @@ export function ConnectionBanner({ heartbeat, hasVerdict }: BannerProps): VNode 
         <strong>Updates are delayed:</strong> {error.message}
       </Notice>
     )
-  if (error) {
-    const others = status?.members.filter((member) => member.id !== status.node && member.status === 'alive') ?? []
-    const links = others.slice(0, 3).map(({ id, addresses }) => (
-      <a key={id} class="button" href={`${location.protocol}//${addresses.http}/${linkWith({})}`}>
-        Open {id}
-      </a>
-    ))
+  if (error)
     return (
-      <Notice tone="bad" actions={links}>
+      <Notice tone="bad" actions={linksToOtherNodes(status)}>
         <strong>Disconnected.</strong> {error.message} {updatedAt && `Showing data from ${formatTime(updatedAt)}.`}{' '}
         Reconnecting…
       </Notice>
     )
-  }
   if (readiness?.ready === false)
     return (
       <Notice tone="bad">
         <strong>Not ready.</strong> Calls through this node may fail. If this lasts, tell an admin.
         <small class="block">{readiness.reasons.join('; ')}</small>
+      </Notice>
+    )
+  const self = status?.members.find(({ id }) => id === status.node)
+  if (self !== undefined && self.draining !== 'no' && status?.leader !== null)
+    return (
+      <Notice tone="warn" actions={linksToOtherNodes(status)}>
+        <strong>This page is served by {self.id}, which is draining or drained.</strong> A drained node refuses calls
+        and changes. Use another node, or undrain this one.
       </Notice>
     )
   if (hasVerdict || status?.leader !== null) return null

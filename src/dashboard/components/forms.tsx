@@ -168,7 +168,7 @@ type DialogProps = {
   label: string
   variant?: Variant
   isWide?: boolean
-  /** Closing would lose the user's work, so it asks first. */
+  /** Closing would lose the user's work, so it asks first. Any input in a control has the same effect. */
   isEdited?: boolean
   /** The dialog closes after a success, unless the result is `stay`. */
   onSubmit: (values: FormValues) => Promise<'stay' | void>
@@ -188,7 +188,19 @@ export function Dialog({ title, label, variant = 'primary', ...props }: DialogPr
     })
     if (result !== 'stay') dialog.current?.close()
   }
-  const mayClose = (): boolean => !props.isEdited || confirm('Discard your changes?')
+  const [submissions, setSubmissions] = useState(0)
+  // A preview or a warning appears below the fields, and must be seen before the user submits again.
+  useLayoutEffect(() => {
+    if (submissions > 0) dialog.current?.scrollTo(0, dialog.current.scrollHeight)
+  }, [submissions])
+  const hasInput = useRef(false)
+  const mayClose = (): boolean => !(props.isEdited || hasInput.current) || confirm('Discard your changes?')
+  // A browser does not let a page refuse two `cancel` events in a row, so the key must not cause one.
+  const handleEscape = (event: KeyboardEvent): void => {
+    if (event.key !== 'Escape' || event.isComposing) return
+    event.preventDefault()
+    if (mayClose()) dialog.current?.close()
+  }
   useLayoutEffect(() => {
     dialog.current?.showModal()
     if (props.submitsOnOpen) action.run(() => submit({}))
@@ -199,19 +211,23 @@ export function Dialog({ title, label, variant = 'primary', ...props }: DialogPr
       class={props.isWide ? 'wide' : undefined}
       aria-label={title}
       onClose={useContext(CloseContext)}
+      onInput={() => (hasInput.current = true)}
+      onKeyDown={handleEscape}
       onCancel={(event) => mayClose() || event.preventDefault()}
     >
-      <Form onSubmit={(values) => action.run(() => submit(values))}>
+      <Form onSubmit={(values) => action.run(() => submit(values).then(() => setSubmissions(submissions + 1)))}>
         <h2>{title}</h2>
         {props.children}
-        <ErrorNotice error={action.error} />
-        <div class="row end">
-          <button type="button" onClick={() => mayClose() && dialog.current?.close()}>
-            Close
-          </button>
-          <button class={variant} aria-disabled={action.isBusy}>
-            {action.isBusy ? 'Working…' : label}
-          </button>
+        <div class="stack dialog-end">
+          <ErrorNotice error={action.error} />
+          <div class="row end">
+            <button type="button" onClick={() => mayClose() && dialog.current?.close()}>
+              Close
+            </button>
+            <button class={variant} aria-disabled={action.isBusy}>
+              {action.isBusy ? 'Working…' : label}
+            </button>
+          </div>
         </div>
       </Form>
     </dialog>

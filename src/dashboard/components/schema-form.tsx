@@ -1,8 +1,10 @@
 /** A form generated from a JSON Schema, with a JSON editor for what a form cannot express. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import { listOf, parseField, parseJson, printJson, stringOf } from '../core/json.ts'
+import { sameValue } from '../../std/same-value.ts'
+import { isObject, listOf, parseField, parseJson, printJson, stringOf, tryParseJson } from '../core/json.ts'
 import {
+  entriesOf,
   fieldsOf,
   isFilled,
   isList,
@@ -15,7 +17,7 @@ import {
 import { useAction } from '../client/query.ts'
 import { rememberPage } from '../client/router.ts'
 import { Field, Form, Segments, toast } from './forms.tsx'
-import { ErrorNotice } from './status.tsx'
+import { ErrorNotice, Notice } from './status.tsx'
 
 type SchemaFormProps = {
   schema: unknown
@@ -37,8 +39,10 @@ export function SchemaForm({ schema, initialJson, isPlain, submitLabel, onSubmit
   const [json, setJson] = useState(initialJson ?? null)
   const action = useAction({ refresh: false })
   const value = (): unknown => (editor === 'Form' ? valueOf(fields, entries) : parseField('The input', json ?? ''))
+  const draft = json === null ? undefined : tryParseJson(json)
   const switchEditor = async (next: string): Promise<void> => {
-    setJson(json ?? printJson(value()))
+    if (next === 'JSON') setJson(json ?? printJson(value()))
+    else if (isObject(draft)) setEntries(entriesOf(fields, draft))
     setEditor(next)
   }
   const enter = (id: string, text: string): void => {
@@ -60,6 +64,11 @@ export function SchemaForm({ schema, initialJson, isPlain, submitLabel, onSubmit
         value={editor}
         onChange={(next) => action.run(() => switchEditor(next))}
       />
+      {editor === 'Form' && json !== null && !showsAll(fields, entries, draft) && (
+        <Notice tone="warn">
+          The form cannot show all of your JSON. If you edit or submit it, the rest is left out.
+        </Notice>
+      )}
       {editor === 'Form' ? (
         <Fields fields={fields} entries={entries} isNeeded onEnter={enter} />
       ) : (
@@ -76,6 +85,10 @@ export function SchemaForm({ schema, initialJson, isPlain, submitLabel, onSubmit
       </div>
     </Form>
   )
+}
+
+function showsAll(fields: readonly SchemaField[], entries: Entries, draft: unknown): boolean {
+  return isObject(draft) && sameValue(valueOf(fields, entries), draft)
 }
 
 type FieldsProps = {

@@ -1,7 +1,8 @@
 /** Shows a secret that the node returns only once. It lives in the page's memory until it is dismissed. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
-import { Field, toast } from './forms.tsx'
+import { copySelected } from './copy.tsx'
+import { Field } from './forms.tsx'
 import { Card } from './layout.tsx'
 
 type SecretProps = {
@@ -16,15 +17,9 @@ export function NewSecret({ title, label = 'Secret', secret, onDismiss, children
   const host = useRef<HTMLDivElement>(null)
   const select = (): void => host.current?.querySelector('input')?.select()
   useEffect(select, [secret])
-  const copy = async (): Promise<void> => {
+  const copy = (): void => {
     select()
-    try {
-      await navigator.clipboard.writeText(secret)
-      toast.value = 'Copied'
-    } catch {
-      // Browsers offer the clipboard only over HTTPS and on loopback.
-      toast.value = 'The browser refused the clipboard. The secret is selected; copy it with the keyboard.'
-    }
+    void copySelected(secret)
   }
   return (
     <Card title={title}>
@@ -34,7 +29,7 @@ export function NewSecret({ title, label = 'Secret', secret, onDismiss, children
         </Field>
         {children}
         <div class="row">
-          <button type="button" class="primary" onClick={() => void copy()}>
+          <button type="button" class="primary" onClick={copy}>
             Copy
           </button>
           <button type="button" onClick={onDismiss}>

@@ -3,6 +3,8 @@
  * user has chosen.
  */
 export type ClientSteps = {
+  /** Its name in `quorate client install`. */
+  readonly id: string
   /** Where the entry goes. */
   readonly where: string
   readonly entry: (url: string) => string
@@ -44,51 +46,65 @@ const inTerminal = 'Run this in a terminal'
 
 export const clientSteps: Readonly<Record<string, ClientSteps>> = {
   'Claude Code': {
+    id: 'claude-code',
     where: inTerminal,
     entry: (url) => `claude mcp add --scope user --transport http quorate ${url.includes('?') ? `"${url}"` : url}`,
     signIn: 'Type /mcp and choose quorate.',
     caVariable: 'NODE_EXTRA_CA_CERTS',
   },
   Codex: {
+    id: 'codex',
     where: 'Add this to ~/.codex/config.toml',
     entry: (url) => `[mcp_servers.quorate]\nurl = "${url}"`,
     signIn: 'Run "codex mcp login quorate".',
     caVariable: 'SSL_CERT_FILE',
   },
   'Gemini CLI': {
+    id: 'gemini',
     where: 'Add this to ~/.gemini/settings.json',
     entry: json('mcpServers', (httpUrl) => ({ httpUrl })),
     signIn: 'Type "/mcp auth quorate".',
     caVariable: 'NODE_EXTRA_CA_CERTS',
   },
-  Cursor: { where: 'Add this to ~/.cursor/mcp.json', entry: json('mcpServers', (url) => ({ url })), signIn: fromList },
+  Cursor: {
+    id: 'cursor',
+    where: 'Add this to ~/.cursor/mcp.json',
+    entry: json('mcpServers', (url) => ({ url })),
+    signIn: fromList,
+  },
   'VS Code': {
+    id: 'vscode',
     where: 'Add this to ~/.copilot/mcp-config.json',
     entry: json('mcpServers', (url) => ({ type: 'http', url })),
     signIn: 'Start quorate with the command "MCP: List Servers".',
   },
   Antigravity: {
+    id: 'antigravity',
     where: 'Add this to ~/.gemini/config/mcp_config.json',
     entry: json('mcpServers', (serverUrl) => ({ serverUrl })),
     signIn: fromList,
   },
   'Devin Desktop': {
+    id: 'devin',
     where: 'Add this to ~/.config/devin/mcp_config.json',
     entry: json('mcpServers', (url) => ({ url })),
     signIn: fromList,
   },
   opencode: {
+    id: 'opencode',
     where: 'Add this to ~/.config/opencode/opencode.json',
     entry: json('mcp', (url) => ({ type: 'remote', url })),
     signIn: 'Run "opencode mcp auth quorate".',
     caVariable: 'NODE_EXTRA_CA_CERTS',
   },
   Windsurf: {
+    id: 'windsurf',
     where: 'Add this to ~/.codeium/windsurf/mcp_config.json',
     entry: json('mcpServers', (serverUrl) => ({ serverUrl })),
     signIn: fromList,
   },
   Zed: {
+    id: 'zed',
     where: "Add this to Zed's settings.json",
     entry: json('context_servers', (url) => ({ url })),
     signIn: fromList,

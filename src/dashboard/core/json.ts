@@ -21,6 +21,15 @@ export function parseJson(text: string): unknown {
   )
 }
 
+/** Undefined if the text is not JSON. */
+export function tryParseJson(text: string): unknown {
+  try {
+    return parseJson(text)
+  } catch {
+    return undefined
+  }
+}
+
 export const printJson = (value: unknown): string => JSON.stringify(value, null, 2)
 
 export function parseField(label: string, text: string): unknown {

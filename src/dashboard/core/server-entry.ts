@@ -4,7 +4,8 @@
  * validates the result.
  */
 import { defaultVolume, hasUserVolumesKey, userVolumeKeys } from '../../model/server/server-defaults.ts'
-import { isObject, listOf, objectOf, parseField, stringOf, type JsonObject } from './json.ts'
+import { isObject, listOf, objectOf, parseField, stringOf, tryParseJson, type JsonObject } from './json.ts'
+import { argumentLines, argumentsOf, unquoted, valueText } from './typed-words.ts'
 
 /** `toValue` returns undefined for a key that should be absent. */
 type Codec = { toText(value: unknown): string; toValue(text: string): unknown }
@@ -18,13 +19,24 @@ const lines: Codec = {
   toValue: (typed) => (linesOf(typed).length > 0 ? linesOf(typed) : undefined),
 }
 
-const pairs = (label: string, separator: string): Codec => ({
-  toText: (value) =>
-    Object.entries(objectOf(value))
-      .map(([name, each]) => name + separator + scalarText(each))
-      .join('\n'),
-  toValue: (typed) => (linesOf(typed).length > 0 ? pairsOf(label, separator.trim(), typed) : undefined),
-})
+const args: Codec = {
+  toText: (value) => argumentLines(listOf(value).map(scalarText)).join('\n'),
+  toValue: (typed) => (linesOf(typed).length > 0 ? argumentsOf(linesOf(typed)) : undefined),
+}
+
+const headers: Codec = {
+  toText: (value) => membersOf(value, (name, each) => `${name}: ${each}`),
+  toValue: (typed) => (linesOf(typed).length > 0 ? Object.fromEntries(pairsOf('Headers', ':', typed)) : undefined),
+}
+
+/** Also takes a line from a shell script, such as `export NAME="a b"`. */
+const variables: Codec = {
+  toText: (value) => membersOf(value, (name, each) => `${name}=${valueText(each)}`),
+  toValue(typed) {
+    const pairs = pairsOf('Environment', '=', typed.replaceAll(/^[ \t]*export[ \t]+(?=\w)/gm, ''))
+    return pairs.length > 0 ? Object.fromEntries(pairs.map(([name, value]) => [name, unquoted(value)])) : undefined
+  },
+}
 
 /** For a key that is `true`, `false` or a map of settings. */
 const switched: Codec = {
@@ -35,7 +47,7 @@ const switched: Codec = {
 /** How each field is converted to and from text, by its dotted key. A key must come before the keys below it. */
 const codecs = {
   url: text,
-  headers: pairs('Headers', ': '),
+  headers,
   api: { ...switched, toText: (value) => (value ? 'true' : '') },
   'api.openapi': text,
   'allow.tools': lines,
@@ -43,8 +55,8 @@ const codecs = {
   'tls.key': text,
   'tls.ca': text,
   command: text,
-  args: lines,
-  env: pairs('Environment', '='),
+  args,
+  env: variables,
   'placement.replicas': { toText: scalarText, toValue: (typed) => (typed.trim() ? replicasOf(typed) : undefined) },
   isolation: text,
   package: switched,
@@ -146,6 +158,15 @@ export function parseEntry(label: string, json: string): JsonObject {
   throw new Error(`${label} must be a JSON object with "url" or "command".`)
 }
 
+/** The one entry in a pasted text, which may be a README's `mcpServers` block. Null if the form cannot show the text. */
+export function pastedEntry(json: string): { readonly name: string; readonly entry: JsonObject } | null {
+  const pasted = objectOf(tryParseJson(json))
+  const [first, ...others] = Object.entries(objectOf(pasted['mcpServers']))
+  const [name, found] = first ?? [stringOf(pasted['name']), pasted]
+  const { name: _name, ...entry } = objectOf(found)
+  return others.length === 0 && stringOf(entry['command'] ?? entry['url']) !== '' ? { name, entry } : null
+}
+
 /** Null stands for every eligible node. */
 export function replicasOf(typed: string): number | null {
   if (typed.trim().toLowerCase() === 'all') return null
@@ -160,11 +181,17 @@ function linesOf(typed: string): string[] {
     .filter(Boolean)
 }
 
-function pairsOf(label: string, separator: string, typed: string): Record<string, string> {
-  const members = linesOf(typed).map((line, index): [string, string] => {
+function membersOf(map: unknown, lineOf: (name: string, value: string) => string): string {
+  return Object.entries(objectOf(map))
+    .map(([name, value]) => lineOf(name, scalarText(value)))
+    .join('\n')
+}
+
+function pairsOf(label: string, separator: string, typed: string): [name: string, value: string][] {
+  return linesOf(typed).map((line, index) => {
     const at = line.indexOf(separator)
-    if (at < 1) throw new Error(`${label}, entry ${index + 1}: expected NAME${separator}VALUE.`)
-    return [line.slice(0, at).trim(), line.slice(at + 1).trim()]
+    const name = line.slice(0, at).trim()
+    if (at < 1 || /\s/.test(name)) throw new Error(`${label}, entry ${index + 1}: expected NAME${separator}VALUE.`)
+    return [name, line.slice(at + 1).trim()]
   })
-  return Object.fromEntries(members)
 }

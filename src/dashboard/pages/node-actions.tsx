@@ -44,7 +44,7 @@ export function NodeActions({ member, status }: Props): VNode {
           command for the new machine.
         </ActionButton>
       )}
-      {status.members.length > 1 && <RemoveNode member={member} status={status} />}
+      {status.members.length > 1 && <RemoveNode member={member} />}
     </>
   )
 }
@@ -53,14 +53,13 @@ export function NodeActions({ member, status }: Props): VNode {
  * A running node is asked to leave, and any other is removed. The `key` props close an open dialog if the node changes
  * from one case to the other.
  */
-function RemoveNode({ member: { id, status: liveness, raft }, status }: Props): VNode | null {
+function RemoveNode({ member: { id, status: liveness, raft } }: Pick<Props, 'member'>): VNode | null {
   const shared = { label: 'Remove', subject: id, variant: 'danger', input: () => ({ id }) } as const
   if (liveness === 'left' && raft === 'none') return null
   if (liveness === 'alive' || liveness === 'suspect')
     return (
       <DrainButton key="leave" id={id} label="Remove" operation="node.leave" done={`${id} is leaving`}>
         The node drains, leaves the cluster and stops. To return, it needs a join token and an empty data directory.
-        {id === status.node && ' This page is served by that node, and will lose its connection.'}
       </DrainButton>
     )
   return (

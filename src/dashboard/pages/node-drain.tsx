@@ -2,7 +2,9 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call } from '../client/api.ts'
+import { useCluster } from '../client/cluster.ts'
 import type { Member, Output } from '../client/operations.ts'
+import { linksToOtherNodes } from '../components/connection.tsx'
 import { Dialog, DialogButton, toast, type FormValues } from '../components/forms.tsx'
 import { Notice } from '../components/status.tsx'
 
@@ -24,6 +26,7 @@ export function DrainButton(props: Props): VNode {
 
 function DrainDialog({ operation, id, label, done, children }: Props): VNode {
   const [plan, setPlan] = useState<Output<'node.drain'>>()
+  const status = useCluster().status.data
   const submit = async ({ force }: FormValues): Promise<'stay' | undefined> => {
     if (plan === undefined) {
       setPlan(await call(operation, { id, dryRun: true }))
@@ -42,6 +45,12 @@ function DrainDialog({ operation, id, label, done, children }: Props): VNode {
       submitsOnOpen
     >
       <p>{children}</p>
+      {id === status?.node && (
+        <Notice tone="warn" actions={linksToOtherNodes(status)}>
+          This page is served by {id}, and will{' '}
+          {operation === 'node.leave' ? 'lose its connection' : 'no longer be able to make calls or changes'}.
+        </Notice>
+      )}
       {plan && (
         <>
           {plan.losesData.map(({ server, reason }) => (

@@ -4,8 +4,9 @@ import { useState } from 'preact/hooks'
 import type { Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { identity, issuedKey, ownKeyName } from '../../client/session.ts'
+import { CodeToCopy } from '../../components/copy.tsx'
 import { Field } from '../../components/forms.tsx'
-import { Card, Code, Page } from '../../components/layout.tsx'
+import { Card, Page } from '../../components/layout.tsx'
 import { NewSecret } from '../../components/secret.tsx'
 import { Loaded } from '../../components/status.tsx'
 import { choiceEntries, choiceFlags, choiceUrl, clientSteps, type Choice } from '../../core/client-steps.ts'
@@ -13,13 +14,14 @@ import { Connections } from './connections.tsx'
 import { Remedy, RotateKey } from './keys.tsx'
 import { Offer } from './offer.tsx'
 
-type Steps = Output<'client.setup'> & { choice: Choice }
+type Steps = Output<'client.setup'> & { choice: Choice; client: string }
 
 export function SetupPage(): VNode {
   const { authentication } = identity.value ?? {}
   const setup = useQuery('client.setup', {})
   const offer = useQuery('offer.show', {})
   const [choice, setChoice] = useState<Choice>({ servers: [], groups: [], search: false })
+  const [client, setClient] = useState('Claude Code')
   const connections = useQuery('connection.list', authentication ? {} : null).data?.connections ?? []
   const own = ownKeyName()
   const key = issuedKey.value
@@ -40,8 +42,17 @@ export function SetupPage(): VNode {
       <Loaded query={setup}>
         {(found) => (
           <>
-            <WithCommand {...found} choice={choice} />
-            <ByHand {...found} choice={choice} />
+            <div class="card padded">
+              <Field label="Client">
+                <select value={client} onChange={({ currentTarget }) => setClient(currentTarget.value)}>
+                  {Object.keys(clientSteps).map((each) => (
+                    <option key={each}>{each}</option>
+                  ))}
+                </select>
+              </Field>
+            </div>
+            <WithCommand {...found} choice={choice} client={client} />
+            <ByHand {...found} choice={choice} client={client} />
           </>
         )}
       </Loaded>
@@ -55,19 +66,20 @@ export function SetupPage(): VNode {
   )
 }
 
-function WithCommand({ link, urls: listed, ca, choice }: Steps): VNode {
+function WithCommand({ link, urls: listed, ca, choice, client }: Steps): VNode {
   const { authentication } = identity.value ?? {}
   // Clients start at the first node, which should not be the same for everybody.
   const [first] = useState(() => Math.floor(Math.random() * listed.length))
   const urls = [...listed.slice(first), ...listed.slice(0, first)].join()
-  const install = (part: Choice): string => `quorate client install claude-code --url ${urls}${choiceFlags(part)}`
+  const install = (part: Choice): string =>
+    `quorate client install ${clientSteps[client]?.id} --url ${urls}${choiceFlags(part)}`
   const commands = !authentication
     ? choiceEntries(choice).map(install).join('\n')
     : `${ownKeyName() === undefined ? `quorate login --url ${urls}\n` : ''}quorate connect ${link}${choiceFlags(choice)}`
   return (
     <Card title="With the quorate command">
       <div class="stack padded">
-        <Code value={commands} />
+        <CodeToCopy value={commands} />
         {ca !== null && (!authentication || ownKeyName() === undefined) && (
           <p>First download quorate-ca.pem below, and put its path into the variable QUORATE_CA_FILE.</p>
         )}
@@ -79,8 +91,7 @@ function WithCommand({ link, urls: listed, ca, choice }: Steps): VNode {
   )
 }
 
-function ByHand({ urls: [base = ''], ca, offersOAuth, choice }: Steps): VNode {
-  const [name, setName] = useState('Claude Code')
+function ByHand({ urls: [base = ''], ca, offersOAuth, choice, client: name }: Steps): VNode {
   const { where = '', entry, signIn, caVariable } = clientSteps[name] ?? {}
   const { authentication, tools = [], groups = [] } = identity.value ?? {}
   const isHeld = tools.length === 0 && choice.servers.length + choice.groups.length === 0
@@ -90,13 +101,6 @@ function ByHand({ urls: [base = ''], ca, offersOAuth, choice }: Steps): VNode {
   return (
     <Card title="By hand">
       <div class="stack padded">
-        <Field label="Client">
-          <select value={name} onChange={({ currentTarget }) => setName(currentTarget.value)}>
-            {Object.keys(clientSteps).map((each) => (
-              <option key={each}>{each}</option>
-            ))}
-          </select>
-        </Field>
         {ca !== null && (
           <p>
             The cluster has its own certificate authority. Download{' '}
@@ -107,9 +111,9 @@ function ByHand({ urls: [base = ''], ca, offersOAuth, choice }: Steps): VNode {
             {caVariable ? `start ${name} with its path in ${caVariable}.` : "add it to the system's certificates."}
           </p>
         )}
-        <Code label={where} value={entry?.(url)} />
+        <CodeToCopy label={where} value={entry?.(url) ?? ''} />
         {others.length > 0 && (
-          <Code label="Add an entry with another name for each of these" value={others.join('\n')} />
+          <CodeToCopy label="Add an entry with another name for each of these" value={others.join('\n')} />
         )}
         {authentication && (
           <p>{offersOAuth ? signIn : 'Have it send your key in the header "Authorization: Bearer KEY".'}</p>

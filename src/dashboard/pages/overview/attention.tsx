@@ -50,10 +50,10 @@ export function Attention({ status, servers = [] }: { status: Status; servers?: 
                   {subject}
                 </a>
               ),
-              Reason: ({ message, advice, subject }) => (
+              Reason: ({ message, advice, subject, target: [section] }) => (
                 <>
-                  {/* Only the cluster's own warnings have no page with their whole text. */}
-                  <span class={subject === 'cluster' ? undefined : 'clamp'}>{message}</span>
+                  {/* The cluster's own warnings have no page with their whole text, and a server's cause comes last. */}
+                  <span class={subject === 'cluster' || section === 'servers' ? 'wrap' : 'clamp'}>{message}</span>
                   {advice && (
                     <small class="block">
                       <WithCommands text={advice} />

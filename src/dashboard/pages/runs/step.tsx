@@ -34,7 +34,8 @@ export function StepDetail({ run, task }: { run: Run; task: RunTask }): VNode {
               Item: task.label,
               Skipped: task.known && 'Another run or item has its key',
               Node: task.node,
-              Attempts: task.attempts || undefined,
+              // A group's number is the sum of its members', which would look like retries.
+              Attempts: (!task.isGroup && task.attempts) || undefined,
               Polls: task.polls,
               Started: task.startedAt && formatTime(task.startedAt),
               Wakes: task.wakeAt && formatTime(task.wakeAt),

@@ -1,6 +1,7 @@
 /** The fields of a server's entry, for the dialogs that add and edit one. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
+import { isCommand as hasCommand } from '../../../model/server/server-defaults.ts'
 import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
 import { call } from '../../client/api.ts'
 import { Field } from '../../components/forms.tsx'
@@ -54,8 +55,10 @@ export function useServerForm(initial: JsonObject, isCommand: boolean): ServerFo
       setUpload(null)
     },
     async read() {
+      // The user may have pasted an entry of one kind, and then chosen the other.
+      const base = hasCommand(before) === isCommand ? before : {}
       const entryWith = (digest = fields['package.upload']): JsonObject =>
-        entryOf(before, { ...fields, 'package.upload': digest }, { isCommand })
+        entryOf(base, { ...fields, 'package.upload': digest }, { isCommand })
       const entry = entryWith(chosen?.digest)
       if (chosen === null || chosen.digest !== undefined) return { entry, isWarned: false }
       setUploading(true)
@@ -81,8 +84,15 @@ type Control = {
   readonly options?: Readonly<Record<string, string | false>>
 }
 
+type FieldsProps = {
+  form: ServerForm
+  isNew: boolean
+  /** Further fields of a command, above the advanced ones. */
+  children?: ComponentChildren
+}
+
 /** With `isNew`, a field that is left empty gets the same default as in `quorate server add`. */
-export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean }): VNode {
+export function ServerFields({ form, isNew, children }: FieldsProps): VNode {
   const { before, fields, isCommand } = form
   const field = (name: FieldName, control: Control): VNode | null =>
     applies(name, fields, isCommand) ? <EntryField key={name} form={form} name={name} {...control} /> : null
@@ -163,9 +173,14 @@ export function ServerFields({ form, isNew }: { form: ServerForm; isNew: boolean
         },
       })}
       <Columns>
-        {field('args', { label: 'Arguments', isList: true, hint: 'One per line, without quotes.' })}
+        {field('args', {
+          label: 'Arguments',
+          isList: true,
+          hint: 'One per line, or all on one line with a shell’s quotes.',
+        })}
         {field('env', { label: 'Environment', isList: true, hint: 'One per line, as NAME=value.' })}
       </Columns>
+      {children}
       <details open={!isNew}>
         <summary>Advanced</summary>
         <Columns>

@@ -82,16 +82,29 @@ async function sourceOf(file: File): Promise<Source> {
   throw new Error(`${file.name} is too large. Paste the server’s own part, or use quorate server add --file.`)
 }
 
-export function FileFields({ form, isPasted }: { form: FileForm; isPasted: boolean }): VNode {
+type FieldsProps = {
+  form: FileForm
+  /** The pasted text. Without it, the user chooses a file. */
+  json?: string
+  onJson: (text: string) => void
+}
+
+export function FileFields({ form, json, onJson }: FieldsProps): VNode {
   const { settings = [], notes = [], warnings = [] } = form.reading ?? {}
   return (
     <>
-      {isPasted ? (
+      {json !== undefined ? (
         <Field
           label="Entry"
           hint="A README’s mcpServers block, one entry, or a server.json. A command gets the same defaults as in quorate server add."
         >
-          <textarea name="json" rows={10} required onInput={() => form.change()} />
+          <textarea
+            name="json"
+            rows={10}
+            required
+            value={json}
+            onInput={({ currentTarget }) => onJson(currentTarget.value)}
+          />
         </Field>
       ) : (
         <Field

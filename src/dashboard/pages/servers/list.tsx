@@ -55,6 +55,7 @@ export function ServerTable({ servers, empty }: { servers: readonly Server[]; em
       rows={servers}
       keyOf={({ name }) => name}
       empty={empty}
+      wraps
       numeric={['Tools', 'CPU', 'Memory', 'Disk']}
       columns={{
         Server: ({ name, domains }) => (
