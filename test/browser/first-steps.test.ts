@@ -103,7 +103,7 @@ it('gives the command for the chosen client, and copies it', async () => {
   await expectAccessible(page, 'setup-cursor')
 })
 
-it('shows why a server does not start, and leads to its page', async () => {
+it('shows why a server does not start, leads to its page, and keeps that version as failed', async () => {
   await api('servers', 'POST', { name: 'mistyped', command: echo.command, args: ['/no/such/server.js'] })
   const page = await visit('')
   await expectText(row(page, /is down/), 'Cannot find module')
@@ -122,9 +122,9 @@ it('shows why a server does not start, and leads to its page', async () => {
   expect(await card(page, 'Preview').evaluate((each) => each.getBoundingClientRect().bottom)).toBeLessThan(750)
   await button(page, 'Apply').click()
   await expectText(card(page, 'Replicas'), /n\d ready/)
-  await page.goto(`${url}/#/servers`)
-  await row(page, 'mistyped').waitFor()
-  await expectAccessible(page, 'servers')
+  await expectText(card(page, 'Versions'), /1 failed on n\d: .*Cannot find module/)
+  expect(await button(page, 'Roll back').count()).toBe(0)
+  await expectAccessible(page, 'versions-failed')
   await api('servers/mistyped', 'DELETE')
 })
 
@@ -135,7 +135,7 @@ it('does not show the items of a step as its attempts', async () => {
   const page = await visit(`runs/${id}?step=each`)
   await expectText(card(page, 'Step each'), 'Show 3 in the timeline')
   expect(await card(page, 'Step each').innerText()).not.toContain('Attempts')
-  await expectAccessible(page, 'run-items')
+  await expectAccessible(page, 'step-of-three')
 })
 
 it('warns before it drains its own node, links to another one, and counts the calls that then fail', async () => {

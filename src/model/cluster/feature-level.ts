@@ -128,6 +128,8 @@ export const levelOf = {
   anonymousVolumes: 13,
   /** `key revoke` leaves the user's volumes, until `person remove`. */
   volumesOutliveKeys: 13,
+  /** An update records why the version that it replaces has never started. */
+  startFailures: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

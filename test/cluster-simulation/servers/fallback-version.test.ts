@@ -1,6 +1,6 @@
 /** A failed update returns to the last version that has run, whatever the replicas are doing at that moment. */
 import { describe, expect, it } from 'vitest'
-import { adminKey, restoreBackup, simulate } from '../world/cluster.ts'
+import { adminKey, simulate } from '../world/cluster.ts'
 
 const version = (VERSION: string, more = {}) => ({ env: { VERSION }, ...more })
 
@@ -68,6 +68,18 @@ describe.each([{}, { replicas: 1 }, { replicas: 1, exclusive: true }])('with the
       expect(await update(version('repair'))).toBe('complete 3')
       expect(started).not.toContain('first')
     }))
+
+  it.each([0, 40_000])('shows a version as failed if it was corrected after %i ms without a start', (ms) =>
+    scenario({ placement, ...version('bad') }, async ({ cluster, update, answer }) => {
+      await cluster.time.sleep(ms)
+      await update(version('repair'))
+      expect(await answer()).toBe('repair')
+      expect((await cluster.admin('GET /servers/s/versions')).versions).toMatchObject([
+        { status: 'failed', reason: expect.stringMatching(/^on n\d: ./) },
+        { status: 'healthy', reason: '' },
+      ])
+    }),
+  )
 
   it('applies an update at once if no version has run', () =>
     scenario({ placement, ...version('bad') }, async ({ update }) => {

@@ -288,7 +288,7 @@ export class RegistryChanges {
     await state.propose('change', {
       ...change,
       isGated: this.#fallbacks.of(entry).isGated,
-      isServing: this.#fallbacks.hasRun(entry),
+      ...this.#fallbacks.outcomeOf(entry),
     })
   }
 
@@ -374,7 +374,7 @@ export class RegistryChanges {
     await revision.document?.store()
     await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
-    const change = { ...update, by: callerKeys.author(request), isGated, isServing: this.#fallbacks.hasRun(entry) }
+    const change = { ...update, by: callerKeys.author(request), isGated, ...this.#fallbacks.outcomeOf(entry) }
     const result = await (lastRun === undefined
       ? state.propose('change', change, { timeoutMs })
       : state.propose('repair', { ...change, isGated: true, lastRun }, { timeoutMs }))

@@ -5,14 +5,17 @@
  * Replica records name no version, and keep the listings of earlier ones, so they are used only where no report can be
  * expected.
  */
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
-import type { Replica } from '../../../model/server/replica.ts'
+import { causeOf, type Replica } from '../../../model/server/replica.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import { probesAlike, runsAlike } from '../../../replica/spec.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import type { RolloutFailure } from './core/rollout.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import type { Registration } from './state/registry.ts'
-import { historyOf, type Version } from './state/versions.ts'
+import { nodeDown } from './state/replicas.ts'
+import { historyOf, type Change, type Version } from './state/versions.ts'
 
 export type Fallback = {
   /** The current version has run or may be serving, so only a rollout may replace it. */
@@ -58,6 +61,24 @@ export class Fallbacks {
     if (isPersonal(entry.policy)) return replicas.some(isReady)
     // Its listings can come from no other version. This covers a server that has been down since before an upgrade.
     return history.length === 1 && replicas.some(hasListings)
+  }
+
+  /** What a change records about the version that it replaces. */
+  outcomeOf(entry: RegistryEntry): Pick<Change, 'isServing' | 'startFailure'> {
+    const isServing = this.hasRun(entry)
+    const isRecorded = !isServing && this.#registry.state.featureLevel >= levelOf.startFailures
+    const startFailure = isRecorded ? this.#startFailureOf(entry) : null
+    return { isServing, ...(startFailure && { startFailure }) }
+  }
+
+  #startFailureOf(entry: RegistryEntry): RolloutFailure | null {
+    // During an update or an install, the replicas' records are about another version.
+    if (entry.update !== undefined) return null
+    if (entry.package?.stored === null)
+      return entry.package.failure ? { node: null, reason: entry.package.failure } : null
+    const replicas = this.#replicasOf(entry)
+    const failed = replicas.find((replica) => causeOf(replica) === 'failed' && replica.reason !== nodeDown)
+    return failed === undefined || replicas.some(isReady) ? null : { node: failed.node, reason: failed.reason }
   }
 
   /** Whether the two differ only in settings that cannot keep a replica from starting. */

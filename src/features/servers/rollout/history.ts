@@ -6,7 +6,7 @@ import { packageViewOf, type PackageViewParts } from '../packages/views.ts'
 import { maskDefinition } from '../registry/masking.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
-import { historyOf, type Version } from '../registry/state/versions.ts'
+import { historyOf, type Version, type VersionStatus } from '../registry/state/versions.ts'
 import { changedPaths } from './core/differences.ts'
 import type { serverHistory } from './operations.ts'
 import { failureText } from './views.ts'
@@ -22,7 +22,9 @@ export function historyView(
   const current = registry.entries.get(name)?.version
   const entries = new Map(history.map((each) => [each.version, tryOpen(registry, name, each)]))
   const packageStatuses = new Map(history.map((each) => [each.version, registry.entryOf(each.registration).package]))
-  const versions = history.map(({ version, status, by, at, failure, replaces }) => {
+  const versions = history.map((stored) => {
+    const { version, by, at, failure, replaces } = stored
+    const status = shownStatus(stored, version === current && isServing)
     const earlier = packageStatuses.get(replaces)
     const packageStatus = packageStatuses.get(version)
     const [before = null, entry = null] = [entries.get(replaces), entries.get(version)]
@@ -30,17 +32,23 @@ export function historyView(
     const isResolvedAnew = earlier?.stored && packageStatus?.stored && earlier.stored !== packageStatus.stored
     return {
       version,
-      status: version === current && status === 'unverified' && isServing ? ('healthy' as const) : status,
+      status,
       current: version === current,
       by: by && nameOfAuthor(by),
       at,
-      reason: failure === null ? '' : failureText(failure),
+      reason: failure === null || status === 'healthy' ? '' : failureText(failure),
       changed: isResolvedAnew && !keys.some((key) => key.startsWith('package')) ? [...keys, 'package'] : keys,
       package: packageViewOf(parts, packageStatus),
       definition: entry && maskDefinition(name, entry),
     }
   })
   return { versions }
+}
+
+function shownStatus({ status, failure }: Version, isServing: boolean): VersionStatus {
+  if (status !== 'unverified') return status
+  if (isServing) return 'healthy'
+  return failure === null ? status : 'failed'
 }
 
 /** Null after a restore without the original cluster secret. */

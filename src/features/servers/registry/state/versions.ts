@@ -20,6 +20,7 @@ export type Version = {
    */
   readonly by: string | null
   readonly at: number | null
+  /** Why its rollout failed. For an `unverified` version, why it could not start when it was replaced. */
   readonly failure: RolloutFailure | null
   readonly registration: Registration
 }
@@ -101,6 +102,8 @@ export type Change = {
   readonly isGated: boolean
   /** The version in force has run. */
   readonly isServing: boolean
+  /** Why the current version cannot start, if it has never run. Only from `levelOf.startFailures`. */
+  readonly startFailure?: RolloutFailure
 }
 
 /**
@@ -124,6 +127,8 @@ export function change(context: Context, input: Change, lastRun?: number): numbe
     const key = versionKey(name, each.version)
     if (status !== each.status || !tables.versions.has(key)) tables.versions.set(key, { ...each, status })
   }
+  if (input.startFailure !== undefined && tables.versions.get(versionKey(name, previous))?.status === 'unverified')
+    mark(tables, name, previous, { status: 'unverified', failure: input.startFailure })
   const hasRun = tables.versions.get(versionKey(name, previous))?.status === 'healthy'
   const fallback = hasRun ? undefined : (earlier?.fallback ?? lastRun)
   const isDispensable = ({ version }: Version): boolean => version !== previous && version !== fallback
