@@ -1,3 +1,4 @@
+/** Shows the advice that a node has worded for a terminal. */
 import type { VNode } from 'preact'
 import { link } from '../client/router.ts'
 
