@@ -47,7 +47,8 @@ export default defineConfig(({ mode }) => {
   const inProcess = files.filter((file) => !isOnNodes(file))
   // Node.js must load the bundle as it is, or V8's offsets would not fit its source map.
   const server = { deps: { external: [measuredBundle] } }
-  const options = { ...common, server, setupFiles: [...common.setupFiles, 'test/setup.ts'] }
+  // A cached test file would skip the plugin that builds the simulator, and so run an old bundle.
+  const options = { ...common, server, fsModuleCache: false, setupFiles: [...common.setupFiles, 'test/setup.ts'] }
   return {
     test: {
       tags,
