@@ -97,7 +97,7 @@ export class Mover {
     if (connections?.main?.isUsed) this.#replica.state.current?.traffic.connections?.main?.keep()
     // An owner who is still on another instance has at most a process here that was started in advance.
     for (const owner of users?.keys() ?? [])
-      if (this.#track(owner, instance).instance !== instance) this.#endProcess(owner, instance)
+      if (this.#track(owner, instance).instance !== instance) this.endProcess(owner, instance)
   }
 
   /** The owner's call needs the current instance, so it cannot wait for the move. */
@@ -257,11 +257,11 @@ export class Mover {
   #end(owner: string): void {
     const instance = this.#owners.get(owner)?.instance
     this.#forget(owner)
-    if (instance !== undefined) this.#endProcess(owner, instance)
+    if (instance !== undefined) this.endProcess(owner, instance)
   }
 
   /** The sessions that have used the process leave the instance with their user. */
-  #endProcess(owner: string, { traffic }: Instance): void {
+  endProcess(owner: string, { traffic }: Instance): void {
     const sessions = traffic.users?.end(owner) ?? []
     for (const session of sessions) traffic.sessions.delete(session)
     for (const session of sessions) if (this.#replica.isPinnedHere(session)) this.#replica.adopt(session)

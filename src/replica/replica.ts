@@ -10,6 +10,7 @@ import { StderrTail } from '../process/child/stderr-tail.ts'
 import { describeStartFailure } from '../process/child/spawn-failure.ts'
 import type { ConnectionOwner, ConnectionProviders, Launch, Upstreams } from '../mcp/upstream/upstreams.ts'
 import { isPersonal } from '../model/server/credential-references.ts'
+import { hasUserVolumes } from '../model/server/volume.ts'
 import type { NodeId, ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { reasonFor } from '../model/server/replica.ts'
@@ -19,7 +20,7 @@ import type { JsonText } from '../std/json/json-text.ts'
 import type { Log } from '../std/log/log.ts'
 import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
-import { accountsTriedMax, tryAccounts, type TrialUsers } from './account-trial.ts'
+import { accountsTriedMax, tryAccounts, tryVolumes, type TrialUsers } from './user-trial.ts'
 import { ReplicaCalls } from './calls.ts'
 import type { Instance } from './instance.ts'
 import { ReplicaLifecycle } from './lifecycle.ts'
@@ -244,6 +245,13 @@ export class Replica {
     // The first users may have come during the canary phase.
     if (problem === null && instance.isUnverified && users !== undefined && instance !== this.state.current)
       problem = await tryAccounts(this.name, this.#trialUsers(), users)
+    const { current } = this.state
+    const keepsVolumes = current !== instance && [current, instance].every((each) => hasUserVolumes(each?.spec.server))
+    if (problem === null && keepsVolumes && current !== null && !instance.isUnverified && users !== undefined)
+      problem = await tryVolumes(this.name, current.traffic.users?.active() ?? [], (user) => {
+        this.mover.endProcess(user.key, current)
+        return users.start(user, new AbortController().signal)
+      })
     this.observe({ kind: 'checked', instance, problem })
   }
 

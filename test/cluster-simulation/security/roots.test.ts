@@ -12,7 +12,7 @@ async function add(cluster, name, entry = {}) {
 
 it('stores no default for the key', () =>
   simulate({ nodes: 1, scripts }, async (cluster) => {
-    expect((await add(cluster, 's')).definition).toEqual({ command: 'notes' })
+    expect((await add(cluster, 's')).definition).not.toHaveProperty('roots')
     expect(cluster.machines[0].parts.servers.policyOf('s')).not.toHaveProperty('roots')
   }))
 

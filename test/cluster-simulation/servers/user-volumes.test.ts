@@ -491,6 +491,10 @@ describe('a version that starts on an empty volume, but not with the files', () 
     scenario({}, async ({ cluster, hire, update }) => {
       const users = await team(hire, 6)
       for (const user of users) await user.add('private')
+      await update({ env: { REJECTS: 'private' } }, 'rolled-back')
+      for (const user of users) expect(await user.call('read')).toBe('private')
+      // Nobody has called for so long that the next update meets no user.
+      await cluster.time.sleep(700_000)
       await update({ env: { REJECTS: 'private' } })
       for (const user of users) expect(await user.call('read')).toMatch(/^server-unavailable: .*cannot parse/)
       await cluster.serverWhen('s', (server) => reasonsOf(server).length > 0)
@@ -506,6 +510,7 @@ describe('a version that starts on an empty volume, but not with the files', () 
     scenario({}, async ({ cluster, hire, update }) => {
       const ada = await hire('ada')
       await ada.add('private')
+      await cluster.time.sleep(700_000)
       await update({ env: { REJECTS: 'private' } })
       for (let round = 0; round < 3; round += 1) {
         expect(await ada.call('read')).toMatch(/^server-unavailable/)

@@ -30,7 +30,7 @@ function withUsers({ users: count, entry = {}, config = {}, replicas = 3 }, scen
     roles: [name === 'admin' ? 'admin' : 'client'],
   }))
   return simulate({ scripts: { counter }, config: { auth: { apiKeys }, ...config } }, async (cluster) => {
-    await cluster.admin('POST /servers', { name: 's', command: 'counter', state: 'unknown', ...entry })
+    await cluster.admin('POST /servers', { name: 's', command: 'counter', state: 'unknown', volume: false, ...entry })
     await cluster.serverWhen('s', (view) => view.replicas.filter(({ isServing }) => isServing).length === replicas)
     const counts = new Map()
     const gateways = [...cluster.machines]

@@ -297,7 +297,7 @@ export const clusterMutants: readonly Mutant[] = [
   {
     name: 'personal-version-passes-without-users',
     what: 'a node without users of a personal server takes a version that does not start',
-    file: 'src/replica/account-trial.ts',
+    file: 'src/replica/user-trial.ts',
     search: 'await users.ofOtherNodes()',
     replace: '[]',
     within: 'test/cluster-simulation/servers/bindings.test.ts',

@@ -176,7 +176,7 @@ describe('run.eval and run.record', () => {
   })
 
   it('serve only those who may read the values of the run', async () => {
-    const cluster = await startWorkflows({ roles })
+    const cluster = await startWorkflows({ roles, server: { isolation: 'shared' } })
     const definition = { steps: { a: call() } }
     await cluster.apply(definition)
     const shared = await cluster.call('workflow.run', { name: 'w', wait: true }, cluster.as('agent'))

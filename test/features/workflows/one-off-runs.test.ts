@@ -91,7 +91,7 @@ describe('the quota of a client', () => {
     Object.assign(quota, { updates: 300 })
     onTestFinished(() => void Object.assign(quota, { updates }))
     const cluster = await startWorkflows({ roles })
-    const { id } = await execute(cluster, { steps }, { inputs: { text: 'x'.repeat(900_000) } })
+    const { id } = await execute(cluster, { steps }, { inputs: { text: 'x'.repeat(900_000) }, ...cluster.as('agent') })
     await cluster.until(() => !cluster.tables.unfinished.has(id))
     expect(cluster.tables.runs.get(id).progress).toMatchObject({
       status: 'failed',

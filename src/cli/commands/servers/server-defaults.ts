@@ -77,7 +77,7 @@ export async function withAnswer({ client, name, options }: Invocation, patch: E
   const { definition } = await client.call(serverShow, { name })
   const stored = definition ?? {}
   if (answer === 'stateful') {
-    const getsVolumes = isCommand(stored) && !stored['volume']
+    const getsVolumes = isCommand(stored) && !hasUserVolumesKey(stored)
     return { ...(getsVolumes && userVolumeKeys(patch, stored)), isolation: 'principal', lostState: 'fail', ...patch }
   }
   const losesVolume = Boolean(stored['volume']) && patch['volume'] === undefined

@@ -15,8 +15,7 @@ import { withNote } from './result-note.ts'
  */
 export type QuestionRefusal = 'dismissed' | 'elicitation' | 'sampling'
 
-const samplingAdvice =
-  'use a client that supports sampling, and give each user a process with --user-volumes, or a connection with --stateful'
+const samplingAdvice = 'use a client that supports sampling, and give each user a process or connection with --stateful'
 
 /** A tool usually reports a dismissed question as a success, so a caller that reads no note must not get that result. */
 export function withRefusal(answer: Answer, call: Call, refusal: QuestionRefusal): Outcome {

@@ -1,5 +1,5 @@
 /**
- * Tests a new version of a personal server, which can start only with a user's account. The node's own users are tried
+ * Tests a new version with what only users have: their files or their accounts. For accounts, the node's own users are tried
  * first, because they need the new process anyway. A node without any, such as the one to which a drain moves the
  * server, tries the users of the other nodes.
  */
@@ -8,6 +8,8 @@ import type { OperatingError } from '../model/operating-error.ts'
 
 /** Several accounts are tried, because one account's failure may be its own fault. */
 export const accountsTriedMax = 3
+
+type Start = (user: ActiveUser) => Promise<OperatingError | null>
 
 /** Users of the previous version. */
 export type TrialUsers = {
@@ -30,10 +32,22 @@ export async function tryAccounts(server: string, users: TrialUsers, next: Users
   return `server ${server} does not start for accounts that use its previous version; for the cause, run "quorate server logs ${server}"`
 }
 
-async function verdictOf(
-  users: readonly ActiveUser[],
-  start: (user: ActiveUser) => Promise<OperatingError | null>,
-): Promise<'passed' | 'failed' | 'untried'> {
+/**
+ * As `tryAccounts`, for user volumes. The node's own process has no user's files, so it starts even if a version cannot
+ * read them. This moves users to the version until it starts for one. A start that fails changes no file.
+ */
+export async function tryVolumes(server: string, users: readonly ActiveUser[], move: Start): Promise<string | null> {
+  // The start would have to wait for a busy user's call.
+  const idle = users.filter(({ isBusy }) => !isBusy).slice(0, accountsTriedMax)
+  for (const user of idle) {
+    const failure = await move(user)
+    if (failure === null || failure.code === 'overloaded') return null
+  }
+  if (idle.length === 0) return null
+  return `server ${server} does not start with the files of its users; for the cause, run "quorate server logs ${server}"`
+}
+
+async function verdictOf(users: readonly ActiveUser[], start: Start): Promise<'passed' | 'failed' | 'untried'> {
   let failures = 0
   for (const user of users) {
     const failure = await start(user)
