@@ -90,8 +90,9 @@ describe('the quota of a client', () => {
     const { updates } = quota
     Object.assign(quota, { updates: 300 })
     onTestFinished(() => void Object.assign(quota, { updates }))
-    const cluster = await startWorkflows({ roles })
-    const { id } = await execute(cluster, { steps }, { inputs: { text: 'x'.repeat(900_000) }, ...cluster.as('agent') })
+    // The principal stands for no key, so a process of its own would be ended as revoked.
+    const cluster = await startWorkflows({ roles, server: { isolation: 'shared' } })
+    const { id } = await execute(cluster, { steps }, { inputs: { text: 'x'.repeat(900_000) } })
     await cluster.until(() => !cluster.tables.unfinished.has(id))
     expect(cluster.tables.runs.get(id).progress).toMatchObject({
       status: 'failed',
