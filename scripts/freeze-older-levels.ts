@@ -23,13 +23,14 @@ const helpers = await import(await bundleSimulator(path.relative(simulator, entr
 rmSync(folder, { recursive: true })
 
 const stored = existsSync(olderLevelsFile) ? JSON.parse(gunzipSync(readFileSync(olderLevelsFile)).toString()) : {}
-for (const [name, { level, zones, write }] of Object.entries(olderLevels)) {
+for (const [name, older] of Object.entries(olderLevels)) {
+  const { level, zones } = older
   if (name in stored) continue
   effects.length = 0
   const options = optionsOf(name)
   const config = { ...options.config, cluster: { featureLevelMax: level } }
   const play = async (world): Promise<void> => {
-    const facts = await write(world, helpers)
+    const facts = await older.write(world, helpers)
     stored[name] = { facts, disks: saveDisks(world.cluster ?? world) }
   }
   await (zones ? helpers.withZones({ ...zones, config }, play) : helpers.simulate({ ...options, config }, play))

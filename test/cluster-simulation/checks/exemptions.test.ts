@@ -6,7 +6,7 @@ import { idleMs } from '../options.ts'
 import { isExempt } from './exemptions.ts'
 import { disturbedCalls } from './planned.ts'
 import { safetyChecks } from './safety.ts'
-import { bob, broken, historyOf, notice, Story, type Tale } from './story.ts'
+import { broken, historyOf, notice, Story, type Tale } from './story.ts'
 
 const checks = { ...safetyChecks, planned: (history) => disturbedCalls(history, 0) }
 

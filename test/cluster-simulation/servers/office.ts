@@ -15,7 +15,7 @@ function files(deleted: string[]) {
     const notes = []
     const tasks = new Map()
     /** `isCareless`: it takes any error for a client that cannot answer. */
-    const remove = async ({ file, afterMs = 0, isCareless = false, _meta = undefined, mode = undefined }) => {
+    const remove = async ({ file, afterMs = 0, isCareless = false, _meta, mode }) => {
       await process.sleep(afterMs)
       if (process.clientCapabilities.elicitation) {
         const { result, error } = await process.ask(question, { message: `Delete ${file}?`, mode, _meta })

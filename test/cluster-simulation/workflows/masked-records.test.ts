@@ -1,6 +1,6 @@
 /** The records of masked values last as long as the data that they describe, and count toward its limits. */
 import { expect, it, onTestFinished } from 'vitest'
-import { limits, newestParts, onCommand, restoreBackup, workflowState } from '../world/cluster.ts'
+import { limits, newestParts, restoreBackup, workflowState } from '../world/cluster.ts'
 import { poll, post, reads, withZones } from './with-zones.ts'
 
 const tablesOf = ({ parts }) => parts.cluster.module(workflowState).tables

@@ -188,7 +188,7 @@ function pendingKey(dataDir: string): string {
   const file = path.join(dataDir, pendingKeyName)
   if (!existsSync(file)) {
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
-    writePrivateFile(file, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString())
+    writePrivateFile(file, privateKey.export({ type: 'pkcs8', format: 'pem' }))
   }
   return readFileSync(file, 'utf8')
 }

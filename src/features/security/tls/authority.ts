@@ -140,7 +140,7 @@ async function sign(issuer: Issuer, { subject, publicKey, days, extensions }: Re
 }
 
 function pemOf(privateKey: webcrypto.CryptoKey): string {
-  return KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' }).toString()
+  return KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' })
 }
 
 /** The X.509 library misreads an IPv6 address that ends in dotted decimal, so it gets the canonical form. */

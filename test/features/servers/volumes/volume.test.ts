@@ -48,14 +48,15 @@ describe('a volume', () => {
     const { entries } = limits
     onTestFinished(() => void (limits.entries = entries))
     limits.entries = 5
-    const write = () => server.call(() => [...'abcdef'].forEach((name) => fs.writeFileSync(server.file(name), name)))
+    const write = () =>
+      server.call(() => 'abcdef'.split('').forEach((name) => fs.writeFileSync(server.file(name), name)))
     const refusal = /more than 5 files, directories and links, which is the limit; .* in volume\.exclude$/
     expect((await write()).error.message).toMatch(refusal)
     const scan = vi.spyOn(server.directory, 'scan')
     expect((await write()).error.message).toMatch(refusal)
     expect(scan).not.toHaveBeenCalled()
     expect(await server.call(() => fs.rmSync(server.file('f')))).toBe(result)
-    expect(Object.keys(await moved())).toEqual([...'abcde'])
+    expect(Object.keys(await moved())).toEqual('abcde'.split(''))
   })
 
   it('notices every change that keeps the size and the modification time', async () => {
