@@ -1,5 +1,6 @@
-/** The codes are undici's, so that a failure reads the same whether undici or the code around it has noticed it. */
+/** Most codes are undici's, so that a failure reads the same whether undici or the code around it has noticed it. */
 const codes = {
+  'invalid response': 'INVALID_HTTP_RESPONSE',
   'response timeout': 'UND_ERR_HEADERS_TIMEOUT',
   'body timeout': 'UND_ERR_BODY_TIMEOUT',
   'connection closed': 'UND_ERR_SOCKET',

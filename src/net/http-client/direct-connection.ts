@@ -147,6 +147,7 @@ class RunningRequest implements Controller, Dispatcher.DispatchHandler {
   onResponseStart(_: unknown, status: number, headers: IncomingHttpHeaders): void {
     if (status < 200 || this.#hasEnded) return
     this.hasHead = true
+    for (const [name, value] of Object.entries(headers)) if (typeof value === 'string') headers[name] = unpadded(value)
     this.#unreadBytes = Number(headers['content-length'] ?? Infinity)
     this.#handler.onResponseStart(this, status, headers)
   }
@@ -172,8 +173,19 @@ class RunningRequest implements Controller, Dispatcher.DispatchHandler {
     const hasMoved = this.#connection.onFailed(isSent ? null : this.#unsent)
     if (hasMoved || this.#hasEnded) return
     this.#hasEnded = true
-    this.#handler.onResponseError(isSent ? this : null, error)
+    // undici misreads a length that is padded with spaces, and so fails a body that has arrived whole.
+    if (error.name === 'ResponseContentLengthMismatchError' && this.#unreadBytes === 0)
+      return this.#handler.onResponseEnd()
+    const isInvalid = error.name === 'HTTPParserError' || error.message === 'bad response'
+    this.#handler.onResponseError(isSent ? this : null, isInvalid ? clientError('invalid response') : error)
   }
+}
+
+/** `trimEnd` would also take the byte 0xA0, with which a UTF-8 character may end. */
+function unpadded(value: string): string {
+  let end = value.length
+  while (value[end - 1] === ' ' || value[end - 1] === '\t') end -= 1
+  return value.slice(0, end)
 }
 
 const notReusable = clientError('connection closed')

@@ -59,6 +59,7 @@ const chunked = `${ok}Transfer-Encoding: chunked\r\n\r\n`
 
 const valid = {
   'a length': ok + sized,
+  'a padded length': `${ok}Content-Length: 2   \r\n\r\nhi`,
   'HTTP/1.0': `HTTP/1.0 200 OK\r\n${sized}`,
   'early hints': `HTTP/1.1 103 Early Hints\r\nLink: <a>\r\n\r\n${ok}${sized}`,
   trailers: `${chunked}2\r\nhi\r\n0\r\nA: b\r\n\r\n`,
@@ -118,6 +119,14 @@ describe('a response', () => {
       expect(await send(pool)).toMatchObject({ isSent: true, error: 'UND_ERR_SOCKET' })
   })
 })
+
+it.each([`HTTP/1.1 100 Continue\r\n\r\n${ok}${sized}`, `${ok}A: b\r\n c\r\n${sized}`])(
+  'does not call a refused response a lost connection: %j',
+  async (text) => {
+    const { pool } = await startRaw((socket) => socket.write(text))
+    expect(await send(pool)).toMatchObject({ isSent: true, error: 'INVALID_HTTP_RESPONSE' })
+  },
+)
 
 describe('a request', () => {
   it.each<Partial<OutgoingRequest>>([

@@ -82,7 +82,13 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
   const { to } = wanted
   const address = await checkNodeFile(terminal, pid)
   // Asking the node may need a new admin key, which is a change. Its data answers without one.
-  const storedLevel = await readStoredState(servicePlace.dataDir, ({ state }) => state.featureLevel).catch(() => null)
+  const readLevel = (): Promise<number | null> =>
+    readStoredState(servicePlace.dataDir, ({ state }) => state.featureLevel)
+  // A read fails if the node replaces a file meanwhile.
+  const storedLevel = await readLevel()
+    .catch(readLevel)
+    .catch(readLevel)
+    .catch(() => null)
   if (storedLevel !== null && linkedVersion(installation) !== to.version) refuseOldCluster(storedLevel, to.version)
   await addVersion(job, { isBesideNode: true })
   const apiKey = await adminKey(terminal, address)
