@@ -1,5 +1,5 @@
 /** Asks before a run of `quorate apply` loses something. The warnings have been printed with the plan. */
-import { isOrphanWarning, memoryUseOf } from '../../features/workflows/core/memory/orphans.ts'
+import { isLostValueWarning, isOrphanWarning, memoryUseOf } from '../../features/workflows/core/memory/orphans.ts'
 import type { Definition } from '../../features/workflows/definition/schema.ts'
 import { leavesFilesBehind } from '../../model/server/volume.ts'
 import { objectText } from '../printers/apply-plan.ts'
@@ -19,6 +19,13 @@ export async function confirmPlan(terminal: Terminal, consent: Consent, plan: Lo
       {},
       `Items that workflow ${forgetful} has handled can be handled again. Apply anyway?`,
       `items that workflow ${forgetful} has handled could be handled again, which --yes does not allow; to accept that, run this command on a terminal, or first run "${terminal.self} workflow memory ${forgetful} --forget" (with --step for one step's keys)`,
+    )
+  if (plan.consequences.some(({ name, text }) => name !== null && isLostValueWarning(name, text)))
+    await requireConsent(
+      terminal,
+      consent,
+      'As the warnings say, a workflow would lose a remembered value. Apply anyway?',
+      'a workflow would lose a remembered value; to accept that, add --yes',
     )
   if (plan.liftedRules.length > 0)
     await requireConsent(
@@ -51,6 +58,8 @@ function workflowsThatRepeat({ declared, changes, consequences, pruned }: Losses
   const isPruned = (workflow: string): boolean =>
     pruned.some(({ kind, name }) => kind === 'workflow' && name === workflow)
   return consequences
-    .flatMap(({ name, text }) => (name !== null && isOrphanWarning(name, text) ? name : []))
+    .flatMap(({ name, text }) =>
+      name !== null && isOrphanWarning(name, text) && !isLostValueWarning(name, text) ? name : [],
+    )
     .filter((name) => hasSuccessor || !isPruned(name))
 }

@@ -51,12 +51,23 @@ export function refuseGuessesInUrl(
   nodeEnv: Environment,
   isKnown: (value: string) => boolean,
 ): void {
-  const [place] = guessedPlaces(server, nodeEnv, (key, value) => !key.startsWith('headers.') && !isKnown(value))
+  const [place] = guessedPlaces(
+    server,
+    nodeEnv,
+    (key, value) => !key.startsWith('headers.') && isId(value) && !isKnown(value),
+  )
   if (place !== undefined)
     throw new OperatingError(
       'bad-request',
       `${place} may be a secret, and hiding it could damage the API's records; ${guessAdvice}`,
     )
+}
+
+/** Unlike a long name, such as `Kubernetes-Samples-2024`, it has a UUID, or 16 letters and digits in a row. */
+function isId(value: string): boolean {
+  return (
+    /[\da-f]{8}(?:-[\da-f]{4}){3}-/i.test(value) || (value.match(/[a-z\d]{16,}/gi) ?? []).some((run) => /\d/.test(run))
+  )
 }
 
 const guessAdvice = 'if it is no secret, list it in api.public; if it is one, move it into a credential'

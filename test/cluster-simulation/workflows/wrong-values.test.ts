@@ -40,6 +40,9 @@ it('accepts a last page, and a deliberate stop', () =>
       [{ next: null }],
       [{ next: '' }],
       [{ next_page: 0 }],
+      [{ next_cursor: '0' }],
+      [{ nextPageToken: 'x', isLast: true }],
+      [{ next_offset: 1, total: 1 }],
       [{ next: 'c2', has_more: false }],
       [{ next: 'c2', items: [] }],
       [{ next: '/v1/records/8' }],
@@ -62,7 +65,7 @@ it('puts no missing result into a text', () =>
     const sending = (draft: object, text: string) =>
       run({ steps: { 'a-draft': draft, send: { tool: 's__post', arguments: { body: { text } } } } })
     for (const draft of [skipped, failed])
-      for (const field of ['output', 'text']) {
+      for (const field of ['output', 'text', '?output.orValue("x")']) {
         const { error } = await sending(draft, `Hello! \${{ steps.a-draft.${field} }}`)
         expect(api.requests).toEqual([])
         await sending(draft, `Hello! ${/give a default, as in (.*\}\})/.exec(error.message)[1]}`)

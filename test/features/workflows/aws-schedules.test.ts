@@ -1,5 +1,9 @@
 import { expect, it } from 'vitest'
-import { scheduleWarning, upcomingFirings } from '../../../src/features/workflows/definition/schedule.ts'
+import {
+  invalidScheduleText,
+  scheduleWarning,
+  upcomingFirings,
+} from '../../../src/features/workflows/definition/schedule.ts'
 
 /** August 2027 begins on a Sunday, so AWS's number of a day is also its first date. */
 const start = Date.UTC(2027, 7, 1)
@@ -17,4 +21,8 @@ it.each([
   const [, cron] = /write "(.*)"/.exec(scheduleWarning({ cron: `0 6 ${days} *` }))
   expect(cron.split(' ')[4]).toBe(named)
   expect(upcomingFirings({ cron }, start, dates.length)).toEqual(dates.map((date) => Date.UTC(2027, 7, date, 6)))
+})
+
+it('gives that advice for a pattern that cannot be read, too', () => {
+  expect(invalidScheduleText({ cron: '0 6 ? * MON-FRI *' })).toContain('write "0 6 * * MON-FRI"')
 })

@@ -13,6 +13,8 @@ type Path = readonly string[]
 /** Names are compared in lower case, and without punctuation. */
 const cursorName = /^(?:(?:x|link)?next(?:page)?(?:cursor|token|offset|marker)?|continuation(?:token)?)$/
 const moreName = /^(?:has(?:more|next(?:page)?)|more)$/
+const lastName = /^(?:is)?last(?:page)?$/
+const totalName = /^total(?:count)?$/
 /** A link that leads to a next page has been followed already. Any other leads to this page, or to a record. */
 const link = /^(?:https?:\/\/|\/[^+=]*$)|\?[^=]+=/i
 const depthMax = 3
@@ -40,10 +42,16 @@ function cursorIn({ body, headers }: Record<string, unknown>): Path | undefined 
   const members = [...membersOf(body, ['body']), ...membersOf(headers, ['headers'])]
   const named = (name: RegExp): typeof members => members.filter(({ path }) => name.test(plain(path.at(-1) ?? '')))
   const flags = named(moreName)
-  if (flags.some(({ value }) => value === false)) return undefined
+  if (flags.some(({ value }) => value === false) || named(lastName).some(({ value }) => value === true))
+    return undefined
+  const total = Number(named(totalName)[0]?.value ?? Infinity)
   const isCursor = (value: unknown): boolean =>
-    typeof value === 'string' ? value !== '' && !link.test(value) : typeof value !== 'boolean' && Number(value) > 0
-  const cursor = named(cursorName).find(({ value }) => isCursor(value))
+    typeof value === 'string'
+      ? !['', '0'].includes(value) && !link.test(value)
+      : typeof value !== 'boolean' && Number(value) > 0
+  const isPastEnd = ({ path, value }: (typeof members)[number]): boolean =>
+    plain(path.at(-1) ?? '').endsWith('offset') && Number(value) >= total
+  const cursor = named(cursorName).find((member) => isCursor(member.value) && !isPastEnd(member))
   return (cursor ?? flags.find(({ value }) => value === true))?.path
 }
 

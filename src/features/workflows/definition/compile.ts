@@ -25,7 +25,7 @@ import { findCycle, withRequirements, type Edges, type Requirements } from './gr
 import { needsOfKeys } from './key-levels.ts'
 import type { LevelNeeds } from './level-needs.ts'
 import { compileSchemaAt, DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
-import { nextFiring, scheduleOf } from './schedule.ts'
+import { invalidScheduleText, nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
 import { signalsIssuedBy } from './signal-target.ts'
 import { withParts, type Step } from './step.ts'
@@ -231,7 +231,7 @@ function compileTriggers(definition: Definition, report: Report): SchemaCheck {
     report(['inputs', 'type'], 'the inputs of an exposed workflow must be an object')
   const schedule = scheduleOf(definition)
   if (schedule !== null) {
-    if (attempt(['schedule'], 'invalid schedule', () => nextFiring(schedule, 0)) === null)
+    if (attempt(['schedule'], invalidScheduleText(schedule), () => nextFiring(schedule, 0)) === null)
       report(['schedule'], `"${schedule.cron}" never fires`)
     attempt(['schedule'], 'set valid schedule.inputs', () => check?.(schedule.inputs ?? {}))
   }

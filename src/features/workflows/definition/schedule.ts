@@ -73,6 +73,12 @@ export function scheduleWarning({ cron }: Schedule): string | null {
   return yearWarning(cron, fields) ?? unevenStepWarning(fields.length === 5 ? ['0', ...fields] : fields)
 }
 
+/** The start of the error for a pattern that cannot be read. */
+export function invalidScheduleText({ cron }: Schedule): string {
+  const advice = yearWarning(cron, cron.trim().split(/\s+/))
+  return advice === null ? 'invalid schedule' : `invalid schedule (${advice})`
+}
+
 /**
  * AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds.
  */

@@ -41,7 +41,7 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
       for (const name of expression.variables) variables.add(name)
       paths.push(...expression.paths)
       readsClock ||= expression.calls.has('now')
-      return isInText && wholeResult.test(quoted) ? refusingNoResult(expression, source.trim()) : expression
+      return isInText && readsResult.test(quoted) ? refusingNoResult(expression, source.trim()) : expression
     },
     report: (path, message) => checks.report(path, message),
     depthMax: limits.valueDepth,
@@ -49,17 +49,20 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
   return { steps, variables, paths, readsClock, render: (given, budget = new CostBudget()) => render(given, budget) }
 }
 
-const wholeResult = /^\s*steps(?:\.\w+|\[(["'])[\w-]+\1\])\.(?:output|text|result)\s*$/
+const readsResult = /\.\??(?:output|text|result)\b/
 const withoutResult = new Set(['skipped', 'failed', 'cancelled', 'pending'])
 
 /** In a text, the missing result of a step would become the word "null". */
 function refusingNoResult(expression: Expression, source: string): Pick<Expression, 'evaluate'> {
-  const [step = ''] = expression.steps
   return {
     evaluate(given, budget) {
       const value = expression.evaluate(given, budget)
-      const status = (given['steps'] as ReadonlyMap<string, { status: string }> | undefined)?.get(step)?.status ?? ''
-      if (value !== null || !withoutResult.has(status)) return value
+      if (value !== null) return value
+      const statusOf = (name: string): string =>
+        (given['steps'] as ReadonlyMap<string, { status: string }> | undefined)?.get(name)?.status ?? ''
+      const step = [...expression.steps].find((name) => withoutResult.has(statusOf(name)))
+      if (step === undefined) return value
+      const status = statusOf(step)
       throw new ValueError(
         `the text would contain "null", because the status of step "${step}" is ${status}; give a default, as in \${{ ${source} == null ? "none" : ${source} }}`,
       )

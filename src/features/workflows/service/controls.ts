@@ -24,7 +24,7 @@ import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 import { rejectionText } from '../core/rejection.ts'
 import { isRunOf } from '../state/run-owner.ts'
-import { withPrefill } from '../views/prefill.ts'
+import { withoutNulls, withPrefill } from '../views/prefill.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import { ApprovalValues } from './approval-values.ts'
 import { isApproverFor } from '../../../model/identity/approvers.ts'
@@ -129,7 +129,7 @@ export class RunControls {
       const prefill = await this.#prefillOf(waiting.get(task) as WaitingApproval, context)
       const { data, paths } =
         decision.data === undefined
-          ? { data: prefill, paths: [] }
+          ? { data: withoutNulls(prefill), paths: [] }
           : withPrefill(prefill, decision.data, checkedData(action, task, decision.data))
       const output = { approved: true, by, comment, data: checkedData(action, task, data) }
       const result = await this.#runtime.blobs.put(id, stringifyJson(output))

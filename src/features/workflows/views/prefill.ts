@@ -31,6 +31,13 @@ export function withPrefill(
   return { data: fill('data', [prefill, given, withDefaults]), paths }
 }
 
+/** A null in a prefill stands for a field that is left empty. */
+export function withoutNulls(prefill: unknown): unknown {
+  if (!isObject(prefill)) return prefill
+  const members = Object.entries(prefill).filter(([, value]) => value !== null)
+  return Object.fromEntries(members.map(([name, value]) => [name, withoutNulls(value)]))
+}
+
 function memberOf(value: unknown, name: string): unknown {
   return isObject(value) && Object.hasOwn(value, name) ? value[name] : undefined
 }

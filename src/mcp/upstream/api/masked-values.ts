@@ -67,7 +67,7 @@ export function unmaskableReason({ hidesGuess }: Pick<BodyValue, 'hidesGuess'>):
 export function refusePlaceholder(argumentsText: string, guesses: KnownSecrets | undefined): void {
   if (guesses?.isEmpty === false && argumentsText.includes(redacted))
     throw new ArgumentError(
-      `the request was not sent, because it contains ${redacted}, which results show in place of a value from the server's url or headers; leave that field out, or ask an admin to list the value in api.public`,
+      `it contains ${redacted}, which results show in place of a value from the server's url or headers; leave that field out, or ask an admin to list the value in api.public`,
     )
 }
 

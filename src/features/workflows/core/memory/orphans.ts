@@ -41,6 +41,11 @@ const lead = (workflow: string): string => `workflow ${workflow} loses`
 
 export const isOrphanWarning = (workflow: string, warning: string): boolean => warning.startsWith(lead(workflow))
 
+const valueLead = (workflow: string): string => `${lead(workflow)} the remembered value`
+
+export const isLostValueWarning = (workflow: string, warning: string): boolean =>
+  warning.startsWith(valueLead(workflow))
+
 /** Without `next`, the workflow is deleted. */
 export function orphanWarnings(workflow: string, stored: MemoryUse | undefined, next: MemoryUse | undefined): string[] {
   if (stored === undefined) return []
@@ -52,5 +57,5 @@ export function orphanWarnings(workflow: string, stored: MemoryUse | undefined, 
     return `${lead(workflow)} track of the keys of step "${step}", because ${cause}; their items can be handled again`
   })
   const dropped = stored.names.filter((name) => !next.names.includes(name))
-  return [...ofKeys, ...dropped.map((name) => `${lead(workflow)} the remembered value "${name}"`)]
+  return [...ofKeys, ...dropped.map((name) => `${valueLead(workflow)} "${name}"`)]
 }
