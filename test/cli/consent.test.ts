@@ -200,6 +200,7 @@ describe('apply', () => {
     ['prunes a workflow that remembers', { ...forecast(deleted), pruned: [w] }],
     ['also adds one that does not', { ...forecast(deleted), pruned: [w], ...adding({}) }],
     ['leaves files behind', forecast(leftFiles)],
+    ['drops a remembered value', forecast('workflow w loses the remembered value "n"')],
     ['lifts a rule', { liftedRules: ['deny restricts get'] }],
   ])('needs --yes if it %s', async (_, losses) => {
     expect([await confirm(losses, false), await confirm(losses, true)]).toEqual([

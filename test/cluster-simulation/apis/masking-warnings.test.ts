@@ -30,6 +30,8 @@ it('refuses a new URL with a guessed value, until that is public or a credential
       'v1',
       'api/v2.1',
       'repos/ada/application',
+      'repos/ada/elasticsearch-exporter-v2',
+      'odata/API_SALES_ORDER_SRV_0001',
       '2024-10-01/accounts',
       'v1?region=eu-central-1',
       'zones/42',
