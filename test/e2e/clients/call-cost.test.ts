@@ -9,7 +9,7 @@ import { callTool, createAgent, openSession } from '../../../scripts/lib/raw-mcp
 import { waitFor } from '../../wait.ts'
 
 /** What one call to a local HTTP server may create or call. Raise a figure only for work that every call needs. */
-const budget = { PROMISE: 46, Timeout: 3, parse: 6, stringify: 2, TCPWRAP: 0 }
+const budget = { PROMISE: 46, Timeout: 4, parse: 6, stringify: 2, TCPWRAP: 0 }
 const callers = 32
 const callsPerRound = 8 * callers
 

@@ -78,7 +78,7 @@ beforeAll(async () => {
     labels: { n2: { runs: 'servers' }, n3: { runs: 'servers' } },
     servers: {
       web: { ...common, url: `http://127.0.0.1:${fixture.port}/`, groups: ['plain'] },
-      pipe: { ...single, concurrencyMax: 1 },
+      pipe: { ...single, isolation: 'shared', concurrencyMax: 1 },
       own: { ...single, env: { ACCOUNT: '${personal:account}' } },
     },
     config: {

@@ -149,7 +149,7 @@ describe('a stdio server', () => {
 
   it.runIf(process.platform === 'linux')("holds none of the node's files", () => {
     const groups = readdirSync(join(node.dataDir, 'children')).map((name) => Number.parseInt(name, 10))
-    expect(groups.length).toBeGreaterThanOrEqual(3)
+    expect(groups).toHaveLength(4)
     const targets = groups.flatMap((pid) =>
       readdirSync(`/proc/${pid}/fd`).map((name) => readlinkSync(`/proc/${pid}/fd/${name}`)),
     )

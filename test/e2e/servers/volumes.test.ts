@@ -53,7 +53,7 @@ const namesInGraph = async (node = entry()) =>
   (await call('memory__read_graph', {}, node)).entities.map(({ name }) => name)
 
 it('adds a volume to a running server, and keeps it through an update and a crash', async () => {
-  await api(entry(), 'POST /v1/servers', { name: 'notes', ...scripted, rollout: { healthyMs: 0 } })
+  await api(entry(), 'POST /v1/servers', { name: 'notes', ...scripted, isolation: 'auto', rollout: { healthyMs: 0 } })
   await hostOf('notes')
   expect(
     await cli('server', 'update', 'notes', '--yes', '--set', 'volume.bytesMax=1MiB', '--set', 'cwd=${QUORATE_VOLUME}'),
