@@ -1,13 +1,16 @@
 import { readFileSync } from 'node:fs'
+import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { fixture, hostsOf, serverWhen } from '../e2e/server-api.ts'
 import { callTool } from './helpers.ts'
 
+const fixtures = path.resolve(import.meta.dirname, '../fixtures')
+
 it("counts a sandbox's /tmp and home, and offers its processes to the kernel first", async () => {
   const cluster = await startLocalCluster({
     nodes: 1,
-    servers: { greedy: { ...fixture('greedy'), sandbox: true, isolation: 'shared' } },
+    servers: { greedy: { ...fixture('greedy'), sandbox: { read: [fixtures] }, isolation: 'shared' } },
   })
   onTestFinished(async () => {
     await cluster.stop()

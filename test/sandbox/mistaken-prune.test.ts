@@ -20,7 +20,7 @@ const apiKeys = apiKeysOf({ admin: 'admin', ci: 'operator', ada: 'client', bob: 
 usePackageCluster(() => ({ config: { registry: { allowCommands: true }, auth: { apiKeys } } }))
 
 const name = '@modelcontextprotocol/server-memory'
-const memory = { command: 'npx', args: ['-y', name], env: { NPM_TOKEN: token }, sandbox: true }
+const memory = { command: 'npx', args: ['-y', name], env: { NPM_TOKEN: token }, sandbox: true, volume: false }
 const other = { command: 'node', disabled: true }
 const users = ['ada', 'bob']
 
@@ -89,7 +89,21 @@ it.for([
   ['a home', '--sandbox', `process.env.HOME + '/data'`],
   ['a shipped file in a whole copy', '--no-sandbox', `here + 'data'`],
 ])('moves %s to a namesake, and on to a successor', { tags: ['soak'] }, async ([, flag, file]) => {
-  const add = () => succeeds('server', 'add', 'notes', flag, '-e', `NPM_TOKEN=${token}`, '--', 'npx', '-y', 'notes')
+  const add = () =>
+    succeeds(
+      'server',
+      'add',
+      'notes',
+      flag,
+      '--set',
+      'volume=false',
+      '-e',
+      `NPM_TOKEN=${token}`,
+      '--',
+      'npx',
+      '-y',
+      'notes',
+    )
   const read = (who) => run(who, `return fs.existsSync(${file}) ? fs.readFileSync(${file}, 'utf8') : ''`)
   publish('notes', '1.0.0', {}, { data: '' })
   await add()

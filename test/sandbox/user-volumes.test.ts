@@ -19,7 +19,7 @@ let killed: Awaited<ReturnType<typeof killNodeOf>>
 
 it("starts each volume with its user's home and the files beside the code", async () => {
   publish('notes', '1.0.0')
-  await succeeds('server', 'add', 'notes', '--replicas', '1', ...launcher)
+  await succeeds('server', 'add', 'notes', '--replicas', '1', '--set', 'volume=false', ...launcher)
   for (const who of users) await append(who, who)
   const { replicas } = await shown()
   await succeeds('server', 'update', 'notes', '--yes', '--user-volumes')

@@ -65,8 +65,9 @@ it('does not let an operator give newer code a secret of the admin', async () =>
   publish('notes', '2.0.0')
   const warnings = [expect.stringContaining('was not resolved again')]
   expect(await ok('ops', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
-  expect((await ok('ops', 'PATCH /servers/apart', {})).warnings).toEqual(expect.arrayContaining(warnings))
   await ok('ops', 'PATCH /servers/apart', { protocol: 'legacy' })
+  await settled('apart')
+  expect((await ok('ops', 'PATCH /servers/apart', {})).warnings).toEqual(expect.arrayContaining(warnings))
   expect(await settled('apart')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
   await ok('admin', 'POST /servers/apart/restart', {})
   expect(await settled('apart')).toMatchObject({ version: 3, package: { version: '2.0.0' } })

@@ -27,7 +27,7 @@ export class Exchange implements Caller {
   readonly context: RequestContext
   readonly res: ServerResponse
   readonly #cancellation = new AbortController()
-  readonly cancelled = this.#cancellation.signal
+  readonly cancelled: AbortSignal = this.#cancellation.signal
   readonly left = null
   readonly #options: Pick<EraOptions, 'clock' | 'limits'>
   readonly #timer: Timer
